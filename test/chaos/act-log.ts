@@ -75,3 +75,8 @@ export class ActLog {
 export function isWrite({ operation }: Pick<Act, "operation">): boolean {
   return operation.type !== "read";
 }
+
+/** For certain. A condition can be refused by whoever can only read. */
+export function hasWritten({ outcome }: Pick<Act, "outcome">): boolean {
+  return outcome?.type === "written" || (outcome?.type === "compared" && outcome.swapped);
+}

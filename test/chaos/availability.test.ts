@@ -42,6 +42,16 @@ test("a client waits from its first attempt until one succeeds", () => {
   expect(waits(acts, "znodes")).toEqual([]);
 });
 
+test("a wait begins with a read that hangs, too, and a refused condition does not end it", () => {
+  const differences: readonly Partial<Act>[] = [
+    { operation: { type: "read" } },
+    { outcome: { type: "compared", swapped: false } },
+  ];
+  const writes = actsOf(["a", 0, 500, false], ["a", 500, 510, true], ["a", 510, 900, true]);
+  const acts = writes.map((act, index) => ({ ...act, ...differences[index] }));
+  expect(waits(acts, "s3")).toEqual([{ startMs: 0, endMs: 900 }]);
+});
+
 test("a client that never hears anything again waits until the end", () => {
   const acts = actsOf(["a", 0, 100, false], ["b", 800, 900, true]);
   expect(waits(acts, "s3")).toContainEqual({ startMs: 0, endMs: 900 });

@@ -1,5 +1,5 @@
 /** How long clients had to wait, and what the load was like meanwhile. */
-import { type Act, isWrite, type StoreName } from "./act-log.ts";
+import { type Act, hasWritten, type StoreName } from "./act-log.ts";
 
 export interface Span {
   readonly startMs: number;
@@ -7,8 +7,8 @@ export interface Span {
 }
 
 /**
- * From when a client wanted to write until it was told that something was written, however often it had to ask. Whoever never heard
- * anything any more waited until the end.
+ * From a client's first request that had no answer until it was told that something was written; else from a request to its answer.
+ * Reads count, as whoever hangs in one does not get to write. Whoever never wrote anything any more waited until the end.
  */
 export function waits(acts: readonly Act[], store: StoreName): Span[] {
   const since = new Map<string, number>();
@@ -16,11 +16,11 @@ export function waits(acts: readonly Act[], store: StoreName): Span[] {
   let endMs = 0;
   for (const act of acts) {
     endMs = Math.max(endMs, act.returnedMs);
-    if (act.store !== store || !isWrite(act)) continue;
+    if (act.store !== store) continue;
     const startMs = since.get(act.client) ?? act.calledMs;
     if (act.outcome === undefined) {
       since.set(act.client, startMs);
-    } else {
+    } else if (hasWritten(act) || !since.has(act.client)) {
       since.delete(act.client);
       spans.push({ startMs, endMs: act.returnedMs });
     }

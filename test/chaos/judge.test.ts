@@ -39,10 +39,15 @@ const see = (value: string | undefined, manner: Manner = "get"): Step => [
   { type: "read", value },
 ];
 
-/** Groups come one after the other; what is in a group, at once. */
-function kindsIn(...groups: readonly (Step | readonly Step[])[]): FindingKind[] {
-  const log = new ActLog(() => 0);
+/** Groups come one after the other; what is in a group, at once. A number is a pause, in minutes. */
+function kindsIn(...groups: readonly (Step | readonly Step[] | number)[]): FindingKind[] {
+  let nowMs = 0;
+  const log = new ActLog(() => nowMs);
   for (const group of groups) {
+    if (typeof group === "number") {
+      nowMs += group * 60_000;
+      continue;
+    }
     const steps = (typeof group[0] === "string" ? [group] : group) as readonly Step[];
     const calls = steps.map((step) => [step, log.called()] as const);
     for (const [[manner, operation, outcome], call] of calls) {
@@ -59,6 +64,14 @@ function kindsIn(...groups: readonly (Step | readonly Step[])[]): FindingKind[] 
   }
   return judge(log.acts).map(({ kind }) => kind);
 }
+
+test.each([
+  ["write", lostPut("a"), "a"],
+  ["delete", lostErase, undefined],
+])("a %s without an answer may happen late, but not at any time", (_, lost, value) => {
+  expect(kindsIn(lost, put("b"), 1, see("b"), 9, see(value), see(value))).toEqual([]);
+  expect(kindsIn(lost, put("b"), 9, see("b"), 1, see(value))).toEqual(["lost write"]);
+});
 
 describe("what can be true", () => {
   test.each<readonly [string, readonly (Step | readonly Step[])[]]>([

@@ -3,14 +3,16 @@
  * promised, and every broken promise shows there. For a key whose history is not, the judge looks for the first answer that cannot be
  * explained by what was asked before it, and names the kind of lie that it is.
  *
- * Only what had no answer is in doubt: it may have happened at any time since, or never.
+ * Only what had no answer is in doubt: it may have happened within some minutes, or never.
  */
 import { present } from "../../cluster/base/assert.ts";
 import { checkLinearizable, History, registerModel } from "../sim/checker/linearizability.ts";
-import type { Act, StoreName } from "./act-log.ts";
+import { type Act, hasWritten, isWrite, type StoreName } from "./act-log.ts";
 
 /** Histories that can be explained need some per operation. */
 const CONFIGURATIONS_MAX = 200_000;
+/** A gateway gives an operation up after two minutes, and may have stood still before. */
+const DOUBT_MS_MAX = 300_000;
 
 export const FINDING_KINDS = [
   "lost write",
@@ -50,7 +52,7 @@ export function judge(acts: readonly Act[]): Finding[] {
 
 function judgeKey(acts: readonly Act[]): Finding | undefined {
   const verdict = verdictAt(acts, Number.POSITIVE_INFINITY);
-  if (verdict.ok) return undefined;
+  if (verdict.ok) return lateChange(acts);
   const answered = acts
     .filter(({ outcome }) => outcome !== undefined)
     .toSorted((one, other) => one.returnedAt - other.returnedAt);
@@ -62,6 +64,24 @@ function judgeKey(acts: readonly Act[]): Finding | undefined {
   }
   const liar = firstLie(acts, answered);
   return { kind: kindOf(liar, acts), store, key, atMs: liar.returnedMs, explanation, acts };
+}
+
+/**
+ * In a linearizable history a write without an answer may happen at any time. But one that shows long after the last write of its key
+ * was brought back by somebody who should have dropped it, in place of what was acknowledged.
+ */
+function lateChange(acts: readonly Act[]): Finding | undefined {
+  const lastWriteMs = Math.max(...acts.filter(isWrite).map(({ returnedMs }) => returnedMs));
+  const [first, ...later] = acts.flatMap(({ outcome, ...act }) =>
+    outcome?.type === "read" && act.calledMs > lastWriteMs + DOUBT_MS_MAX
+      ? { ...act, value: outcome.value ?? "nothing" }
+      : [],
+  );
+  const other = later.find(({ value }) => value !== first?.value);
+  if (other === undefined) return undefined;
+  const { store, key, returnedMs: atMs, value } = other;
+  const explanation = `Minutes after anybody wrote, ${first?.value} was read, and later ${value}.`;
+  return { kind: "lost write", store, key, atMs, explanation, acts };
 }
 
 /** Every beginning of a history that can be explained can be, too: so the first answer too many is found by halving. */
@@ -121,7 +141,6 @@ function writtenBy({ operation }: Act): string | number | undefined {
 /** Whether the value was there when this was answered. */
 function isProofOf(act: Act, value: string | number): boolean {
   const { outcome } = act;
-  if (outcome === undefined) return false;
-  if (outcome.type === "read") return outcome.value === value;
-  return writtenBy(act) === value && (outcome.type === "written" || outcome.swapped);
+  if (outcome?.type === "read") return outcome.value === value;
+  return writtenBy(act) === value && hasWritten(act);
 }

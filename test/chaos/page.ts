@@ -94,7 +94,7 @@ function findingsSection({ findings, counts }: ChaosReport): string {
 function waitsSection(report: ChaosReport): string {
   return section(
     "How long clients waited",
-    `From wanting to write until something was written, however often it had to be asked for: the longest wait after a fault that came alone. The dot is S3, the ring znodes; the target of ${secondsOf(WAIT_TARGET_MS)} is for a single process, disk or host.`,
+    `From the first request that hung until something was written, however often it had to be asked for: the longest wait after a fault that came alone. The dot is S3, the ring znodes; the target of ${secondsOf(WAIT_TARGET_MS)} is for a single process, disk or host.`,
     `<figure class="single">${waitsChart(report)}</figure>`,
   );
 }
@@ -109,8 +109,8 @@ function faultsSection({ faults, failures }: ChaosReport): string {
   const errors = Object.entries(failures).map(([what, times]) => [what, count(times)]);
   return section(
     "Every fault",
-    "With the longest wait until the next one. Of those that came together one struck before the cluster was well again after another.",
-    table(["", "with others", "S3", "znodes"], rows) +
+    "With the longest wait until the next one. One that came on top did not wait for the cluster to be well again.",
+    table(["", "on top", "S3", "znodes"], rows) +
       (errors.length === 0
         ? ""
         : table(["what clients heard instead of an answer", "times"], errors)),

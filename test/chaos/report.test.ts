@@ -48,11 +48,17 @@ test("a run in which nothing was lost is good, and says how long clients waited 
   expect(text).toContain("HEALTH_OK 1.5 s after the last fault");
 });
 
-test("a fault on top of another one makes neither a measure of its kind", () => {
+test("a fault on top of another one is no measure of its kind; the first one is, until then", () => {
   const { faults, ...history } = historyOf();
   const together = faults.map((fault, index) => ({ ...fault, isAlone: index === 0 }));
   const { kinds } = reportOf({ ...history, faults: together });
-  expect(kinds.map(({ s3WaitMs }) => s3WaitMs)).toEqual([undefined, undefined]);
+  expect(kinds.map(({ s3WaitMs }) => s3WaitMs)).toEqual([100, undefined]);
+});
+
+test("znodes are held to the target, too", () => {
+  const { acts, ...history } = historyOf();
+  const report = reportOf({ ...history, acts: acts.map((act) => ({ ...act, store: "znodes" })) });
+  expect(summaryLines(report).at(-1)).toContain("A client waited 12.0 s");
 });
 
 test("one that lost something is not, and shows what", () => {

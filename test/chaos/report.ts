@@ -46,7 +46,7 @@ export interface ReportedFault {
   readonly text: string;
   readonly note?: string | undefined;
   readonly failure?: string;
-  /** Everything was well when it began, and again before the next one: what followed is its own doing. */
+  /** Everything was well when it began: what followed until the next one is its own doing. */
   readonly isAlone: boolean;
   readonly startMs: number;
   readonly endMs: number;
@@ -111,11 +111,10 @@ function reportedFaults({ acts, faults }: History): ReportedFault[] {
   const startsMs = faults.map(({ startMs }) => startMs);
   const s3 = longestWaits(waits(acts, "s3"), startsMs);
   const znodes = longestWaits(waits(acts, "znodes"), startsMs);
-  return faults.map(({ fault, isAlone, ...rest }, index) => ({
+  return faults.map(({ fault, ...rest }, index) => ({
     kind: kindOfFault(fault),
     text: describeFault(fault),
     ...rest,
-    isAlone: isAlone && faults[index + 1]?.isAlone !== false,
     s3WaitMs: s3[index] ?? 0,
     znodeWaitMs: znodes[index] ?? 0,
   }));
@@ -138,8 +137,12 @@ function kindsOf(faults: readonly ReportedFault[]): KindOfFault[] {
 }
 
 /** After a single process, disk or host; whoever loses everything at once, or a link alone, has to wait for its return. */
-export function isTooLong({ kind, s3WaitMs = 0 }: Pick<KindOfFault, "kind" | "s3WaitMs">): boolean {
-  return s3WaitMs > WAIT_TARGET_MS && !WITHOUT_TARGET.includes(kind);
+export function isTooLong(waited: KindOfFault): boolean {
+  return longerWait(waited) > WAIT_TARGET_MS && !WITHOUT_TARGET.includes(waited.kind);
+}
+
+function longerWait({ s3WaitMs = 0, znodeWaitMs = 0 }: KindOfFault): number {
+  return Math.max(s3WaitMs, znodeWaitMs);
 }
 
 /**
@@ -160,8 +163,8 @@ export function remarksOn({ faults, kinds }: ChaosReport): string[] {
   const late = kinds
     .filter(isTooLong)
     .map(
-      ({ kind, s3WaitMs }) =>
-        `A client waited ${secondsOf(s3WaitMs)} for a write after "${kind}"; the target is ${secondsOf(WAIT_TARGET_MS)}.`,
+      (each) =>
+        `A client waited ${secondsOf(longerWait(each))} for a write after "${each.kind}"; the target is ${secondsOf(WAIT_TARGET_MS)}.`,
     );
   return [...failed, ...late];
 }
@@ -185,10 +188,7 @@ export function summaryLines(report: ChaosReport): string[] {
     "",
     "The longest that a client waited for a write after a single fault:",
     `  ${"".padEnd(28)}${"S3".padStart(8)}${"znodes".padStart(9)}`,
-    ...kinds.map(
-      ({ kind, s3WaitMs, znodeWaitMs }) =>
-        `  ${kind.padEnd(28)}${secondsOf(s3WaitMs).padStart(8)}${secondsOf(znodeWaitMs).padStart(9)}${isTooLong({ kind, s3WaitMs }) ? "  over the target" : ""}`,
-    ),
+    ...kinds.map(waitsLine),
     "",
     healMs === undefined
       ? "It did not get well by itself after the last fault."
@@ -196,4 +196,10 @@ export function summaryLines(report: ChaosReport): string[] {
     ...(isAudited ? [] : ["Not everything could be read at the end."]),
     ...remarksOn(report),
   ];
+}
+
+function waitsLine(waited: KindOfFault): string {
+  const { kind, s3WaitMs, znodeWaitMs } = waited;
+  const remark = isTooLong(waited) ? "  over the target" : "";
+  return `  ${kind.padEnd(28)}${secondsOf(s3WaitMs).padStart(8)}${secondsOf(znodeWaitMs).padStart(9)}${remark}`;
 }

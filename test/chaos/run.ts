@@ -30,10 +30,11 @@ export async function run(options: RunOptions): Promise<History> {
   const log = new ActLog(nowMs);
   const health = new HealthWatch(cluster, nowMs);
   const load = await Load.start(cluster, { log, seed, nowMs });
-  const faults = await strike(options, { health, nowMs });
+  const { faults, isStuck } = await strike(options, { health, nowMs });
   const lastMs = faults.at(-1)?.endMs ?? 0;
-  options.tell("no more faults: waits until all is well");
-  const healedMs = await health.well(HEAL_MS_MAX);
+  if (!isStuck) options.tell("no more faults: waits until all is well");
+  const healedMs = isStuck ? undefined : await health.well(HEAL_MS_MAX);
+  if (healedMs === undefined) options.tell(`still not well: ${health.why}`);
   await load.end();
   const isAudited = healedMs !== undefined && (await load.audit());
   const endMs = nowMs();
@@ -48,10 +49,11 @@ export async function run(options: RunOptions): Promise<History> {
   };
 }
 
+/** Ends early if the cluster does not get well: the next fault might start again what is stuck, and that would be help. */
 async function strike(
   { cluster, seed, durationMs, tell }: RunOptions,
   { health, nowMs }: { readonly health: HealthWatch; readonly nowMs: () => number },
-): Promise<HappenedFault[]> {
+): Promise<{ readonly faults: readonly HappenedFault[]; readonly isStuck: boolean }> {
   const schedule = new Schedule(seed);
   const faults: HappenedFault[] = [];
   await delay(CALM_MS);
@@ -59,8 +61,7 @@ async function strike(
     const ground: Ground = cluster.ground;
     const { fault, pauseMs, isAlone } = schedule.next(ground);
     await delay(pauseMs);
-    const isWell = !isAlone || (await health.well(HEAL_MS_MAX)) !== undefined;
-    if (!isWell) tell(`still not well: ${health.why}`);
+    if (isAlone && (await health.well(HEAL_MS_MAX)) === undefined) return { faults, isStuck: true };
     if (nowMs() >= durationMs) break;
     const startMs = nowMs();
     const text = describeFault(fault);
@@ -70,7 +71,7 @@ async function strike(
       (error: unknown) => ({ failure: String(error) }),
     );
     for (const said of Object.values(outcome)) if (said !== undefined) tell(`          ${said}`);
-    faults.push({ fault, ...outcome, isAlone: isAlone && isWell, startMs, endMs: nowMs() });
+    faults.push({ fault, ...outcome, isAlone, startMs, endMs: nowMs() });
   }
-  return faults;
+  return { faults, isStuck: false };
 }

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { kindOfFault } from "./fault.ts";
+import { WAIT_TARGET_MS } from "./report.ts";
 import { type Ground, Schedule } from "./schedule.ts";
 
 const GROUND: Ground = {
@@ -35,4 +36,12 @@ test("nothing is done to disks and networks that are not there", () => {
   const ground = { ...GROUND, hasDisks: false, hasNetworks: false };
   const types = stepsOf(1, ground, 50).map(({ fault }) => fault.type);
   for (const type of ["fillDisk", "cutOff", "loseOneWay"]) expect(types).not.toContain(type);
+});
+
+test("many faults last so long that a cluster which only sits them out misses the target", () => {
+  const steps = stepsOf(1, GROUND, 20 * KINDS);
+  const lengthsMs = steps.flatMap(({ fault }) => ("forMs" in fault ? fault.forMs : []));
+  const long = lengthsMs.filter((ms) => ms > WAIT_TARGET_MS);
+  expect(long.length).toBeGreaterThan(lengthsMs.length / 3);
+  expect(long.length).toBeLessThan(lengthsMs.length);
 });

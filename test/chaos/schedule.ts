@@ -14,8 +14,12 @@ import {
 } from "../../cluster/base/prng.ts";
 import { CONTROLLER, type Fault } from "./fault.ts";
 
-/** Longer than a session lasts, or not. */
-const AWAY_MS = { min: 1_000, max: 12_000 } as const;
+const AWAY_MS = [
+  // Longer than a session lasts, or not.
+  { min: 1_000, max: 8_000 },
+  // Longer than anybody may wait, so others have to take over; long enough for an OSD to be marked out, or not.
+  { min: 15_000, max: 35_000 },
+] as const;
 const PAUSE_MS = { min: 500, max: 5_000 } as const;
 const ALONE_SHARE = 0.75;
 /** With three copies, so many OSDs let one go. */
@@ -43,7 +47,11 @@ export interface Step {
 
 type Draw = (prng: Prng, ground: Ground) => Fault;
 
-const awayMs = (prng: Prng): number => randomBetween(prng, AWAY_MS.min, AWAY_MS.max);
+function awayMs(prng: Prng): number {
+  const { min, max } = randomPick(prng, AWAY_MS);
+  return randomBetween(prng, min, max);
+}
+
 const anyOf = (prng: Prng, name: string, count: number): string =>
   `${name}.${randomBetween(prng, 1, count)}`;
 const anyOsd = (prng: Prng, { osds }: Ground): string => `osd.${randomPick(prng, osds)}`;

@@ -88,7 +88,7 @@ function startOf(kind: string, x: number): number {
 function faultBar({ kind, text, note, isAlone, ...span }: ReportedFault, xOf: Scale, y: number) {
   const { startMs, endMs } = span;
   const x = xOf(startMs);
-  const about = [text, note, isAlone ? "" : "with others", `at ${clockOf(startMs)}`];
+  const about = [text, note, isAlone ? "" : "on top of another", `at ${clockOf(startMs)}`];
   const title = about.filter((part) => part !== undefined && part !== "").join("; ");
   const bar = `<rect class="fault ${toneOf(kind)}" x="${fixed(x)}" y="${y + 12}" width="${widthOf(xOf, startMs, endMs)}" height="3.5" rx="1"><title>${escapeHtml(title)}</title></rect>`;
   return label(startOf(kind, x), y + 9.5, escapeHtml(kind), "start", "name") + bar;
