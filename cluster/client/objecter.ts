@@ -11,6 +11,7 @@
 import { assert } from "../base/assert.ts";
 import { ClusterError, type ClusterErrorCode, isClusterError } from "../base/error.ts";
 import type { OsdId } from "../base/ids.ts";
+import { TransientMap } from "../base/transient-map.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import type { ClientMessage, Operate, StepResult } from "../message/osd-op.ts";
 import { Operation, type OsdWindow, type PgQueue, type Request } from "./pg-queue.ts";
@@ -45,7 +46,7 @@ export type Send = (osd: OsdId, message: Operate, operation: Operation) => void;
 export class Objecter {
   readonly #send: Send;
   /** Without an answer, by number. */
-  readonly #operations = new Map<number, Operation>();
+  readonly #operations = new TransientMap<number, Operation>();
   readonly #queues = new PgQueues((window) => this.#awake.add(window));
   readonly #awake = new Set<OsdWindow>();
   readonly #resting = new Set<PgQueue>();

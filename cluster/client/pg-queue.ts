@@ -5,6 +5,7 @@
  */
 import { assert } from "../base/assert.ts";
 import type { OsdId, PoolId } from "../base/ids.ts";
+import { TransientMap } from "../base/transient-map.ts";
 import type { PgId } from "../map/pg-id.ts";
 import type { PgSituation } from "../map/pg-interval.ts";
 import type { ObjectVersion } from "../message/object-version.ts";
@@ -128,7 +129,7 @@ export class PgQueue {
    * Nothing is on its way except while it flows.
    */
   #pace: "flowing" | "resting" | "halted";
-  readonly #sent = new Set<Operation>();
+  readonly #sent = new TransientMap<number, Operation>();
   #unsent: Operation[] = [];
 
   constructor({ pg, situation, window, trouble }: PgQueueOptions) {
@@ -159,7 +160,7 @@ export class PgQueue {
   }
 
   isSent(operation: Operation): boolean {
-    return this.#sent.has(operation);
+    return this.#sent.has(operation.number);
   }
 
   push(operation: Operation): void {
@@ -176,12 +177,12 @@ export class PgQueue {
   /** For the window, which counts it. */
   takeNext(): void {
     const operation = this.#unsent.shift();
-    if (operation !== undefined) this.#sent.add(operation);
+    if (operation !== undefined) this.#sent.set(operation.number, operation);
   }
 
   /** It needs no answer any more. */
   remove(operation: Operation): void {
-    if (this.#sent.delete(operation)) {
+    if (this.#sent.delete(operation.number)) {
       this.window?.release(operation);
     } else {
       const index = this.#unsent.indexOf(operation);
@@ -195,8 +196,8 @@ export class PgQueue {
   pause(until: "tick" | "map", trouble: string): void {
     this.#trouble = trouble;
     this.#pace = until === "tick" ? "resting" : "halted";
-    for (const operation of this.#sent) this.window?.release(operation);
-    this.#unsent = [...this.#sent, ...this.#unsent];
+    for (const operation of this.#sent.values()) this.window?.release(operation);
+    this.#unsent = [...this.#sent.values(), ...this.#unsent];
     this.#sent.clear();
     this.#announce();
   }

@@ -1,6 +1,7 @@
 /** The requests of one connection that wait for an answer. Each settles exactly once. */
 import type { Clock, Timer } from "../base/clock.ts";
 import { ClusterError } from "../base/error.ts";
+import { TransientMap } from "../base/transient-map.ts";
 import type { Received } from "./transport.ts";
 
 const CORRELATION_MAX = 0xffff_ffff;
@@ -22,7 +23,7 @@ export class RequestTable<Message> {
   readonly #emptied: () => void;
   /** After it the numbers start over. */
   readonly #correlationMax: number;
-  readonly #waiting = new Map<number, Waiting<Message>>();
+  readonly #waiting = new TransientMap<number, Waiting<Message>>();
   /** 0 stands for "no answer wanted" on the wire. */
   #lastCorrelation = 0;
 
