@@ -158,10 +158,6 @@ export function record<const F extends Fields>(fields: F): Codec<RecordOf<F>> {
   const names = Object.keys(fields);
   const codecs = Object.values(fields);
   for (const name of names) assert(/^[a-z]\w*$/i.test(name), `${name} is no name for a field`);
-  // Every decoded record starts as a copy of this one, so all have one hidden class from the start.
-  const blank: Readonly<Record<string, unknown>> = Object.fromEntries(
-    names.map((name) => [name, undefined]),
-  );
   return {
     encode(out, value) {
       const values: Readonly<Record<string, unknown>> = value;
@@ -170,7 +166,7 @@ export function record<const F extends Fields>(fields: F): Codec<RecordOf<F>> {
       }
     },
     decode(input) {
-      const value = { ...blank };
+      const value: Record<string, unknown> = {};
       let index = 0;
       try {
         for (; index < codecs.length; index++) {

@@ -37,7 +37,7 @@ export async function findObject(
   place: ObjectPlace,
   action: S3Action,
 ): Promise<FoundObject> {
-  const { bucket, key } = place;
+  const { bucket, key, versionId } = place;
   const found = await lookUp(place).catch((error: unknown) => {
     if (!isRefused(error, "NO_KEY", "NO_VERSION")) throw error;
     return undefined;
@@ -49,7 +49,9 @@ export async function findObject(
   const { version, isCurrent, stored } = found;
   const { about, acl, tags } = stored.details;
   const object: FoundObject = {
-    ...place,
+    bucket,
+    key,
+    versionId,
     version,
     isCurrent,
     about: decode(objectAbout, about),

@@ -20,11 +20,11 @@ export async function getObject(call: Call): Promise<Answer> {
   const { object, answer, range } = await headed(call);
   const length = range.last + 1 - range.first;
   if (object.data.type === "inline") {
-    return { ...answer, body: object.data.bytes.subarray(range.first, range.last + 1) };
+    return { body: object.data.bytes.subarray(range.first, range.last + 1), ...answer };
   }
   const { stripes, readers } = call.gateway;
   const bytes = { offset: range.first, length };
-  return { ...answer, body: readers.held(readStripes(stripes, object.data.segments, bytes)) };
+  return { body: readers.held(readStripes(stripes, object.data.segments, bytes)), ...answer };
 }
 
 export async function headObject(call: Call): Promise<Answer> {
@@ -41,8 +41,7 @@ async function found(call: Call): Promise<FoundObject> {
 
 interface Headed {
   readonly object: FoundObject;
-  /** All but the body. */
-  readonly answer: Answer;
+  readonly answer: Omit<Answer, "body">;
   readonly range: ByteRange;
 }
 
@@ -51,7 +50,7 @@ async function headed(call: Call): Promise<Headed> {
   const object = await found(call);
   const { shown, modifiedMs } = object.version;
   const validators = { etag: shown.etag, modifiedMs };
-  checkReadConditions(headers, { ...validators, nowMs: call.options.nowMs });
+  checkReadConditions(headers, { nowMs: call.options.nowMs, ...validators });
   const part = partOf(call, object);
   const asked = holdsIfRange(headers, validators) ? rangeHeader(call) : undefined;
   const range = part?.range ?? readRange(asked, shown.size);
@@ -60,6 +59,7 @@ async function headed(call: Call): Promise<Headed> {
   const isWhole = first === 0 && last === shown.size - 1;
   const { checksum } = object.about;
   const about: Headers = {
+    "accept-ranges": "bytes",
     ...returnedHeaders(Object.fromEntries(object.about.headers), {
       query: call.query,
       isAnonymous: call.options.user === undefined,
@@ -87,7 +87,6 @@ function objectHeaders(object: FoundObject): Headers {
   return {
     etag: quoted(shown.etag),
     "last-modified": httpTime(modifiedMs),
-    "accept-ranges": "bytes",
     ...versionHeader(bucket, version),
     ...(shown.storageClass === STANDARD ? {} : { "x-amz-storage-class": shown.storageClass }),
     ...(tags.length === 0 ? {} : { "x-amz-tagging-count": String(tags.length) }),

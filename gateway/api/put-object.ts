@@ -47,7 +47,7 @@ export async function putObject(call: Call): Promise<Answer> {
   const about = { headers: wanted.headers, checksum };
   const made = await commit(
     { gateway, bucket, key },
-    { ...wanted, about, size, etag, data, condition },
+    { about, size, etag, data, condition, ...wanted },
   );
   return {
     status: 200,
@@ -93,7 +93,7 @@ export interface NewVersion extends Pick<WantedObject, "acl" | "tags" | "storage
 /** Makes it the current version. */
 export async function commit({ gateway, bucket, key }: StoredPlace, version: NewVersion) {
   const { data, condition } = version;
-  const input = { ...storedVersion(version), data, condition: asIndexCondition(condition) };
+  const input = { data, condition: asIndexCondition(condition), ...storedVersion(version) };
   const made = await bucket.index.atKey(indexClass.put, key, input).catch((error: unknown) => {
     throw writeRefusal(error, key);
   });

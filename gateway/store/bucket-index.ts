@@ -55,7 +55,7 @@ export class BucketIndex {
   ): Promise<Output> {
     const { bucket } = this.#place;
     // Nothing but these two was left out.
-    const input = { ...rest, bucket, key } as unknown as Input;
+    const input = { bucket, key, ...rest } as unknown as Input;
     return this.at(method, positionOfKey(key), input);
   }
 

@@ -73,7 +73,7 @@ export class ClientOperations {
     const isMutation = host.planner.isMutation(operation.steps);
     const waiting = locks.acquire(operation.object, isMutation);
     if (waiting !== undefined) await waiting;
-    const turn = new Turn(this.#parts, { ...asked, isMutation });
+    const turn = new Turn(this.#parts, { isMutation, ...asked });
     let isHeld = true;
     const release = (): void => {
       if (isHeld) locks.release(operation.object);

@@ -45,7 +45,8 @@ function tagged(tag: number, bytes: Uint8Array): Uint8Array {
 /** The extent that a row names; undefined if it has its value itself. */
 export function extentOf(stored: Uint8Array): Extent | undefined {
   if (stored[0] === INLINE) return undefined;
-  return { ...decode(named, stored.subarray(1)), bytes: undefined, patching: undefined };
+  const { number, checksum } = decode(named, stored.subarray(1));
+  return { number, checksum, bytes: undefined, patching: undefined };
 }
 
 export class RowValues {
