@@ -1,7 +1,7 @@
 /** Where the cluster of this machine is: what `kelp up` keeps in its data directory, and how other commands find it there. */
 import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync } from "node:fs";
 import { mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
-import { join, resolve } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { EXIT_CODE } from "../exit-code.ts";
 import { CommandError } from "../failure.ts";
@@ -29,6 +29,9 @@ export const DIRECTORY_HELP = `of a cluster that kelp up started (${DIRECTORY_VA
 export const DETACHED_LOG = "up.log";
 const DETACHED_LOGS: readonly string[] = [DETACHED_LOG, `${DETACHED_LOG}.1`];
 
+/** Every cluster has it, and before it has a layout. */
+const FIRST_MONITOR = "mon.1";
+
 const LOOK_MS = 1_000;
 
 const OWNER_ONLY = { directory: 0o700, file: 0o600 } as const;
@@ -40,9 +43,15 @@ export function directoryOf(dir: string | undefined): string {
   return resolve(dir ?? (process.env[DIRECTORY_VARIABLE] || DIRECTORY));
 }
 
-/** Also one that nobody can read. */
+/** Also one that nobody can read. Throws if the file that would say so is somebody else's. */
 export function hasCluster(directory: string): boolean {
-  return existsSync(layoutPath(directory));
+  if (hasSecondMark(directory)) return existsSync(layoutPath(directory));
+  return readLayout(directory) !== undefined;
+}
+
+/** Other programs have a cluster.json, too, and a key and a log beside it. */
+function hasSecondMark(directory: string): boolean {
+  return existsSync(join(directory, FIRST_MONITOR, "zoo.cfg"));
 }
 
 /** Calls it when the directory is gone from where it was: no command finds a cluster that goes on without it. */
@@ -80,7 +89,9 @@ export function readLayout(directory: string): Layout | undefined {
   }
   const layout = parseLayout(text);
   if (layout !== undefined) return layout;
-  const what = `${path} is of another version of Kelp, or damaged; kelp up --fresh begins anew`;
+  const what = hasSecondMark(directory)
+    ? `${path} is of another version of Kelp, or damaged; kelp up --fresh begins anew`
+    : `${path} is not Kelp's; name another directory`;
   throw new ClusterError("CONFIG_INVALID", what);
 }
 
@@ -165,9 +176,9 @@ export async function createDirectory(directory: string): Promise<void> {
 /** All that a cluster has left there, and nothing else. */
 export async function emptyDirectory(directory: string): Promise<void> {
   const names = (await readdir(directory)).filter(isOwn);
-  const isMark = (name: string): boolean => join(directory, name) === layoutPath(directory);
+  const marks = [FIRST_MONITOR, basename(layoutPath(directory))];
   // What says that a cluster is there goes last: an attempt that was cut short can be made again.
-  for (const name of [...names.filter((each) => !isMark(each)), ...names.filter(isMark)]) {
+  for (const name of names.sort((left, right) => marks.indexOf(left) - marks.indexOf(right))) {
     await rm(join(directory, name), { recursive: true });
   }
 }

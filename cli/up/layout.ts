@@ -148,7 +148,7 @@ export function formatLayout(layout: Layout): string {
 export function parseLayout(text: string): Layout | undefined {
   try {
     const layout = JSON.parse(text);
-    return layout?.format === FORMAT ? layout : undefined;
+    return layout?.format === FORMAT && Array.isArray(layout.osds) ? layout : undefined;
   } catch {
     return undefined;
   }

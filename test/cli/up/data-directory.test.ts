@@ -54,6 +54,7 @@ test("whoever runs a cluster hears that its directory is gone, also if there is 
 });
 
 test("one that cannot be read is no empty directory", async () => {
+  await writeLayout(directory, newLayout("x", {}));
   await writeFile(join(directory, "cluster.json"), "{");
   expect(() => readLayout(directory)).toThrow(/of another version.*--fresh/);
 });

@@ -113,3 +113,16 @@ test("too little memory is refused with the least that works, before anything is
   }
   expect(await settle(directory, {}, tell)).toEqual(layout);
 });
+
+test.each(["{", '{"nodes":3}', '{"format":1}'])(
+  "somebody else's cluster.json with %s is no reason to delete, or to advise it",
+  async (text) => {
+    const names = ["cluster.json", "key", "log"];
+    for (const name of names) await writeFile(join(directory, name), text);
+    for (const fresh of [{ fresh: true } as const, {}]) {
+      const settling = settle(directory, { port: 0, ...fresh }, tell);
+      await expect(settling).rejects.toThrow(/is not Kelp's; name another directory$/);
+    }
+    for (const name of names) expect(await readFile(join(directory, name), "utf8")).toBe(text);
+  },
+);
