@@ -50,7 +50,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
   const daemons = new LocalDaemons(place);
   let stopped: Promise<void> | undefined;
   const stop = (): Promise<void> => {
-    stopped ??= daemons.stop();
+    stopped ??= daemons.stop().finally(place.release);
     return stopped;
   };
   try {

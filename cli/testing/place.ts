@@ -9,6 +9,7 @@ import { type MonitorConfig, readMonitorConfig } from "../../monitor/monitor-pro
 import { memberOf, parseZooCfg } from "../../monitor/zookeeper/zoo-cfg.ts";
 import { memoryDisk } from "../../osd/memory-disk.ts";
 import { directoryDisk, type OsdDisk } from "../../osd/osd-disk.ts";
+import { claim } from "../up/claim.ts";
 import { zooCfg } from "../up/daemons.ts";
 import { freePorts } from "../up/free-ports.ts";
 import { addressOf, HOST, keyPath, type Layout, monitorIds, newLayout } from "../up/layout.ts";
@@ -34,6 +35,8 @@ export interface Place {
   /** Where S3 is served. */
   readonly listen: string;
   readonly diskOf: (osd: string) => OsdDisk;
+  /** Lets others have its directory. */
+  readonly release?: () => void;
 }
 
 export async function memoryPlace({ osds = OSDS, monitors = 1 }: Counts): Promise<Place> {
@@ -68,13 +71,28 @@ async function ensemble(layout: Layout): Promise<MonitorConfig[]> {
 
 /** What is there goes on, with as many of each as it has. */
 export async function directoryPlace(path: string, counts: Counts): Promise<Place> {
-  const directory = resolve(path);
+  const claimed = new AbortController();
+  const release = (): void => claimed.abort();
+  try {
+    return { ...(await claimedPlace(resolve(path), counts, claimed.signal)), release };
+  } catch (error) {
+    release();
+    throw error;
+  }
+}
+
+async function claimedPlace(directory: string, counts: Counts, until: AbortSignal): Promise<Place> {
   // Reads more code than clusters in memory need.
   const { settle } = await import("../up/settle.ts");
   const { hasCluster } = await import("../up/data-directory.ts");
   const usual = hasCluster(directory) ? {} : { osds: OSDS, monitors: 1 };
   const { osds = usual.osds, monitors = usual.monitors } = counts;
-  const layout = await settle(directory, { osds, monitors, port: 0 }, () => {});
+  const layout = await settle(
+    directory,
+    { osds, monitors, port: 0 },
+    () => {},
+    () => claim(directory, until),
+  );
   const configs = monitorIds(layout).map((id) =>
     readMonitorConfig(join(directory, `mon.${id}`, "zoo.cfg")),
   );

@@ -81,7 +81,8 @@ export async function runningAgent(directory: string): Promise<RunningAgent | un
 }
 
 export function busy(directory: string): CommandError {
-  const what = `the cluster in ${directory} has a kelp up that does not answer`;
-  const hint = "it starts or ends just now: try again soon; one stopped by Ctrl-Z goes on with fg";
+  const what = `the cluster in ${directory} is run by startCluster, or by a kelp up that does not answer`;
+  const hint =
+    "if it starts or ends just now, try again soon; one stopped by Ctrl-Z goes on with fg";
   return new CommandError(EXIT_CODE.noAnswer, `${what}\n  ${hint}`);
 }

@@ -2,18 +2,27 @@
  * Whether a process runs the cluster of a directory. The kernel knows that as long as the process is there: also while it ends, is
  * stopped by Ctrl-Z, or has no time to answer. Two on the same data would each start daemons, and only one of them could be found.
  */
+import { closeSync, openSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { connect, createServer } from "node:net";
 
-/** For as long as this process lives. False if another one has it. */
-export async function claim(directory: string): Promise<boolean> {
+/** For as long as this process lives, or until the signal. False if another one has it. */
+export async function claim(directory: string, signal?: AbortSignal): Promise<boolean> {
   const name = await nameOf(directory);
   const server = createServer((socket) => socket.destroy()).unref();
-  return await new Promise((resolve) => {
+  const isOurs = await new Promise<boolean>((resolve) => {
     // Systems without such names give another error, and there nobody is kept away.
     server.once("error", ({ code }: NodeJS.ErrnoException) => resolve(code !== "EADDRINUSE"));
     server.listen(name, () => resolve(true));
   });
+  if (!isOurs) return false;
+  // Else a directory made after this one is deleted may get its number, and would seem to be taken.
+  const handle = openSync(directory, "r");
+  signal?.addEventListener("abort", () => {
+    server.close();
+    closeSync(handle);
+  });
+  return true;
 }
 
 export async function isClaimed(directory: string): Promise<boolean> {

@@ -1,5 +1,5 @@
 import { execFile } from "node:child_process";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -12,6 +12,9 @@ import {
 } from "@aws-sdk/client-s3";
 import { afterEach, expect, test } from "vitest";
 import { type Cluster, type ClusterOptions, startCluster } from "../../../cli/testing/index.ts";
+import { claim, isClaimed } from "../../../cli/up/claim.ts";
+import { readLayout } from "../../../cli/up/data-directory.ts";
+import { settle } from "../../../cli/up/settle.ts";
 import { askWord } from "../../../cluster/coordination/ask-word.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { tcpNetwork } from "../../../cluster/runtime/tcp.ts";
@@ -64,6 +67,26 @@ test("what was in a directory is there at the next start, and nothing else is an
   const { Body } = await clientOf(next).send(new GetObjectCommand({ Bucket, Key: "key" }));
   expect(await Body?.transformToString()).toBe("kept");
   expect(next.accessKey).toBe(first.accessKey);
+});
+
+test("nobody else has its directory until it is stopped", async () => {
+  const directory = await mkdtemp(join(tmpdir(), "kelp-testing-"));
+  closing.push(() => rm(directory, { recursive: true }));
+  const cluster = await start({ directory, osds: 1 });
+  const layout = readLayout(directory);
+  await expect(start({ directory })).rejects.toThrow(/startCluster/);
+  await expect(settle(directory, { fresh: true }, () => {}, claim)).rejects.toThrow(/startCluster/);
+  expect(readLayout(directory)).toEqual(layout);
+  await cluster.stop();
+  expect(await isClaimed(directory)).toBe(false);
+});
+
+test("a start that fails leaves its directory free", async () => {
+  const directory = await mkdtemp(join(tmpdir(), "kelp-testing-"));
+  closing.push(() => rm(directory, { recursive: true }));
+  await writeFile(join(directory, "key"), "none");
+  await expect(start({ directory })).rejects.toThrow(/key/);
+  expect(await isClaimed(directory)).toBe(false);
 });
 
 test("three monitors agree, and serve together", async () => {

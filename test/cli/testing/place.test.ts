@@ -16,8 +16,12 @@ test("a directory is one of kelp up, where other commands find the cluster", asy
   const directory = await mkdtemp(join(tmpdir(), "kelp-place-"));
   try {
     const first = await directoryPlace(directory, { osds: 2 });
+    first.release?.();
     const next = await directoryPlace(directory, { osds: 3 });
-    expect((await directoryPlace(directory, {})).layout.osds).toEqual(next.layout.osds);
+    next.release?.();
+    const last = await directoryPlace(directory, {});
+    last.release?.();
+    expect(last.layout.osds).toEqual(next.layout.osds);
     expect([next.layout.id, next.key]).toEqual([first.layout.id, first.key]);
     expect(next.layout.osds.map(({ host }) => host)).toEqual(["h0", "h1", "h0"]);
     const clients = next.monitors.map(({ config }) => config.member.client);
