@@ -116,6 +116,7 @@ async function start(
     balance: (map, { misplacedRatioMax }) => pool.run(balanceTask(map, misplacedRatioMax)),
     onLeading: (isLeading) => {
       quorum?.stop();
+      if (isLeading) controller.submit({ type: "monitorsAsked" });
       quorum = isLeading ? watchQuorum() : undefined;
     },
     fail,

@@ -9,6 +9,7 @@
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
+import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
 import { balanceEdit } from "./command/balance-edit.ts";
 import type { ControllerSettings } from "./controller-settings.ts";
@@ -45,6 +46,15 @@ import { RecentRequests } from "./recent-requests.ts";
 /** Of epochs of this term, so that what was just done can be undone. */
 const INVERSES_MAX = 1_000;
 
+/** Their answers say whether a monitor is down. */
+const HEALTH_QUESTIONS: readonly ControllerMessage["type"][] = [
+  "askStatus",
+  "askHealth",
+  "askQuorum",
+  "mute",
+  "unmute",
+];
+
 export function createController(options: {
   readonly name: PeerName;
   readonly clusterId: string;
@@ -53,7 +63,7 @@ export function createController(options: {
   readonly rules?: ControllerRules;
 }): ControllerState {
   const { rules = ALL_RULES, ...given } = options;
-  return { ...given, rules, monitors: [], term: undefined, out: [] };
+  return { ...given, rules, monitors: [], isAwaitingMonitors: false, term: undefined, out: [] };
 }
 
 export function stepController(
@@ -78,8 +88,11 @@ export function stepController(
       state.settings = event.settings;
       if (state.term !== undefined) state.term.membership.options = event.settings;
       break;
+    case "monitorsAsked":
+      state.isAwaitingMonitors = true;
+      break;
     case "monitorsSeen":
-      state.monitors = event.monitors;
+      monitorsSeen(state, event, nowMs);
       break;
     case "wallClock":
       state.wallOffsetMs = event.offsetMs;
@@ -144,6 +157,7 @@ function elected(
     triedBase: undefined,
     mutes,
     health: NO_HEALTH,
+    healthQuestions: [],
     oldest,
     isTrimming: false,
     isBalancing: false,
@@ -166,10 +180,24 @@ function deposed(state: ControllerState): void {
   state.monitors = [];
   if (term === undefined) return;
   state.term = undefined;
-  const calls = [...abandon(term.drafting), ...[...term.boots.values()].map(({ call }) => call)];
+  const waiting = [...term.boots.values(), ...term.healthQuestions];
+  const calls = [...abandon(term.drafting), ...waiting.map(({ call }) => call)];
   for (const call of calls) {
     state.out.push({ type: "answer", call, message: { type: "notController" } });
   }
+}
+
+function monitorsSeen(
+  state: ControllerState,
+  { monitors }: ControllerEvent & { type: "monitorsSeen" },
+  nowMs: number,
+): void {
+  const { term, isAwaitingMonitors: isFirst } = state;
+  state.monitors = monitors;
+  state.isAwaitingMonitors = false;
+  if (term === undefined || !isFirst) return;
+  healthRound(state, term, pgSummary(term.pgs, term.drafting.published), nowMs);
+  for (const question of term.healthQuestions.splice(0)) asked(state, question, nowMs);
 }
 
 function asked(
@@ -183,6 +211,10 @@ function asked(
     return;
   }
   const question = { from, message, call };
+  if (state.isAwaitingMonitors && HEALTH_QUESTIONS.includes(message.type)) {
+    term.healthQuestions.push({ type: "asked", ...question });
+    return;
+  }
   if (askedByOsd(state, term, question, nowMs)) return;
   if (askedByOperator(state, term, question, nowMs)) return;
   const why = `a controller does not answer ${message.type}`;

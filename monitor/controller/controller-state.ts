@@ -66,6 +66,8 @@ export type ControllerEvent =
       readonly call: number;
     }
   | { readonly type: "settingsChanged"; readonly settings: ControllerSettings }
+  /** Before `elected`, by a shell that looks at them: health is not known until `monitorsSeen`. */
+  | { readonly type: "monitorsAsked" }
   | { readonly type: "monitorsSeen"; readonly monitors: readonly MonitorRow[] }
   | { readonly type: "wallClock"; readonly offsetMs: number }
   | Exclude<TermEvent, Tick>;
@@ -144,6 +146,8 @@ export interface Term {
   triedBase: OsdMap | undefined;
   mutes: readonly Mute[];
   health: HealthReport;
+  /** They wait until the monitors are seen. The shell refuses more calls than CALLS_MAX. */
+  readonly healthQuestions: (ControllerEvent & { readonly type: "asked" })[];
   oldest: Epoch;
   isTrimming: boolean;
   isBalancing: boolean;
@@ -160,6 +164,8 @@ export interface ControllerState {
   readonly rules: ControllerRules;
   settings: ControllerSettings;
   monitors: readonly MonitorRow[];
+  /** The first look at them is under way, which takes longest when one of them hangs. */
+  isAwaitingMonitors: boolean;
   /** Wall clock minus monotonic clock. */
   wallOffsetMs: number;
   term: Term | undefined;

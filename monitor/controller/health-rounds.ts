@@ -23,6 +23,8 @@ export function healthRound(
   summary: PgSummary,
   nowMs: number,
 ): void {
+  // To have seen no monitor would read as none being down, and end a mute of that.
+  if (state.isAwaitingMonitors) return;
   const now = healthChecks(inputOf(state, term, summary, nowMs));
   const checks = countIn(summary, "peering") > 0 ? withCopiesOf(now, term.health) : now;
   const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));

@@ -111,3 +111,52 @@ test("a mute that is not sticky ends with its check, and that is stored", () => 
   expect(desk.map.osds.get(osdId(3))?.up).toBe(true);
   expect(desk.wanted("storeMutes").map(({ mutes }) => mutes.length)).toEqual([1, 0]);
 });
+
+describe("until a new controller has seen the monitors", () => {
+  const monitors = ["a", "b", "c"].map((name) => ({
+    name,
+    isInQuorum: name !== "a",
+    isLeader: name === "b",
+  }));
+  const mute = {
+    code: "MON_DOWN",
+    untilWallMs: undefined,
+    isSticky: false,
+    count: 1,
+    severity: "HEALTH_WARN",
+  } as const;
+
+  function looking(): ControllerDesk {
+    const desk = new ControllerDesk();
+    desk.step({ type: "deposed" });
+    desk.effects.length = 0;
+    desk.step({ type: "monitorsAsked" });
+    desk.elect({ mutes: [mute] });
+    return desk;
+  }
+
+  test("it says nothing of health, and ends no mute", () => {
+    const desk = looking();
+    const call = desk.ask("client.1", { type: "askHealth" });
+    desk.pass(1_500);
+    expect([desk.answerTo(call), desk.events]).toEqual([undefined, []]);
+    desk.step({ type: "monitorsSeen", monitors });
+    expect(desk.answerTo(call)).toEqual({ type: "health", health: desk.term.health });
+    expect(desk.events).toEqual([expect.stringMatching(/leads; .*MON_DOWN/)]);
+    expect(desk.term.mutes).toEqual([mute]);
+  });
+
+  test("it changes the map all the same", () => {
+    const desk = looking();
+    const call = desk.down(3);
+    desk.settle();
+    expect(desk.answerTo(call)?.type).toBe("commandDone");
+  });
+
+  test("whoever waits is sent to the next one if the term ends", () => {
+    const desk = looking();
+    const call = desk.ask("client.1", { type: "askStatus" });
+    desk.step({ type: "deposed" });
+    expect(desk.answerTo(call)?.type).toBe("notController");
+  });
+});
