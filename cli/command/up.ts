@@ -24,7 +24,7 @@ import {
   readLayout,
 } from "../up/data-directory.ts";
 import { report, startDetached } from "../up/detached.ts";
-import { HOST, hostCount, keyPath, type Layout, S3_PORT } from "../up/layout.ts";
+import { HOST, hostCount, keyPath, type Layout, layoutPath, S3_PORT } from "../up/layout.ts";
 import { LocalCluster } from "../up/local-cluster.ts";
 import { type Ready, readyLines, shellWord } from "../up/ready-report.ts";
 import { type Settling, settle } from "../up/settle.ts";
@@ -113,7 +113,7 @@ async function run(directory: string, flags: Flags): Promise<Ready | undefined> 
     if (!isReady) end();
   });
   onceGone(directory, () => {
-    const what = `${directory} is gone, and the cluster in it has ended`;
+    const what = `${layoutPath(directory)} is gone, and its cluster has ended`;
     fail(new CommandError(EXIT_CODE.failure, what));
   });
   tell(`starts ${describe(layout)} in ${shown(directory)}`);

@@ -54,7 +54,7 @@ function hasSecondMark(directory: string): boolean {
   return existsSync(join(directory, FIRST_MONITOR, "zoo.cfg"));
 }
 
-/** Calls it when the directory is gone from where it was: no command finds a cluster that goes on without it. */
+/** Calls it when the directory is gone from where it was, or its layout: no command finds a cluster that goes on without them. */
 export function onceGone(directory: string, callback: () => void): void {
   // As long as it is open, no other directory has its number.
   const handle = openSync(directory, "r");
@@ -70,6 +70,7 @@ export function onceGone(directory: string, callback: () => void): void {
 /** Also if a file system that hangs or fails cannot say so. */
 function isAt(directory: string, ino: bigint): boolean {
   try {
+    if (statSync(layoutPath(directory), { throwIfNoEntry: false }) === undefined) return false;
     return statSync(directory, { bigint: true, throwIfNoEntry: false })?.ino === ino;
   } catch {
     return true;

@@ -46,11 +46,19 @@ test("a layout is found again, with what monitors read", async () => {
 
 test("whoever runs a cluster hears that its directory is gone, also if there is another one", async () => {
   const own = join(directory, "own");
-  await mkdir(own);
+  await writeLayout(own, newLayout("x", {}));
   const deleted = new Promise<void>((resolve) => onceGone(own, resolve));
   await rm(own, { recursive: true });
-  await mkdir(own);
+  await writeLayout(own, newLayout("y", {}));
   await deleted;
+});
+
+test("and that all in it is gone", async () => {
+  await writeLayout(directory, newLayout("x", {}));
+  const gone = vi.fn();
+  onceGone(directory, gone);
+  await emptyDirectory(directory);
+  await vi.waitFor(() => expect(gone).toHaveBeenCalledOnce(), { timeout: 5_000 });
 });
 
 test("one that cannot be read is no empty directory", async () => {
