@@ -24,7 +24,7 @@ process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (error.code !== "EPIPE") throw error;
 });
 
-// And where nobody reads what went wrong, nobody can be told that either: kelp up goes on behind a terminal that is gone.
+// And where nobody reads what went wrong, nobody can be told that either: kelp up has to end in order behind a terminal that is gone.
 process.stderr.on("error", () => {});
 
 process.once("uncaughtException", (error) => {

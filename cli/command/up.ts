@@ -1,4 +1,5 @@
 /** `kelp up`: a whole cluster on this machine, with one command. */
+import { closeSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -108,6 +109,10 @@ async function run(directory: string, flags: Flags): Promise<Ready | undefined> 
     await Promise.race([agent.close().then(() => cluster.close()), delay(GOODBYE_MS_MAX)]);
   };
   shutdown.register({ name: "agent", phase: "stop accepting", close: sayGoodbye });
+  onceHungUp(() => {
+    // After Ctrl-C it would count as a second one.
+    if (!isEnding) end();
+  });
   // Whoever waits for a detached cluster may give up before it is ready.
   onceOrphaned(() => {
     if (!isReady) end();
@@ -139,6 +144,19 @@ function tell(text: string): void {
 /** In order, as Ctrl-C does. */
 function end(): void {
   process.kill(process.pid, "SIGTERM");
+}
+
+/** When the terminal is closed. A detached cluster has none, and what nohup does Node undoes at its start. */
+function onceHungUp(callback: () => void): void {
+  // The shell and the kernel may each say so.
+  process.on("SIGHUP", () => {});
+  process.once("SIGHUP", () => {
+    // At its exit Node resets a terminal that is still open, and crashes if that is gone.
+    process.once("exit", () => {
+      for (const handle of [0, 1, 2]) closeSync(handle);
+    });
+    callback();
+  });
 }
 
 /** The daemons end with this process. */

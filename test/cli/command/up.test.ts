@@ -132,3 +132,17 @@ test("what was stored is there after kelp down and another kelp up", async () =>
     await kelp("down");
   }
 }, 60_000);
+
+test("a terminal that is closed ends it in order, however often that is said", async () => {
+  const small = ["--port", "0", "--monitors", "1", "--osds", "1"];
+  const up = new Daemon(KELP_SCRIPT, ["up", "--json", ...small, "--dir", directory]);
+  try {
+    await up.line(/^\{/);
+  } finally {
+    const again = setInterval(() => void up.end("SIGHUP"), 10);
+    await up.end("SIGHUP");
+    clearInterval(again);
+  }
+  expect(up.exitCode).toBe(0);
+  expect(await processes()).toEqual([]);
+}, 60_000);
