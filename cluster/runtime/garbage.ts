@@ -28,6 +28,8 @@ interface GcEntry extends PerformanceEntry {
 
 /** For a process whose work is to move objects. */
 export function setGarbageLimit(aim = USUAL_HEAP): void {
+  // Buffers that are freed at once make room for the next ones. Left to another thread, that comes from the system anew, page by page.
+  setFlagsFromString("--no-concurrent-array-buffer-sweeping");
   const limit = new GarbageLimit(aim);
   const observer = new PerformanceObserver((list) => {
     const kinds = list.getEntries().map((entry) => (entry as GcEntry).detail.kind);
