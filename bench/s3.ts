@@ -108,10 +108,11 @@ async function measure({ steps, peer, scale, progress }: Request): Promise<[Step
   const kelp = await startS3Cluster(3, pgNum);
   try {
     const ours = await Load.start(kelp, filledCount);
-    const theirs = peer && (await Load.start(peer, filledCount));
     const [first] = steps;
     progress("warms up");
     if (first !== undefined) await ours.run(first, compileMs);
+    // Not before: a server may close connections on which nothing comes for so long.
+    const theirs = peer && (await Load.start(peer, filledCount));
     const measured: [Step, Turns][] = [];
     for (const step of steps) {
       progress(`${step.what}, warms up`);
