@@ -203,7 +203,12 @@ async function idleCost(kelp: Kelp, { calmMs, idleMs }: Sizes): Promise<Measurem
   const idle = await coresFor(idleMs);
   const memory = pids.reduce((sum, pid) => sum + proportionalMiB(pid), 0);
   return [
-    { what: "processor, idle, in the first 5 min", value: calming, unit: "cores" },
+    {
+      what: "processor, idle, in the first 5 min",
+      value: calming,
+      unit: "cores",
+      atMost: IDLE_CORES_MAX,
+    },
     { what: "processor, idle, after that", value: idle, unit: "cores", atMost: IDLE_CORES_MAX },
     { what: "memory, idle", value: memory, unit: "MiB", atMost: MEMORY_MIB_MAX },
   ];
