@@ -57,6 +57,12 @@ test("a client that never hears anything again waits until the end", () => {
   expect(waits(acts, "s3")).toContainEqual({ startMs: 0, endMs: 900 });
 });
 
+test("nobody waits for a write while everything is read once more", () => {
+  const acts = actsOf(["a", 0, 100, false], ["a", 200, 900, true]);
+  const audit = acts.map((act): Act => ({ ...act, manner: "audit" }));
+  expect(waits(audit, "s3")).toEqual([]);
+});
+
 test("a wait counts from one fault to the next", () => {
   const spans = [
     { startMs: 90, endMs: 400 },

@@ -15,6 +15,8 @@ export function waits(acts: readonly Act[], store: StoreName): Span[] {
   const spans: Span[] = [];
   let endMs = 0;
   for (const act of acts) {
+    // From then on nobody wants to write.
+    if (act.manner === "audit") break;
     endMs = Math.max(endMs, act.returnedMs);
     if (act.store !== store) continue;
     const startMs = since.get(act.client) ?? act.calledMs;

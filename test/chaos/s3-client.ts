@@ -10,6 +10,7 @@ import type { Credentials } from "../gateway/auth/signer.ts";
 const PATIENCE_MS = 5_000;
 /** Else a host that is cut off would take all of that, too, from a client that comes to it while the other gateway serves. */
 const CONNECT_MS = 1_000;
+export const NO_CONNECTION = "ConnectTimeoutError";
 /** Then it goes back to its own: were all at one gateway, harm to the other would meet nobody. */
 const ELSEWHERE_MS = 15_000;
 
@@ -71,7 +72,7 @@ export class S3Client {
     const signal = AbortSignal.timeout(PATIENCE_MS);
     const sending = httpRequest({ host, port, method, path, headers, agent: this.#agent, signal });
     const connecting = setTimeout(() => {
-      if (sending.socket?.connecting) sending.destroy(new DOMException("", "ConnectTimeoutError"));
+      if (sending.socket?.connecting) sending.destroy(new DOMException("", NO_CONNECTION));
     }, CONNECT_MS);
     sending.once("close", () => clearTimeout(connecting));
     const answer = await new Promise<IncomingMessage>((resolve, reject) => {

@@ -7,7 +7,7 @@ import type { RegisterOperation, RegisterOutcome } from "../sim/checker/lineariz
 import type { ActLog, Attempt, Manner } from "./act-log.ts";
 import { type ChosenKey, chooseKey, keysUntil, prefixOf } from "./key-names.ts";
 import { bodyOf, writeOf } from "./object-body.ts";
-import type { S3Client } from "./s3-client.ts";
+import { NO_CONNECTION, type S3Client } from "./s3-client.ts";
 
 export const BUCKET = "chaos";
 /** Within the index and in stripes: few large ones, as what is replaced takes space for a while. */
@@ -175,7 +175,10 @@ export class S3User {
       if (!(error instanceof Error)) throw error;
       const { code } = error as NodeJS.ErrnoException;
       this.#options.log.failed(typeof code === "string" ? code : error.name);
-      return { answer: undefined, hasLeft: code !== "ECONNREFUSED" };
+      return {
+        answer: undefined,
+        hasLeft: code !== "ECONNREFUSED" && error.name !== NO_CONNECTION,
+      };
     }
   }
 }
