@@ -69,7 +69,7 @@ export function statusLines(
       ["data", [dataText(status, paint)]],
       ["client", [clientText(status.rates)]],
       ["pgs", pgBarLines(pgKinds(status.pgStates), barWidth(columns), paint)],
-      ["progress", progressOf(status, osds, paint)],
+      ["progress", progressOf(status, osds, columns - NAME_WIDTH, paint)],
     ]),
     "\n",
   ];
@@ -136,11 +136,17 @@ function clientText(rates: IoRates): string {
 }
 
 /** Copies that an OSD will bring back are not made anew; nothing moves until it comes, or is marked out. */
-function progressOf(status: ClusterStatus, osds: readonly OsdDfRow[], paint: Paint): string[] {
+function progressOf(
+  status: ClusterStatus,
+  osds: readonly OsdDfRow[],
+  width: number,
+  paint: Paint,
+): string[] {
   const awaited = osds.filter(({ isUp, reweight }) => !isUp && reweight > 0);
   const waiting = countIn(status.pgStates, ["undersized"]);
   const moving = countIn(status.pgStates, MOVING);
-  if (awaited.length === 0 || waiting === 0 || moving > 0) return runningLines(status, paint);
+  if (awaited.length === 0 || waiting === 0 || moving > 0)
+    return runningLines(status, width, paint);
   const names =
     awaited.length > 3
       ? `${awaited.length} OSDs`
@@ -150,7 +156,7 @@ function progressOf(status: ClusterStatus, osds: readonly OsdDfRow[], paint: Pai
 }
 
 /** PGs that are not clean are told only where no event has them: two estimates of one thing would differ. */
-function runningLines({ progress, rates }: ClusterStatus, paint: Paint): string[] {
+function runningLines({ progress, rates }: ClusterStatus, width: number, paint: Paint): string[] {
   const running = progress.filter(
     ({ finishedAgoMs, done, total }) => finishedAgoMs === undefined && done < total,
   );
@@ -159,7 +165,8 @@ function runningLines({ progress, rates }: ClusterStatus, paint: Paint): string[
   const [title = "", ...others] = progressLines(shown, paint).map((line) => line.trimEnd());
   if (title === "") return [];
   const { recoveredBytes } = rates;
-  return [recoveredBytes < 1 ? title : `${title}, ${formatBytes(recoveredBytes)}/s`, ...others];
+  const rate = recoveredBytes < 1 ? "" : `, ${formatBytes(recoveredBytes)}/s`;
+  return [`${cut(title, width - rate.length)}${rate}`, ...others];
 }
 
 function eventLine({ wallMs, level, text }: ClusterEvent, columns: number, paint: Paint): string {

@@ -149,6 +149,15 @@ describe("the picture of a cluster", () => {
     expect(Math.max(...text.split("\n").map((line) => line.length))).toBeLessThanOrEqual(80);
   });
 
+  test("cuts a long title of what goes on, and not its rate", () => {
+    const title = "Rebalancing after osd.4 marked in, osd.1 marked in, the CRUSH map changed";
+    const progress = HEALING.status.progress.map((event) => ({ ...event, title }));
+    const text = textOf({ ...HEALING, status: { ...HEALING.status, progress } }, { columns: 80 });
+    const line = text.split("\n").find((each) => each.startsWith("progress"));
+    expect(line).toHaveLength(80);
+    expect(line).toMatch(/\.\.\., 8\.2 MiB\/s$/);
+  });
+
   test("never has more lines than the screen, and keeps the last events", () => {
     const osds = Array.from({ length: 50 }, (_, osd) => osdDfRow(osd));
     for (const rows of [8, 24, 50]) {
