@@ -1,5 +1,5 @@
 /**
- * npm run s3tests -- --suite DIR [TEST...]
+ * BOTO=trixie npm run s3tests -- --suite DIR [TEST...]
  *
  * Runs ceph/s3-tests (a checkout of its repository in DIR) against a gateway on a cluster of its own: those tests that are named, or
  * all but the planned ones, whose outcomes are then recorded beside this file.
