@@ -156,6 +156,7 @@ const ENTRY_POINTS = [
   "test/cluster/runtime/worker-task.ts",
   "test/interop/s3-tests/main.ts",
   "test/interop/zookeeper/main.ts",
+  "test/mutants/main.ts",
   "test/sim/main.ts",
   "test/support/bound-properties.ts",
   "test/support/osd-stub-process.ts",
