@@ -85,11 +85,11 @@ export class Dispatch implements TransportHandler<OsdMessage> {
   }
 
   #take(from: Received<OsdMessage>["from"], message: PgMessage, payload: Uint8Array): void {
-    const { peers, pgs, host } = this.#options;
+    const { peers, pgs } = this.#options;
     const osd = peers.recognize(from, message.sender);
     const pg = pgs.get(message.pg);
     if (osd === undefined || pg === undefined) return;
-    if (!pg.isCurrent(message.since) && host.rules.acceptsOldIntervals !== true) return;
+    if (!pg.isCurrent(message.since)) return;
     pg.receive(osd, message, payload);
   }
 

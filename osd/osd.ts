@@ -27,7 +27,6 @@ import { OsdMember } from "./member.ts";
 import type { OsdMessage } from "./message/peer-messages.ts";
 import { isMutation, plan } from "./operation/plan.ts";
 import type { OsdSettings } from "./osd-config.ts";
-import type { OsdRules } from "./osd-rules.ts";
 import { OsdWork } from "./osd-work.ts";
 import { Maps, PeerCalls } from "./peer-calls.ts";
 import type { Leader } from "./pg/leader.ts";
@@ -76,8 +75,6 @@ export interface OsdOptions {
   readonly settings: OsdSettings;
   /** Must not go on. Ends the process. */
   readonly fail: (error: unknown) => void;
-  /** For tests. */
-  readonly rules?: OsdRules;
 }
 
 interface Known {
@@ -324,14 +321,13 @@ export class Osd {
   }
 
   #hostOfPgs(): PgHost {
-    const { osd: self, clock, log, store, fail, rules = {} } = this.#options;
+    const { osd: self, clock, log, store, fail } = this.#options;
     const osd = this;
     return {
       self,
       clock,
       log,
       store,
-      rules,
       planner: plannerOf(store, clock),
       get settings() {
         return osd.#settings;

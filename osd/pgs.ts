@@ -93,7 +93,7 @@ export class Pgs {
     if (this.#recent.length > RECENT_MAPS) this.#recent.shift();
     const saved: Promise<void>[] = [];
     const isMissingEpochs = record === undefined && before.epoch > 0;
-    if (isMissingEpochs && !host.rules.ignoresMissingEpochs) saved.push(...this.#forgetHistory());
+    if (isMissingEpochs) saved.push(...this.#forgetHistory());
     else if (mayMovePgs(before, map)) {
       for (const pg of this.#pgs.values()) {
         const ended = pg.follow(before, map);
@@ -159,7 +159,7 @@ export class Pgs {
   *#create(map: OsdMap): Generator<Promise<void>> {
     const { host, isUpIn } = this.#options;
     if (!isUpIn(map)) return;
-    for (const [pg] of host.rules.createsMissingPgs ? everyPg(map) : pgEntries(map.creating)) {
+    for (const [pg] of pgEntries(map.creating)) {
       if (this.get(pg) !== undefined) continue;
       if (situationOf(map, pg)?.acting.primary !== host.self) continue;
       const copy = new PgCopy(pg);
@@ -198,11 +198,5 @@ export class Pgs {
       if (this.#pgs.get(pg.copy.name) === pg) pg.begin();
     }
     this.#changed.wake();
-  }
-}
-
-function* everyPg({ pools }: OsdMap): Generator<readonly [PgId]> {
-  for (const [pool, { pgNum }] of pools) {
-    for (let seed = 0; seed < pgNum; seed++) yield [{ pool, seed }];
   }
 }

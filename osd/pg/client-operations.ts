@@ -147,7 +147,6 @@ function behindPage(listed: readonly Entry[], limit: number): Position | undefin
 
 /** What was read is the newest if all members let this primary read at a moment after that (O2). */
 async function underLease({ host, interval }: OperationParts): Promise<void> {
-  if (host.rules.readsWithoutLease) return;
   const members = membersOf(interval.situation.acting).filter((osd) => osd !== host.self);
   if (members.length === 0) return;
   while (host.leaseUntilMs(members, interval.since) <= host.clock.nowMs()) {
@@ -245,18 +244,15 @@ class Turn {
 
   /** A request that came before is not carried out again (O4). */
   async #answeredBefore(): Promise<Answer | undefined> {
-    const { host, copy, replication } = this.#parts;
+    const { copy, replication } = this.#parts;
     const { client, operation } = this.#asked;
-    if (host.rules.repeatsRetries) return undefined;
     const known = this.#recorded();
     if (known === undefined && copy.duplicates.isOver({ client, number: operation.number })) {
       const detail = "its client has had the answer to this operation";
       return { message: { type: "failed", code: "INVALID", step: 0, detail } };
     }
     if (known === undefined) return undefined;
-    if (!host.rules.answersBeforeWritesInFlight) {
-      await replication.untilCommitted(known.version.number);
-    }
+    await replication.untilCommitted(known.version.number);
     const version = known.isRemoval ? undefined : known.version;
     return { message: { type: "operated", version, results: known.results } };
   }
@@ -341,8 +337,6 @@ class Turn {
   }
 
   #untilSettled(): Promise<void> | undefined {
-    const { host, replication } = this.#parts;
-    if (host.rules.answersBeforeWritesInFlight) return undefined;
-    return replication.untilSettled(this.#object.object);
+    return this.#parts.replication.untilSettled(this.#object.object);
   }
 }

@@ -117,8 +117,7 @@ export class Follower {
     this.#isBehind = false;
     const nowMs = this.#host.clock.nowMs();
     const rows = [copy.append(entry, nowMs)];
-    const forgetsMissing = this.#host.rules.forgetsTrimmedMissing;
-    rows.push(...copy.trimTo(trimTo, { nowMs, forgetsMissing }));
+    rows.push(...copy.trimTo(trimTo, { nowMs }));
     const { object: name, hash } = entry;
     if (entry.isRemoval) rows.push(...copy.found(name));
     const isMissed = copy.holds(entry) && (change === undefined || copy.missing.has(name));
@@ -175,10 +174,9 @@ export class Follower {
       await this.#writer.settled();
       return { type: "done" };
     }
-    const isLosing = this.#host.rules.losesBackfillDeletes === true;
     const rows = missed.map((object) => this.#copy.lost(object, object.need));
     rows.push(this.#copy.set({ backfilledTo: to }));
-    await this.#writer.remove(isLosing ? [] : removed, rows);
+    await this.#writer.remove(removed, rows);
     return { type: "done" };
   }
 

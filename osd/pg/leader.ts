@@ -309,7 +309,7 @@ export class Leader {
   async #untilLeasesEnd({ leasesEndMs }: Agreement): Promise<void> {
     const { host, interval } = this.#options;
     const leftMs = leasesEndMs - host.clock.nowMs();
-    if (leftMs > 0 && !host.rules.readsWithoutLease) await interval.pause(leftMs);
+    if (leftMs > 0) await interval.pause(leftMs);
   }
 
   async #nextMap(): Promise<void> {

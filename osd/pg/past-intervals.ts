@@ -86,12 +86,10 @@ export interface PriorQuestion {
   readonly map: OsdMap;
   readonly history: PgHistory;
   readonly intervals: readonly PastInterval[];
-  /** Rules that tests turn off (osd-rules.ts). */
-  readonly countsEmptied?: boolean | undefined;
 }
 
 /** Whom a primary has to hear before it can know what was written. */
-export function priorSet({ map, history, intervals, countsEmptied }: PriorQuestion): PriorSet {
+export function priorSet({ map, history, intervals }: PriorQuestion): PriorSet {
   const asked = new Set<OsdId>();
   const awaited = new Set<OsdId>();
   for (const interval of intervals) {
@@ -100,7 +98,7 @@ export function priorSet({ map, history, intervals, countsEmptied }: PriorQuesti
     const missing: OsdId[] = [];
     let hasSurvivor = false;
     for (const osd of interval.acting) {
-      const fate = fateOf(map, osd, interval, countsEmptied === true);
+      const fate = fateOf(map, osd, interval);
       if (fate === "away") missing.push(osd);
       if (fate !== "up") continue;
       asked.add(osd);
@@ -119,12 +117,12 @@ export interface Forfeit {
 }
 
 /** What is given up of a PG of which nobody who is here has everything. */
-export function forfeitOf({ map, intervals, countsEmptied }: PriorQuestion): Forfeit {
+export function forfeitOf({ map, intervals }: PriorQuestion): Forfeit {
   const away = new Set<OsdId>();
   let isGiven = false;
   for (const interval of intervals) {
     for (const osd of interval.acting) {
-      const fate = fateOf(map, osd, interval, countsEmptied === true);
+      const fate = fateOf(map, osd, interval);
       if (fate === "away") away.add(osd);
       isGiven ||= fate === "given up";
     }
@@ -140,9 +138,8 @@ function fateOf(
   map: OsdMap,
   osd: OsdId,
   { first, last }: PastInterval,
-  countsEmptied: boolean,
 ): "up" | "away" | "given up" {
   const info = map.osds.get(osd);
-  if (info?.up === true && (info.born <= first || countsEmptied)) return "up";
+  if (info?.up === true && info.born <= first) return "up";
   return info === undefined || info.lostAt > last ? "given up" : "away";
 }

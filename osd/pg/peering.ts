@@ -111,13 +111,8 @@ async function takeForWhole(
   await interval.pause(LOOK_AGAIN_MS);
 }
 
-function priorQuestion({ host: { map, rules }, copy }: PeeringParts): PriorQuestion {
-  return {
-    map,
-    history: copy.info.history,
-    intervals: rules.ignoresPastIntervals ? [] : copy.info.pastIntervals,
-    countsEmptied: rules.countsEmptiedAsSurvivor,
-  };
+function priorQuestion({ host: { map }, copy }: PeeringParts): PriorQuestion {
+  return { map, history: copy.info.history, intervals: copy.info.pastIntervals };
 }
 
 interface Gathered {

@@ -89,10 +89,7 @@ export class PgCopy {
   }
 
   /** Forgets entries up to that number once they are many. */
-  trimTo(
-    number: number,
-    options: { readonly nowMs: number; readonly forgetsMissing?: boolean | undefined },
-  ): Write[] {
+  trimTo(number: number, options: { readonly nowMs: number }): Write[] {
     if (number - this.log.tail.number < TRIM_STEP) return [];
     const trimmed = this.log.trimTo(number);
     const kept = this.duplicates.keep(trimmed);
@@ -100,11 +97,6 @@ export class PgCopy {
     for (const answer of kept) rows.push(this.#duplicateRow(answer));
     for (const { request } of this.duplicates.expire(options.nowMs)) {
       rows.push({ type: "delete", key: this.#keys.duplicate(request) });
-    }
-    if (options.forgetsMissing) {
-      for (const { object, need } of [...this.missing]) {
-        if (need.number <= number) rows.push(...this.found(object));
-      }
     }
     return [...rows, this.infoRow()];
   }

@@ -8,7 +8,6 @@ import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import type { OsdMessage, OsdMessageOf, Sender } from "../message/peer-messages.ts";
 import type { Plan } from "../operation/plan.ts";
 import type { OsdSettings } from "../osd-config.ts";
-import type { OsdRules } from "../osd-rules.ts";
 import type { ObjectStore, OpenObject } from "../store/object-store.ts";
 import type { Interval } from "./interval.ts";
 
@@ -43,7 +42,6 @@ export interface PgHost {
   readonly log: Log;
   readonly store: ObjectStore;
   readonly settings: OsdSettings;
-  readonly rules: OsdRules;
   readonly planner: OperationPlanner;
   /** The newest that this process has. */
   readonly map: OsdMap;

@@ -245,8 +245,7 @@ export class Pg {
   /** Nothing of it counts from its first moment on, so that a half of it is never taken for a whole (O6). */
   async #remove(interval: Interval): Promise<void> {
     interval.check();
-    const isReset = this.#host.rules.removesCopiesThatCount !== true;
-    await this.#writer.write(isReset ? this.copy.reset(NOTHING) : []);
+    await this.#writer.write(this.copy.reset(NOTHING));
     interval.check();
     await removePg(this.#host, { copy: this.copy, writer: this.#writer, interval });
     // Else it was written down again how its interval ended, and a start would find a copy that has not seen what came after.

@@ -194,10 +194,9 @@ export class Recovery {
   /** Gives the object as it is here to a member; its lock is held, or nobody can write to it. */
   async give(member: PgMember, object: NamedObject, kind: Background | "client"): Promise<boolean> {
     const { host, copy, interval } = this.#parts;
-    const { store, rules } = host;
+    const { store } = host;
     const missing = member.missing.get(object.object);
-    const isPartial = missing?.have !== undefined && !rules.recoversWholeObjects;
-    let known = isPartial && missing !== undefined ? { rows: missing.rows } : undefined;
+    let known = missing?.have !== undefined ? { rows: missing.rows } : undefined;
     const key = { pool: copy.pg.pool, hash: object.hash, name: object.object };
     const opened = await openReadable(store, key);
     if (opened === undefined) return false;
@@ -287,7 +286,7 @@ export class Recovery {
   ): Promise<boolean> {
     const { host, copy, interval } = this.#parts;
     const about = { sender: host.sender, pg: copy.pg, since: interval.since, object, hash, need };
-    let isPartial = have !== undefined && !host.rules.recoversWholeObjects;
+    let isPartial = have !== undefined;
     let cursor: PieceCursor | undefined;
     for (;;) {
       const known = isPartial ? { have, rows } : { rows: [] };

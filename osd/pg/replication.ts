@@ -77,8 +77,7 @@ export class Replication {
     const bytes = payload.length === 0 ? EMPTY_BYTES : concatBytes(...payload);
     const rows = [this.#copy.append(entry, nowMs)];
     const trimTo = this.#trimPoint();
-    const forgetsMissing = this.#host.rules.forgetsTrimmedMissing;
-    rows.push(...this.#copy.trimTo(trimTo, { nowMs, forgetsMissing }));
+    rows.push(...this.#copy.trimTo(trimTo, { nowMs }));
     // Also what nobody could find can go, or be written anew: nothing else is written to while it is missed here.
     rows.push(...this.#copy.found(entry.object));
     for (const member of this.#members) {
@@ -106,9 +105,7 @@ export class Replication {
       },
       (error: unknown) => this.#host.fail(error),
     );
-    return this.#host.rules.acknowledgesBeforeDurable
-      ? Promise.resolve()
-      : this.#untilNumber(number);
+    return this.#untilNumber(number);
   }
 
   /** Until everything is committed that has been submitted for the object; undefined if nothing is under way. */

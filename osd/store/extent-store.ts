@@ -17,13 +17,11 @@ const DURABLE = { durable: true };
 
 export class ExtentStore {
   readonly #store: KvStore;
-  readonly #trustsReads: boolean;
   /** What was read last: who changes a part of an extent has looked at it just before (operation/plan.ts). */
   #newest: { readonly extent: Extent; readonly bytes: Uint8Array } | undefined;
 
-  constructor(store: KvStore, options: { readonly trustsReads: boolean }) {
+  constructor(store: KvStore) {
     this.#store = store;
-    this.#trustsReads = options.trustsReads;
   }
 
   /** Undefined if they are not what was written. Memory may be skipped for those that are on the disk. */
@@ -110,7 +108,7 @@ export class ExtentStore {
   async #readOnce({ number, checksum }: Extent): Promise<Uint8Array | undefined> {
     try {
       const bytes = await this.#store.get(extentKey(number));
-      if (bytes === undefined || this.#trustsReads) return bytes;
+      if (bytes === undefined) return undefined;
       return freshXxh64(bytes) === checksum ? bytes : undefined;
     } catch (error) {
       // A sector that cannot be read is damage too: a peer has what was there.

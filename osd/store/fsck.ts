@@ -106,7 +106,7 @@ class Check {
   constructor({ meta, extents, repairs = false, onProgress = () => {} }: FsckOptions) {
     this.#meta = new SealedStore(meta, NAMES, 0);
     this.#extentRows = extents;
-    this.#extents = new ExtentStore(extents, { trustsReads: false });
+    this.#extents = new ExtentStore(extents);
     this.#repairs = repairs;
     this.#onProgress = onProgress;
   }

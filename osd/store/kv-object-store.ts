@@ -53,16 +53,6 @@ const REMEDY = "this OSD's peers have the data";
 /** Of temporary objects that nobody wants any more. */
 const DISCARD_LANE = "discarded temporary objects";
 
-/** Switched off in tests, which show what they are good for. */
-export interface StoreRules {
-  /** R3: an object is not named before its extents are durable. */
-  readonly namesExtentsFirst?: boolean;
-  /** R4: what is read is compared with its checksum. */
-  readonly trustsReads?: boolean;
-  /** R3: a start gives the stores what they lack of the journal. */
-  readonly forgetsJournal?: boolean;
-}
-
 export interface ObjectStoreOptions {
   readonly meta: KvStore;
   readonly extents: KvStore;
@@ -72,15 +62,13 @@ export interface ObjectStoreOptions {
   readonly space: () => Promise<StoreSpace>;
   /** For what is known of objects that nobody has open; 32 MiB by default. Values of rows may take half as much besides. */
   readonly cacheBytes?: number;
-  readonly rules?: StoreRules;
 }
 
 /** Closes the stores and the journal with the one that it returns. If it fails, they stay the caller's. */
 export async function openObjectStore(options: ObjectStoreOptions): Promise<KvObjectStore> {
-  const { extents, name = NAME, rules = {} } = options;
-  const { trustsReads: trusts = false, forgetsJournal: forgets = false } = rules;
-  const meta = await openSealedStore(options.meta, { name, remedy: REMEDY, trustRows: trusts });
-  const journal = await recoverJournal(options.journal, { meta, extents, trusts, forgets });
+  const { extents, name = NAME } = options;
+  const meta = await openSealedStore(options.meta, { name, remedy: REMEDY });
+  const journal = await recoverJournal(options.journal, { meta, extents });
   const numbering = await Numbering.open(meta, extents);
   const store = new KvObjectStore(options, { meta, journal, numbering });
   await store.recover();
@@ -112,10 +100,10 @@ export class KvObjectStore implements ObjectStore {
   #closed: Promise<void> | undefined;
 
   constructor(options: ObjectStoreOptions, { meta, journal, numbering }: Recovered) {
-    const { extents, name = NAME, rules = {}, cacheBytes = CACHE_BYTES } = options;
+    const { extents, name = NAME, cacheBytes = CACHE_BYTES } = options;
     this.#name = name;
     this.#meta = meta;
-    this.#extents = new ExtentStore(extents, { trustsReads: rules.trustsReads === true });
+    this.#extents = new ExtentStore(extents);
     this.#omaps = new OmapStore(meta);
     this.#values = new RowValues(this.#extents, cacheBytes / 2);
     this.#numbering = numbering;
@@ -125,8 +113,7 @@ export class KvObjectStore implements ObjectStore {
     this.#objects = new OpenObjects(rows, cacheBytes);
     const fail = (error: unknown): unknown => this.#fail(error);
     this.#leftovers = new Leftovers({ meta, extents, gate: this.#gate, fail });
-    const namesExtentsFirst = rules.namesExtentsFirst === true;
-    const shared = { extents: this.#extents, fail, namesExtentsFirst };
+    const shared = { extents: this.#extents, fail };
     const leftovers = this.#leftovers;
     this.#writeAhead = new WriteAhead({ ...shared, journal, meta, numbering, leftovers });
     this.#lanes = new Lanes({

@@ -26,8 +26,6 @@ export interface LanesParts {
   readonly requireSound: () => void;
   /** Something could not be written; returns what failed first. */
   readonly fail: (error: unknown) => unknown;
-  /** For tests: R3 is switched off. */
-  readonly namesExtentsFirst: boolean;
 }
 
 export class Lanes {
@@ -85,8 +83,7 @@ export class Lanes {
     const found = Promise.all(
       scans.map(({ number, range }) => this.#parts.omaps.removals(number, range)),
     );
-    if (this.#parts.namesExtentsFirst) written?.catch((error) => this.#parts.fail(error));
-    else await Promise.all([written, found]);
+    await Promise.all([written, found]);
     await before;
     return (await found).flat();
   }

@@ -94,8 +94,6 @@ export interface WriteAheadParts {
   readonly leftovers: Pick<Leftovers, "add">;
   /** Something was not written, perhaps when nobody waited for it. */
   readonly fail: (error: unknown) => unknown;
-  /** For tests: R3 is switched off. */
-  readonly namesExtentsFirst: boolean;
 }
 
 export class WriteAhead {
@@ -213,9 +211,8 @@ export class WriteAhead {
   }
 
   async #store(gathered: readonly Gathering[], until: number): Promise<void> {
-    const { meta, extents, numbering, leftovers, namesExtentsFirst } = this.#parts;
-    const written = extents.write(gathered.flatMap((each) => each.extents));
-    if (!namesExtentsFirst) await written;
+    const { meta, extents, numbering, leftovers } = this.#parts;
+    await extents.write(gathered.flatMap((each) => each.extents));
     const named = gathered.flatMap((each) => each.named);
     const writes = gathered.flatMap((each) => each.writes);
     const left = { extents: await extentsReplaced(meta, writes), omaps: [] };
@@ -238,14 +235,11 @@ export class WriteAhead {
 export interface Recovery {
   readonly meta: SealedStore;
   readonly extents: KvStore;
-  /** For tests: the stores get nothing, or what there is. */
-  readonly forgets?: boolean;
-  readonly trusts?: boolean;
 }
 
 /** The stores get what they lack of the journal. Throws STORE_CORRUPT if something durable is missing there. */
 export async function recoverJournal(file: JournalFile, recovery: Recovery): Promise<Journal> {
-  const { meta, extents, forgets = false, trusts = false } = recovery;
+  const { meta, extents } = recovery;
   let numbering = await readNumbering(meta);
   if (numbering.journal === 0n) {
     // Before anything stands in the journal: from then on none can take its place.
@@ -254,10 +248,10 @@ export async function recoverJournal(file: JournalFile, recovery: Recovery): Pro
   }
   const { journal, entries, flaw } = await openJournal(file, numbering.applied);
   const isOther = numbering.journal !== file.id;
-  if (isOther && !trusts) throw meta.corrupt("its journal is missing, or that of another store");
-  if (flaw !== undefined && !trusts) throw meta.corrupt(flaw);
-  const found = forgets ? [] : entries.map(({ body }) => decode(entryBody, body));
-  if (found.some(({ bypassed }) => bypassed !== numbering.bypassed) && !trusts) {
+  if (isOther) throw meta.corrupt("its journal is missing, or that of another store");
+  if (flaw !== undefined) throw meta.corrupt(flaw);
+  const found = entries.map(({ body }) => decode(entryBody, body));
+  if (found.some(({ bypassed }) => bypassed !== numbering.bypassed)) {
     throw meta.corrupt("a batch is missing that came before what its journal has");
   }
   if (found.length > 0) {

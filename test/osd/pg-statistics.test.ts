@@ -84,9 +84,7 @@ test("a PG that waits says for whom", async () => {
 });
 
 test("a PG is incomplete when nobody has all of it, though all are there who should", async () => {
-  // Else it would wait for the one that was emptied, until an operator gives that up.
-  const rules = { countsEmptiedAsSurvivor: true };
-  const world = await PgWorld.start({ osds: 3, size: 2, minSize: 1, logEntries: 50, rules });
+  const world = await PgWorld.start({ osds: 3, size: 2, minSize: 1, logEntries: 50 });
   const [first, second] = world.acting as [OsdId, OsdId];
   await world.put("a", "one");
   world.stop(second);
@@ -95,7 +93,9 @@ test("a PG is incomplete when nobody has all of it, though all are there who sho
   await world.restart(second);
   await world.until("a target", () => world.leader?.mending === "backfill");
   world.stop(first);
-  await world.restart(first, { isEmpty: true });
+  // The map does not record the disk loss. If it did, the PG would be down, not incomplete.
+  world.disks.delete(first);
+  await world.restart(first);
   await world.until("a PG that waits", () => world.leader?.trouble !== undefined);
   await world.pass(5_000);
   expect(ledStat(world).states).toBe("peering+incomplete");

@@ -1,7 +1,7 @@
 /**
- * The rules by which gateways and the index of a bucket keep objects, one by one, each with the run of events that goes wrong without
- * it. A rule is switched off by a shard that does one thing otherwise, or by a gateway that leaves one out. The rule about rows (G2)
- * has no such events: counters and the order of keys are properties (test/osd/class/bucket-index).
+ * Directed tests of the gateway and bucket index invariants. Each test stages the sequence of
+ * events that goes wrong without the invariant; test/mutants/ checks that it then fails. G2 is
+ * covered by property tests in test/osd/class/bucket-index.
  */
 import { describe, expect, test } from "vitest";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
@@ -9,10 +9,7 @@ import { indexClass } from "../../cluster/client/class/bucket-index/index-class.
 import { STRIPE_BYTES } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { runLifecycle } from "../../gateway/jobs/lifecycle-run.ts";
 import { BucketIndex, firstShard } from "../../gateway/store/bucket-index.ts";
-import { collect } from "../../gateway/store/collector.ts";
 import { callIndex, type Operating } from "../../gateway/store/operation.ts";
-import type { ClassRegistry } from "../../osd/class/object-class.ts";
-import type { OsdRules } from "../../osd/osd-rules.ts";
 import { DAY_MS, type GatewayWorld, startWorld, VERSIONED } from "../gateway/api/gateway-world.ts";
 import { DATA_POOL, INDEX_POOL } from "../gateway/store/toy-cluster.ts";
 import {
@@ -23,7 +20,6 @@ import {
   shown,
 } from "../osd/class/bucket-index/index-world.ts";
 import { PgWorld } from "../osd/pg/pg-world.ts";
-import { SWITCHED_OFF } from "./gateway/plant.ts";
 
 const NAME = { tenant: "", name: "bucket" };
 const MINUTE_MS = 60_000;
@@ -31,8 +27,8 @@ const MINUTE_MS = 60_000;
 const LARGE = Buffer.alloc(100_000);
 const KEYS = ["a", "b", "c", "d"];
 
-async function startBucket(classes?: ClassRegistry, ...keys: readonly string[]) {
-  const world = startWorld(classes);
+async function startBucket(...keys: readonly string[]) {
+  const world = startWorld();
   const alice = world.caller();
   await alice.put("/bucket");
   for (const key of keys) await alice.put(`/bucket/${key}`, key);
@@ -48,8 +44,8 @@ async function collectForDays(world: GatewayWorld): Promise<void> {
 
 describe("G1: shards know what a write means, and are the last to forget a bucket", () => {
   /** Under versioning, a gateway that does not know of it yet writes what another one has just written. */
-  async function overwritten(classes?: ClassRegistry): Promise<readonly string[]> {
-    const { alice, other } = await startBucket(classes);
+  async function overwritten(): Promise<readonly string[]> {
+    const { alice, other } = await startBucket();
     await other.head("/bucket");
     await alice.put("/bucket?versioning", VERSIONED);
     await alice.put("/bucket/key", "one");
@@ -61,13 +57,9 @@ describe("G1: shards know what a write means, and are the last to forget a bucke
     expect(await overwritten()).toHaveLength(2);
   });
 
-  test("switched off, it is gone", async () => {
-    expect(await overwritten(SWITCHED_OFF["hears-no-versioning"])).toHaveLength(1);
-  });
-
   /** It had been deleted when its bucket was, and too shortly before for its stripes to go. */
-  async function stripesLeft(classes?: ClassRegistry): Promise<number> {
-    const { world, alice } = await startBucket(classes);
+  async function stripesLeft(): Promise<number> {
+    const { world, alice } = await startBucket();
     await alice.put("/bucket/key", LARGE);
     await alice.delete("/bucket/key");
     expect((await alice.delete("/bucket")).outcome).toBe("204");
@@ -80,13 +72,9 @@ describe("G1: shards know what a write means, and are the last to forget a bucke
     expect(await stripesLeft()).toBe(0);
   });
 
-  test("switched off, nobody knows what to delete", async () => {
-    expect(await stripesLeft(SWITCHED_OFF["forgets-what-to-delete"])).toBe(1);
-  });
-
   /** A gateway dies that has just closed the only shard of a bucket. */
-  async function afterHalfDeletion(classes?: ClassRegistry): Promise<string> {
-    const { world } = await startBucket(classes);
+  async function afterHalfDeletion(): Promise<string> {
+    const { world } = await startBucket();
     const dying = world.startGateway();
     const closed = new Promise<void>((resolve) => {
       const operate = dying.client.operate.bind(dying.client);
@@ -106,16 +94,12 @@ describe("G1: shards know what a write means, and are the last to forget a bucke
   test("a bucket that a gateway was deleting when it died is opened by the next one", async () => {
     expect(await afterHalfDeletion()).toBe("200");
   });
-
-  test("switched off, it is closed for ever", async () => {
-    expect(await afterHalfDeletion(SWITCHED_OFF["hears-no-versioning"])).toBe("404 NoSuchBucket");
-  });
 });
 
 describe("G3: only shards decide who has a key", () => {
   /** A gateway writes to a key that has moved, and has not heard of it. */
-  async function writtenToOldShard(classes?: ClassRegistry): Promise<string> {
-    const { world, alice, other } = await startBucket(classes, ...KEYS);
+  async function writtenToOldShard(): Promise<string> {
+    const { world, alice, other } = await startBucket(...KEYS);
     await other.get("/bucket/d");
     await (await world.gateway.buckets.get(NAME)).index.split("a");
     expect((await other.put("/bucket/d", "new")).outcome).toBe("200");
@@ -126,13 +110,9 @@ describe("G3: only shards decide who has a key", () => {
     expect(await writtenToOldShard()).toBe("new");
   });
 
-  test("switched off, it takes a write that nobody will find", async () => {
-    expect(await writtenToOldShard(SWITCHED_OFF["takes-moved-keys"])).toBe("d");
-  });
-
   /** A client writes when the shard has been copied, and the new one is not open yet. */
-  async function writtenDuringSplit(classes?: ClassRegistry): Promise<string> {
-    const { world, alice, other } = await startBucket(classes, ...KEYS);
+  async function writtenDuringSplit(): Promise<string> {
+    const { world, alice, other } = await startBucket(...KEYS);
     world.gateway.client.before("freeze", async () => {
       expect((await other.put("/bucket/d", "new")).outcome).toBe("200");
     });
@@ -143,16 +123,12 @@ describe("G3: only shards decide who has a key", () => {
   test("what changes while a shard is copied follows to the new one", async () => {
     expect(await writtenDuringSplit()).toBe("new");
   });
-
-  test("switched off, a write that was acknowledged is gone", async () => {
-    expect(await writtenDuringSplit(SWITCHED_OFF["splits-without-changes"])).toBe("d");
-  });
 });
 
 describe("G4: of the commit and the collector, whoever comes first counts", () => {
   /** A gateway stops before it commits, and wakes up when its stripes are gone. What a read of the object says then. */
-  async function afterWakingUp(classes?: ClassRegistry): Promise<string> {
-    const { world, alice } = await startBucket(classes, "key");
+  async function afterWakingUp(): Promise<string> {
+    const { world, alice } = await startBucket("key");
     world.gateway.client.before("put", () => collectForDays(world));
     const written = await alice.put("/bucket/key", LARGE);
     const read = await alice.get("/bucket/key").catch((error: Error) => error);
@@ -161,10 +137,6 @@ describe("G4: of the commit and the collector, whoever comes first counts", () =
 
   test("a gateway that wakes up when its stripes were given up cannot commit them", async () => {
     expect(await afterWakingUp()).toBe("400 RequestTimeout, key");
-  });
-
-  test("switched off, it commits an object without bytes", async () => {
-    expect(await afterWakingUp(SWITCHED_OFF["commits-what-is-gone"])).toMatch(/^200, .*NOT_FOUND/);
   });
 });
 
@@ -194,8 +166,8 @@ describe("G5: what is asked again is not done again, wherever its key is by then
   }
 
   /** Another client writes what was removed, before the removal is asked for again. */
-  async function removedTwice(isSplit: boolean, rules: OsdRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 3, rules });
+  async function removedTwice(isSplit: boolean): Promise<string> {
+    const world = await PgWorld.start({ osds: 3 });
     const { pool } = world.pg;
     const bucket = HEADER.bucket;
     const indexBy = (client: Operating) =>
@@ -234,13 +206,9 @@ describe("G5: what is asked again is not done again, wherever its key is by then
   test.each(CASES)(
     "a removal that is repeated leaves what was written since, %s",
     async (_, isSplit) => {
-      expect(await removedTwice(isSplit, {})).toBe("new");
+      expect(await removedTwice(isSplit)).toBe("new");
     },
   );
-
-  test.each(CASES)("switched off, it removes an acknowledged write, %s", async (_, isSplit) => {
-    expect(await removedTwice(isSplit, { repeatsRetries: true })).toMatch("no such object");
-  });
 });
 
 describe("G6: who cleans up deletes only what it has judged", () => {
@@ -248,8 +216,8 @@ describe("G6: who cleans up deletes only what it has judged", () => {
     "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
 
   /** A client writes a key anew that is about to be deleted because it is old. */
-  async function afterLifecycle(classes?: ClassRegistry): Promise<string> {
-    const { world, alice } = await startBucket(classes, "key");
+  async function afterLifecycle(): Promise<string> {
+    const { world, alice } = await startBucket("key");
     await alice.put("/bucket?lifecycle", EXPIRY);
     world.clock.pass(3 * DAY_MS);
     const gateway = world.startGateway();
@@ -262,17 +230,11 @@ describe("G6: who cleans up deletes only what it has judged", () => {
   test("what a client has written since it was judged stays", async () => {
     expect(await afterLifecycle()).toBe("200");
   });
-
-  test("switched off, it is deleted as if it were old", async () => {
-    expect(await afterLifecycle(SWITCHED_OFF["removes-under-no-condition"])).toBe("404 NoSuchKey");
-  });
 });
 
 describe("G7: what somebody reads is not deleted", () => {
-  type Collect = (world: GatewayWorld) => Promise<void>;
-
   /** Of an object that is deleted as soon as its first piece was read; the others take some minutes each. */
-  async function readSlowly(minutes: number, collectIn: Collect): Promise<number> {
+  async function readSlowly(minutes: number): Promise<number> {
     const { world, alice } = await startBucket();
     await alice.put("/bucket/key", Buffer.alloc(4 * STRIPE_BYTES));
     let size = 0;
@@ -281,45 +243,17 @@ describe("G7: what somebody reads is not deleted", () => {
       size += piece.byteLength;
       for (let minute = 0; minute < minutes; minute++) {
         world.clock.pass(MINUTE_MS);
-        await collectIn(world);
+        await world.collect();
       }
     }
     return size / STRIPE_BYTES;
   }
 
-  const rightly: Collect = (world) => world.collect();
-
-  const collectBy =
-    (change: (options: Parameters<typeof collect>[0]) => Partial<Parameters<typeof collect>[0]>) =>
-    async ({ gateway: { client, stripes, clock } }: GatewayWorld): Promise<void> => {
-      const options = { client, stripes, clock, pool: INDEX_POOL };
-      await collect({ ...options, ...change(options) }, new AbortController().signal);
-    };
-
   test("a reader gets all of an object that is deleted meanwhile", async () => {
-    expect(await readSlowly(1, rightly)).toBe(4);
-  });
-
-  test("switched off, it is cut off in the middle", async () => {
-    const hasty = collectBy(() => ({ deleteAgeMs: 0 }));
-    await expect(readSlowly(1, hasty)).rejects.toThrow("NOT_FOUND");
+    expect(await readSlowly(1)).toBe(4);
   });
 
   test("a reader that takes longer than anybody waits is waited for", async () => {
-    expect(await readSlowly(15, rightly)).toBe(4);
-  });
-
-  test("switched off, it is cut off in the middle, too", async () => {
-    const missing = { code: "NOT_FOUND", step: 0, detail: "" } as const;
-    const deaf = collectBy(({ client }) => ({
-      client: {
-        list: (pool, options) => client.list(pool, options),
-        operate: async (at, steps, options) =>
-          at.object === "readers"
-            ? { type: "failed", failure: missing }
-            : await client.operate(at, steps, options),
-      },
-    }));
-    await expect(readSlowly(15, deaf)).rejects.toThrow("NOT_FOUND");
+    expect(await readSlowly(15)).toBe(4);
   });
 });

@@ -8,7 +8,6 @@
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../support/run-options.ts";
 import { cluster } from "./cluster/cluster.ts";
-import { PLANTS as CLUSTER_PLANTS } from "./cluster/plant.ts";
 import { ensemble } from "./consensus/ensemble.ts";
 import { DISK_PLANTS, PLANTS as ENSEMBLE_PLANTS } from "./consensus/plant.ts";
 import { controllers } from "./controller/controllers.ts";
@@ -16,7 +15,6 @@ import { PLANTS as CONTROLLER_PLANTS } from "./controller/plant.ts";
 import { PLANTS } from "./demo/plant.ts";
 import { replicatedCounter } from "./demo/replicated-counter.ts";
 import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
-import { PLANTS as GATEWAY_PLANTS } from "./gateway/plant.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { PLANTS as MONITOR_PLANTS } from "./monitor/plant.ts";
 import { type Outcome, runSimulation, type Scenario, type SimulationResult } from "./simulation.ts";
@@ -36,10 +34,8 @@ const SCENARIOS: readonly Scenario[] = [
   controllers(),
   ...CONTROLLER_PLANTS.map((plant) => controllers(plant)),
   cluster(),
-  ...CLUSTER_PLANTS.map((plant) => cluster(plant)),
   gateway(),
   gatewayInMemory(),
-  ...GATEWAY_PLANTS.map((plant) => gatewayInMemory(plant)),
 ];
 
 const EXIT_CODES: Readonly<Record<Outcome, number>> = {

@@ -1,13 +1,12 @@
 /**
- * The rules by which OSDs know what their PGs went through, one by one, each with the run of events that goes wrong without it:
- * switched off, the same events end with acknowledged writes that are gone.
+ * Directed tests of the peering invariants. Each test stages the sequence of events that loses an
+ * acknowledged write without the invariant; test/mutants/ checks that it then fails.
  */
 import { describe, expect, test } from "vitest";
 import { present } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../cluster/map/osd-info.ts";
 import { WEIGHT_ONE } from "../../crush/weight.ts";
-import type { OsdRules } from "../../osd/osd-rules.ts";
 import { PgWorld, READ, type Three, type Two } from "../osd/pg/pg-world.ts";
 import { afterLateRemoval } from "./osd-scenes.ts";
 
@@ -22,12 +21,12 @@ async function readBefore(world: PgWorld, holder: OsdId): Promise<string> {
 
 describe("C5: an OSD that starts again is another one", () => {
   /**
-   * The primary dies when it has told the other member, and has not written the removal down itself. Of which interval a
-   * message is nobody looks here, for that alone would be enough (O5).
+   * The primary crashes after sending a removal and before persisting it. The delayed message is
+   * given the current interval, so that only the nonce check can reject it.
    */
   const removeLate = (hasOwnNonce: boolean): Promise<string> =>
     afterLateRemoval({
-      rules: { acceptsOldIntervals: true },
+      claimsCurrentInterval: true,
       whenTold: (world, primary) => world.kill(primary),
       meanwhile: async (world, primary) => {
         const { nonce } = world.map.osds.get(primary) as OsdInfo;
@@ -69,8 +68,8 @@ describe("C5: an OSD that starts again is another one", () => {
 
 describe("C6: an OSD that lost its disk is no survivor", () => {
   /** Two members take a write that the third misses, and die. One of them returns empty, and the third as it was. */
-  async function returnEmpty(rules: OsdRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 3, minSize: 1, rules });
+  async function returnEmpty(): Promise<string> {
+    const world = await PgWorld.start({ osds: 3, minSize: 1 });
     const [first, second, third] = world.acting as Three;
     await world.put("a", "old");
     world.stop(third);
@@ -82,18 +81,14 @@ describe("C6: an OSD that lost its disk is no survivor", () => {
   }
 
   test("its PGs wait for one that has what was acknowledged", async () => {
-    expect(await returnEmpty({})).toBe("new");
-  });
-
-  test("switched off, they go on without it", async () => {
-    expect(await returnEmpty({ countsEmptiedAsSurvivor: true })).toBe("old");
+    expect(await returnEmpty()).toBe("new");
   });
 });
 
 describe("C7: nobody begins a PG anew, or leads it by half of its history", () => {
   /** The whole PG moves to OSDs that never heard of it while those that have it are down. */
-  async function moveToStrangers(rules: OsdRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 6, minSize: 1, rules });
+  async function moveToStrangers(): Promise<string> {
+    const world = await PgWorld.start({ osds: 6, minSize: 1 });
     await world.put("a", "acknowledged");
     const holders = world.acting as Three;
     world.stopAtOnce(holders);
@@ -103,16 +98,12 @@ describe("C7: nobody begins a PG anew, or leads it by half of its history", () =
   }
 
   test("three OSDs that do not know the PG wait for who has it", async () => {
-    expect(await moveToStrangers({})).toBe("acknowledged");
-  });
-
-  test("switched off, they say that there is nothing", async () => {
-    expect(await moveToStrangers({ createsMissingPgs: true })).toBe("NOT_FOUND");
+    expect(await moveToStrangers()).toBe("acknowledged");
   });
 
   /** An OSD was away while the PG lived elsewhere, and the map's history does not go back that far any more. */
-  async function returnLate(rules: OsdRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 3, size: 2, minSize: 1, rules });
+  async function returnLate(): Promise<string> {
+    const world = await PgWorld.start({ osds: 3, size: 2, minSize: 1 });
     const [away, second] = world.acting as Two;
     await world.put("a", "old");
     world.stop(away);
@@ -127,17 +118,13 @@ describe("C7: nobody begins a PG anew, or leads it by half of its history", () =
   }
 
   test("an OSD for which epochs are missing leads a PG by what others know of it", async () => {
-    expect(await returnLate({})).toBe("new");
-  });
-
-  test("switched off, it takes its old copy for the newest", async () => {
-    expect(await returnLate({ ignoresMissingEpochs: true })).toBe("old");
+    expect(await returnLate()).toBe("new");
   });
 });
 
 describe("peering hears a survivor of every interval that may have taken writes", () => {
-  async function returnWithoutLast(rules: OsdRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 3, minSize: 1, rules });
+  async function returnWithoutLast(): Promise<string> {
+    const world = await PgWorld.start({ osds: 3, minSize: 1 });
     const [first, second, third] = world.acting as Three;
     await world.put("a", "old");
     world.stop(second);
@@ -150,18 +137,14 @@ describe("peering hears a survivor of every interval that may have taken writes"
   }
 
   test("the PG waits for the one OSD that has the last write", async () => {
-    expect(await returnWithoutLast({})).toBe("new");
-  });
-
-  test("switched off, it goes on without that write", async () => {
-    expect(await returnWithoutLast({ ignoresPastIntervals: true })).toBe("old");
+    expect(await returnWithoutLast()).toBe("new");
   });
 });
 
 describe("what a copy misses it knows also when its log has forgotten it", () => {
   /** A member misses a write for longer than the log reaches back, and then it leads. */
-  async function leadWithGap(rules: OsdRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 3, logEntries: 50, rules });
+  async function leadWithGap(): Promise<string> {
+    const world = await PgWorld.start({ osds: 3, logEntries: 50 });
     const [first, second] = world.acting as Two;
     await world.put("a", "old");
     world.publish((map) => ({ ...map, flags: new Set(["norecover"]) }));
@@ -177,10 +160,6 @@ describe("what a copy misses it knows also when its log has forgotten it", () =>
   }
 
   test("it gets the object from another before it answers", async () => {
-    expect(await leadWithGap({})).toBe("new");
-  });
-
-  test("switched off, it serves what it had", async () => {
-    expect(await leadWithGap({ forgetsTrimmedMissing: true })).toBe("old");
+    expect(await leadWithGap()).toBe("new");
   });
 });

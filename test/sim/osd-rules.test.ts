@@ -1,14 +1,13 @@
 /**
- * The rules by which OSDs replicate and serve objects, one by one, each with the run of events that goes wrong without it. A
- * rule's switch turns it off, and the same events then end badly: a test that could not fail proves nothing. The rule about
- * positions (O1) has no such events; it is a property (test/osd/store/position.test.ts).
+ * Directed tests of the replication invariants (O2 to O7). Each test stages the sequence of events
+ * that goes wrong without the invariant; test/mutants/ checks that it then fails. O1 is covered by
+ * a property test in test/osd/store/position.test.ts.
  */
 import { describe, expect, test } from "vitest";
 import { present } from "../../cluster/base/assert.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { WEIGHT_ONE } from "../../crush/weight.ts";
-import type { OsdRules } from "../../osd/osd-rules.ts";
 import { type Asked, PgWorld, READ, type Three, type Two } from "../osd/pg/pg-world.ts";
 import { afterLateRemoval } from "./osd-scenes.ts";
 
@@ -18,8 +17,8 @@ const CREATE = [{ type: "create", isExclusive: true }] as const;
 
 describe("a write is acknowledged when every member has it on its disk", () => {
   /** Power fails everywhere at the moment of the answer, and the primary's disk does not survive it. */
-  async function afterPowerFailure(rules: OsdRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 3, rules });
+  async function afterPowerFailure(): Promise<string> {
+    const world = await PgWorld.start({ osds: 3 });
     const [first, second, third] = world.acting as Three;
     await world.put("a", "acknowledged");
     world.stopAtOnce([first, second, third]);
@@ -29,18 +28,14 @@ describe("a write is acknowledged when every member has it on its disk", () => {
   }
 
   test("so it is there after a power failure that one disk does not survive", async () => {
-    expect(await afterPowerFailure({})).toBe("acknowledged");
-  });
-
-  test("acknowledged when it is only on its way, it is gone", async () => {
-    expect(await afterPowerFailure({ acknowledgesBeforeDurable: true })).toBe("NOT_FOUND");
+    expect(await afterPowerFailure()).toBe("acknowledged");
   });
 });
 
 describe("O2: a primary reads only while its members let it", () => {
   /** A primary that is cut off is asked when another one has taken a write. */
-  async function readFromCutOff(doRestart: boolean, rules: OsdRules): Promise<string | undefined> {
-    const world = await PgWorld.start({ osds: 3, rules });
+  async function readFromCutOff(doRestart: boolean): Promise<string | undefined> {
+    const world = await PgWorld.start({ osds: 3 });
     await world.put("a", "old");
     const [old, ...others] = world.acting as Three;
     await world.pass(200);
@@ -58,15 +53,8 @@ describe("O2: a primary reads only while its members let it", () => {
   ] as const;
 
   test.each(MEMBERS)("members %s wait until it can read no more", async (_, doRestart) => {
-    expect(await readFromCutOff(doRestart, {})).toBeUndefined();
+    expect(await readFromCutOff(doRestart)).toBeUndefined();
   });
-
-  test.each(MEMBERS)(
-    "switched off, members %s leave it to serve what is old",
-    async (_, doRestart) => {
-      expect(await readFromCutOff(doRestart, { readsWithoutLease: true })).toBe("old");
-    },
-  );
 });
 
 describe("O3: nobody is told what was decided by a write that can still vanish", () => {
@@ -74,16 +62,16 @@ describe("O3: nobody is told what was decided by a write that can still vanish",
   const UNMARKED: ObjectStep = { type: "compareAttribute", name: "mark", value: undefined };
   const OWN = { client: "client.a", number: 7 };
   const OTHER = { client: "client.b" };
-  const CASES: readonly (readonly [string, readonly ObjectStep[], Asked, string])[] = [
-    ["that an object exists", CREATE, OTHER, "EXISTS"],
-    ["that a comparison failed", [UNMARKED, MARK], OTHER, "MISMATCH"],
-    ["what an object is like", [{ type: "stat" }], OTHER, "operated"],
-    ["that a request was carried out before", [MARK], OWN, "operated"],
+  const CASES: readonly (readonly [string, readonly ObjectStep[], Asked])[] = [
+    ["that an object exists", CREATE, OTHER],
+    ["that a comparison failed", [UNMARKED, MARK], OTHER],
+    ["what an object is like", [{ type: "stat" }], OTHER],
+    ["that a request was carried out before", [MARK], OWN],
   ];
 
   /** The primary makes an object, which nobody else hears of, is asked something, and dies. */
-  async function tell(steps: readonly ObjectStep[], asked: Asked, rules: OsdRules) {
-    const world = await PgWorld.start({ osds: 3, rules });
+  async function tell(steps: readonly ObjectStep[], asked: Asked) {
+    const world = await PgWorld.start({ osds: 3 });
     const [first] = world.acting as Three;
     await world.pass(200);
     world.loses = ({ type }) => type === "replicate";
@@ -99,16 +87,8 @@ describe("O3: nobody is told what was decided by a write that can still vanish",
   }
 
   test.each(CASES)("%s", async (_, steps, asked) => {
-    expect(await tell(steps, asked, {})).toEqual([undefined, "NOT_FOUND"]);
+    expect(await tell(steps, asked)).toEqual([undefined, "NOT_FOUND"]);
   });
-
-  test.each(CASES)(
-    "switched off: %s, of an object that never was",
-    async (_, steps, asked, lie) => {
-      const told = await tell(steps, asked, { answersBeforeWritesInFlight: true });
-      expect(told).toEqual([lie, "NOT_FOUND"]);
-    },
-  );
 });
 
 describe("O4: a request that comes again is not carried out again", () => {
@@ -133,8 +113,8 @@ describe("O4: a request that comes again is not carried out again", () => {
   ];
 
   /** A client appends, does not hear that it is done, and asks again. */
-  async function appendAgain(meanwhile: Meanwhile, rules: OsdRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 3, logEntries: 50, rules });
+  async function appendAgain(meanwhile: Meanwhile): Promise<string> {
+    const world = await PgWorld.start({ osds: 3, logEntries: 50 });
     await world.result(world.operate("a", APPEND, ASKED));
     await meanwhile(world);
     await world.result(world.operate("a", APPEND, ASKED));
@@ -142,19 +122,14 @@ describe("O4: a request that comes again is not carried out again", () => {
   }
 
   test.each(CASES)("%s", async (_, meanwhile) => {
-    expect(await appendAgain(meanwhile, {})).toBe("x");
-  });
-
-  test.each(CASES)("switched off, an append happens twice: %s", async (_, meanwhile) => {
-    expect(await appendAgain(meanwhile, { repeatsRetries: true })).toBe("xx");
+    expect(await appendAgain(meanwhile)).toBe("x");
   });
 });
 
 describe("O5: what was said in an interval that is over changes nothing", () => {
   /** Meanwhile the primary is cut off, and the other member leads without that removal. */
-  const removeLate = (rules: OsdRules): Promise<string> =>
+  const removeLate = (): Promise<string> =>
     afterLateRemoval({
-      rules,
       meanwhile: async (world, primary) => {
         world.cutOff(primary);
         world.markDown(primary);
@@ -165,18 +140,14 @@ describe("O5: what was said in an interval that is over changes nothing", () => 
     });
 
   test("a late removal is dropped, and the write that was acknowledged since is there", async () => {
-    expect(await removeLate({})).toBe("new");
-  });
-
-  test("switched off, it takes the place of a write that was acknowledged", async () => {
-    expect(await removeLate({ acceptsOldIntervals: true })).toBe("NOT_FOUND");
+    expect(await removeLate()).toBe("new");
   });
 });
 
 describe("O6: a copy counts for what it has, and for nothing that it was not compared on", () => {
   /** The first member misses more than the log has, and an object is removed while it waits to be filled. */
-  async function removeDuringBackfill(rules: OsdRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 3, logEntries: 50, rules });
+  async function removeDuringBackfill(): Promise<string> {
+    const world = await PgWorld.start({ osds: 3, logEntries: 50 });
     const [first] = world.acting as Three;
     await world.put("a", "old");
     world.stop(first);
@@ -195,18 +166,14 @@ describe("O6: a copy counts for what it has, and for nothing that it was not com
   }
 
   test("an object that is removed during a backfill stays away", async () => {
-    expect(await removeDuringBackfill({})).toBe("NOT_FOUND");
-  });
-
-  test("switched off, it comes back with who was filled", async () => {
-    expect(await removeDuringBackfill({ losesBackfillDeletes: true })).toBe("old");
+    expect(await removeDuringBackfill()).toBe("NOT_FOUND");
   });
 
   const NAMES = Array.from({ length: 100 }, (_, index) => `o${index}`);
 
   /** An OSD that has nothing to do with the PG any more is killed while it removes its copy, and then gets the PG again. */
-  async function returnHalfRemoved(rules: OsdRules): Promise<number> {
-    const world = await PgWorld.start({ osds: 3, size: 2, rules });
+  async function returnHalfRemoved(): Promise<number> {
+    const world = await PgWorld.start({ osds: 3, size: 2 });
     const [first] = world.acting as Two;
     await world.result(Promise.all(NAMES.map((name) => world.operate(name, CREATE))));
     const countThere = async (): Promise<number> => {
@@ -230,11 +197,7 @@ describe("O6: a copy counts for what it has, and for nothing that it was not com
   }
 
   test("half of a copy that was being removed is taken for nothing, and filled again", async () => {
-    expect(await returnHalfRemoved({})).toBe(NAMES.length);
-  });
-
-  test("switched off, it is taken for a whole one, and objects are missing", async () => {
-    expect(await returnHalfRemoved({ removesCopiesThatCount: true })).toBeLessThan(NAMES.length);
+    expect(await returnHalfRemoved()).toBe(NAMES.length);
   });
 });
 
@@ -242,8 +205,8 @@ describe("O7: of an object with many rows, only those travel that an OSD missed"
   const ROWS = Array.from({ length: 500 }, (_, index) => utf8(`${index}`.padStart(4, "0")));
 
   /** How many rows come to a member that was away for one of them. */
-  async function rowsSent(away: 0 | 2, rules: OsdRules): Promise<number> {
-    const world = await PgWorld.start({ osds: 3, rules });
+  async function rowsSent(away: 0 | 2): Promise<number> {
+    const world = await PgWorld.start({ osds: 3 });
     const set = (keys: readonly Uint8Array[], value: string) => {
       const rows = keys.map((key) => ({ key, value: utf8(value) }));
       return world.result(world.operate("index", [{ type: "setRows", rows }]));
@@ -270,10 +233,6 @@ describe("O7: of an object with many rows, only those travel that an OSD missed"
   ] as const;
 
   test.each(AWAY)("to a %s", async (_, away) => {
-    expect(await rowsSent(away, {})).toBe(1);
-  });
-
-  test.each(AWAY)("switched off, a %s gets them all", async (_, away) => {
-    expect(await rowsSent(away, { recoversWholeObjects: true })).toBe(ROWS.length);
+    expect(await rowsSent(away)).toBe(1);
   });
 });

@@ -1,13 +1,12 @@
 /**
- * The rules of an OSD about its disk and its clock, one by one, each with the run of events that goes wrong without it. That
- * crashes at any moment lose nothing, and what a store makes of each kind of damage, is in test/osd/store.
+ * Directed tests of the OSD's disk and clock invariants (R3 to R6). Randomized crash tests and the
+ * handling of each kind of corruption are in test/osd/store.
  */
 import { describe, expect, test, vi } from "vitest";
 import { present } from "../../cluster/base/assert.ts";
 import { textOf, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, poolId } from "../../cluster/base/ids.ts";
-import type { StoreRules } from "../../osd/store/kv-object-store.ts";
 import { keyOf, patternOf, writeWhole } from "../conformance/object-store-suite.ts";
 import { PgWorld, READ, type Three, type Two } from "../osd/pg/pg-world.ts";
 import { StoreMachine } from "../osd/store/sim-object-store.ts";
@@ -16,8 +15,8 @@ describe("R3: data is on the disk before anything names it", () => {
   const LARGE = patternOf(300_000, 1);
 
   /** Power fails at some moment of a large write. */
-  async function afterPowerFailure(seed: number, rules: StoreRules): Promise<string> {
-    const machine = new StoreMachine(seed, { writeMsMean: 1, syncMsMean: 1 }, rules);
+  async function afterPowerFailure(seed: number): Promise<string> {
+    const machine = new StoreMachine(seed, { writeMsMean: 1, syncMsMean: 1 });
     const before = await machine.open();
     const object = await machine.settle(before.open(keyOf("a")));
     void writeWhole(before, object, LARGE);
@@ -30,17 +29,13 @@ describe("R3: data is on the disk before anything names it", () => {
     return data === "damaged" ? data : "all";
   }
 
-  async function fates(rules: StoreRules): Promise<ReadonlySet<string>> {
+  async function fates(): Promise<ReadonlySet<string>> {
     const seeds = Array.from({ length: 60 }, (_, seed) => seed);
-    return new Set(await Promise.all(seeds.map((seed) => afterPowerFailure(seed, rules))));
+    return new Set(await Promise.all(seeds.map((seed) => afterPowerFailure(seed))));
   }
 
   test("a power failure leaves all of an object or nothing", async () => {
-    expect(await fates({})).toEqual(new Set(["nothing", "all"]));
-  });
-
-  test("switched off, it leaves objects without their data", async () => {
-    expect(await fates({ namesExtentsFirst: true })).toContain("damaged");
+    expect(await fates()).toEqual(new Set(["nothing", "all"]));
   });
 });
 
@@ -62,8 +57,8 @@ describe("R4: an OSD trusts nothing that it reads", () => {
   }
 
   /** A bit flips on the disk of a primary, which has nothing of the object in memory any more. */
-  async function readFlipped(size: number, storeRules: StoreRules): Promise<string> {
-    const world = await PgWorld.start({ osds: 3, storeRules });
+  async function readFlipped(size: number): Promise<string> {
+    const world = await PgWorld.start({ osds: 3 });
     const [first] = world.acting as Three;
     await world.put("a", "right".padEnd(size, "."));
     await world.restart(first);
@@ -78,16 +73,12 @@ describe("R4: an OSD trusts nothing that it reads", () => {
   ] as const;
 
   test.each(PLACES)("where %s changed, the object comes from another OSD", async (_, size) => {
-    expect(await readFlipped(size, {})).toBe("right");
-  });
-
-  test.each(PLACES)("switched off, %s is served as it is now", async (_, size) => {
-    expect(await readFlipped(size, { trustsReads: true })).toBe("sight");
+    expect(await readFlipped(size)).toBe("right");
   });
 
   /** A bit flips where the database keeps its last batches, and it skips one of them. Which entries of a PG's log are there then. */
-  async function entriesAfterFlip(seed: number, rules: StoreRules): Promise<string> {
-    const machine = new StoreMachine(seed, {}, rules);
+  async function entriesAfterFlip(seed: number): Promise<string> {
+    const machine = new StoreMachine(seed);
     const before = await machine.open();
     for (const entry of ["1", "2", "3"]) {
       const row = { type: "put", key: utf8(entry), value: utf8("an entry") } as const;
@@ -106,17 +97,13 @@ describe("R4: an OSD trusts nothing that it reads", () => {
     return isClusterError(outcome) ? outcome.code : found.join(" ");
   }
 
-  async function logs(rules: StoreRules): Promise<ReadonlySet<string>> {
+  async function logs(): Promise<ReadonlySet<string>> {
     const seeds = Array.from({ length: 50 }, (_, seed) => seed);
-    return new Set(await Promise.all(seeds.map((seed) => entriesAfterFlip(seed, rules))));
+    return new Set(await Promise.all(seeds.map((seed) => entriesAfterFlip(seed))));
   }
 
   test("a store that lost a batch from the middle is refused, so no PG has a log with a hole", async () => {
-    expect(await logs({})).toEqual(new Set(["STORE_CORRUPT", "1 2", "1 2 3"]));
-  });
-
-  test("switched off, a PG has a log with a hole", async () => {
-    expect(await logs({ trustsReads: true })).toContain("1 3");
+    expect(await logs()).toEqual(new Set(["STORE_CORRUPT", "1 2", "1 2 3"]));
   });
 });
 

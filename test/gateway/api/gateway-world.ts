@@ -10,7 +10,6 @@ import { respond } from "../../../gateway/api/respond.ts";
 import { collect } from "../../../gateway/store/collector.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
 import type { User } from "../../../gateway/users/user.ts";
-import type { ClassRegistry } from "../../../osd/class/object-class.ts";
 import { DATA_POOL, INDEX_POOL, ToyClient, ToyClock, ToyCluster } from "../store/toy-cluster.ts";
 import {
   ARRIVED,
@@ -43,9 +42,9 @@ export class GatewayWorld<Time extends Clock = ToyClock> {
   readonly #users = usersNamed(USERS);
   #gatewayCount = 0;
 
-  constructor(clock: Time, classes?: ClassRegistry) {
+  constructor(clock: Time) {
     this.clock = clock;
-    this.cluster = new ToyCluster(clock, classes);
+    this.cluster = new ToyCluster(clock);
     this.gateway = this.startGateway();
   }
 
@@ -115,8 +114,8 @@ export async function during<T>({ clock }: GatewayWorld, work: Promise<T>): Prom
   return await done;
 }
 
-export function startWorld(classes?: ClassRegistry): GatewayWorld {
-  return new GatewayWorld(new ToyClock(), classes);
+export function startWorld(): GatewayWorld {
+  return new GatewayWorld(new ToyClock());
 }
 
 /** With a bucket that has an object for each of the keys. */

@@ -8,8 +8,6 @@ import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
-import type { ClassRegistry } from "../../../osd/class/object-class.ts";
 import { applyChange, planToy, type ToyObject, VERSION } from "../../osd/operation/toy-object.ts";
 
 export const INDEX_POOL: PoolId = poolId(1);
@@ -51,13 +49,11 @@ export class ToyClock implements Clock {
 
 export class ToyCluster {
   readonly #clock: Pick<Clock, "wallMs">;
-  readonly #classes: ClassRegistry;
   readonly #objects = new Map<string, ToyObject>();
   readonly #running = new Map<string, Promise<unknown>>();
 
-  constructor(clock: Pick<Clock, "wallMs">, classes: ClassRegistry = OBJECT_CLASSES) {
+  constructor(clock: Pick<Clock, "wallMs">) {
     this.#clock = clock;
-    this.#classes = classes;
   }
 
   /** Their names, in order. */
@@ -89,7 +85,7 @@ export class ToyCluster {
   ): Promise<Result> {
     const object = this.#objects.get(name);
     const wallMs = Math.floor(this.#clock.wallMs());
-    const planned = await planToy(object, steps, { payload, wallMs, classes: this.#classes });
+    const planned = await planToy(object, steps, { payload, wallMs });
     if (planned.type === "damaged") throw new Error("nothing is damaged here");
     if (planned.type === "failed") return planned;
     if (planned.type === "change") {

@@ -24,7 +24,6 @@ import { loadMap } from "../../../osd/map-store.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { isMutation, plan } from "../../../osd/operation/plan.ts";
 import { osdConfig } from "../../../osd/osd-config.ts";
-import type { OsdRules } from "../../../osd/osd-rules.ts";
 import { OsdWork } from "../../../osd/osd-work.ts";
 import { Maps, PeerCalls } from "../../../osd/peer-calls.ts";
 import { loadCopies } from "../../../osd/pg/pg-copy.ts";
@@ -32,11 +31,7 @@ import type { PgHost } from "../../../osd/pg/pg-host.ts";
 import { PG_ROWS } from "../../../osd/pg/pg-rows.ts";
 import { Pgs } from "../../../osd/pgs.ts";
 import { Reservations } from "../../../osd/reservations.ts";
-import {
-  type KvObjectStore,
-  openObjectStore,
-  type StoreRules,
-} from "../../../osd/store/kv-object-store.ts";
+import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { Incarnation } from "../../sim/incarnation.ts";
 import type { Scheduler } from "../../sim/scheduler.ts";
 import { storedJournalFile } from "../store/stored-journal-file.ts";
@@ -96,8 +91,6 @@ export interface Surroundings {
   readonly scheduler: Scheduler;
   readonly options: {
     readonly logEntries?: number;
-    readonly rules?: OsdRules;
-    readonly storeRules?: StoreRules;
   };
   /** Resolves when background work may go on. */
   admit(): Promise<void>;
@@ -140,9 +133,8 @@ export class PgOsd {
     const { world, disk } = options;
     const { meta, extents } = disk;
     const space = async () => ({ totalBytes: 1 << 30, usedBytes: 0 });
-    const { storeRules: rules = {} } = world.options;
     const journal = storedJournalFile(disk.journal);
-    const store = await openObjectStore({ meta, extents, journal, space, rules });
+    const store = await openObjectStore({ meta, extents, journal, space });
     const { map, mapStore } = await loadMap(store);
     const { nowMs } = world.scheduler;
     const copies = await loadCopies(store.scanRows(PG_ROWS), nowMs);
@@ -278,7 +270,6 @@ export class PgOsd {
       log: SILENT_LOG,
       store,
       settings,
-      rules: world.options.rules ?? {},
       planner: {
         plan: (object, steps, payload, client) =>
           plan(object, steps, payload, { store, classes, client, wallMs: 0 }),

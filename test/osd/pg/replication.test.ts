@@ -34,7 +34,6 @@ beforeEach(() => {
   [syncs, sent, committed] = [[], [], []];
   const host: Partial<PgHost> = {
     clock,
-    rules: {},
     committed: () => {},
     settings: { pgLogEntries: 50 } as PgHost["settings"],
     sender: { nonce: 1, epoch: epoch(1) },

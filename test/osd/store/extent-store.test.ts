@@ -29,7 +29,7 @@ class DamagingStore extends MemoryStore {
 
 class Stage {
   readonly disk = new DamagingStore();
-  readonly extents = new ExtentStore(this.disk, { trustsReads: false });
+  readonly extents = new ExtentStore(this.disk);
   #next = 1;
 
   change(old: ObjectData, offset: number, length: number): ChangedData {

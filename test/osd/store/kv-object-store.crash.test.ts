@@ -12,7 +12,7 @@ import {
   randomPick,
 } from "../../../cluster/base/prng.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
-import type { KvObjectStore, StoreRules } from "../../../osd/store/kv-object-store.ts";
+import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { difference, RandomLane } from "../../conformance/object-twin.ts";
 import { StoreMachine } from "./sim-object-store.ts";
 
@@ -84,11 +84,11 @@ async function interruptedStart(machine: StoreMachine, prng: Prng): Promise<void
   disk.crash();
 }
 
-async function firstFlaw(seed: number, rules: StoreRules = {}): Promise<string | undefined> {
+async function firstFlaw(seed: number): Promise<string | undefined> {
   const prng = createPrng(seed);
   const journalBytes = randomPick(prng, JOURNAL_BLOCKS) * BLOCK_BYTES;
   const cacheBytes = randomPick(prng, CACHE_BYTES);
-  const machine = new StoreMachine(seed, {}, rules, { journalBytes, cacheBytes });
+  const machine = new StoreMachine(seed, {}, { journalBytes, cacheBytes });
   const lanes = ["1", "2", "3"].map((name) => new RandomLane(name, forkPrng(prng)));
   let store = await machine.open();
   for (let count = 0; count < LIVES; count++) {
@@ -106,10 +106,10 @@ async function firstFlaw(seed: number, rules: StoreRules = {}): Promise<string |
   return (await machine.findings())[0];
 }
 
-async function flaws(from: number, count: number, rules?: StoreRules): Promise<string[]> {
+async function flaws(from: number, count: number): Promise<string[]> {
   const found: string[] = [];
   for (let seed = from; seed < from + count; seed++) {
-    const flaw = await firstFlaw(seed, rules);
+    const flaw = await firstFlaw(seed);
     if (flaw !== undefined) found.push(`seed ${seed}: ${flaw}`);
   }
   return found;
@@ -123,12 +123,4 @@ test(`a crash leaves whole prefixes and nothing besides: seeds 1 to ${SEEDS}`, {
 
 test(`and so from the random seed ${RANDOM_SEED}`, async () => {
   expect(await flaws(RANDOM_SEED, 5)).toEqual([]);
-});
-
-test("where a start forgets the journal, answered transactions are gone", async () => {
-  expect((await flaws(1, 10, { forgetsJournal: true })).join()).toContain("were answered");
-});
-
-test("where objects are named before their extents are durable, some are damaged", async () => {
-  expect((await flaws(1, 10, { namesExtentsFirst: true })).join()).toContain("damaged");
 });

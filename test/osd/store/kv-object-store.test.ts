@@ -3,7 +3,7 @@ import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
-import { openObjectStore, type StoreRules } from "../../../osd/store/kv-object-store.ts";
+import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { extentKey, objectKey } from "../../../osd/store/meta-keys.ts";
 import { positionOf } from "../../../osd/store/position.ts";
 import {
@@ -49,8 +49,8 @@ const HEAD_KEY = diskKeyOf("meta", objectKey(poolId(1), positionOf(keyOf("a"))))
 const LARGE = patternOf(600_000, 1);
 
 /** With an object that nobody has in memory any more. */
-async function restarted(bytes: Uint8Array, rules: StoreRules = {}) {
-  const machine = new StoreMachine(1, {}, rules);
+async function restarted(bytes: Uint8Array) {
+  const machine = new StoreMachine(1);
   const before = await machine.open();
   const object = await machine.settle(before.open(keyOf("a")));
   const rows = [{ key: utf8("x"), value: utf8("1") }];
@@ -76,16 +76,12 @@ describe("R4: what is read is not trusted", () => {
     expectBytes(await machine.settle(after.read(object, 0, 20)), patternOf(10, 2));
   });
 
-  test.each([
-    ["damaged", {}],
-    ["handed out", { trustsReads: true }],
-  ])("an extent that changed on the disk is %s (%j)", async (outcome, rules) => {
-    const { machine, store } = await restarted(LARGE, rules);
+  test("reports an extent that changed on disk as damaged", async () => {
+    const { machine, store } = await restarted(LARGE);
     expect(machine.disk.rotValue(diskKeyOf("extents", extentKey(2)))).toBe(true);
     const object = await machine.settle(store.open(keyOf("a")));
     const found = await machine.settle(store.read(object, 0, LARGE.byteLength));
-    expect(found === "damaged" ? found : "handed out").toBe(outcome);
-    if (found !== "damaged") expect(Buffer.compare(found, LARGE)).not.toBe(0);
+    expect(found === "damaged").toBe(true);
     expectBytes(await machine.settle(store.read(object, 0, 1000)), LARGE.subarray(0, 1000));
   });
 

@@ -3,11 +3,7 @@ import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { createPrng } from "../../../cluster/base/prng.ts";
 import { fsck } from "../../../osd/store/fsck.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
-import {
-  type KvObjectStore,
-  openObjectStore,
-  type StoreRules,
-} from "../../../osd/store/kv-object-store.ts";
+import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { SimDisk } from "../../sim/disk.ts";
 import { type DiskFaults, NO_DISK_FAULTS } from "../../sim/disk-faults.ts";
 import { keyRangeStore } from "../../sim/key-range-store.ts";
@@ -28,16 +24,9 @@ const SIZES = { journalBytes: 64 * BLOCK_BYTES, cacheBytes: 32 << 20 };
 export class StoreMachine {
   readonly scheduler = new Scheduler();
   readonly disk: SimDisk;
-  readonly #rules: StoreRules;
   readonly #sizes: typeof SIZES;
 
-  constructor(
-    seed: number,
-    faults: Partial<DiskFaults> = {},
-    rules: StoreRules = {},
-    sizes = SIZES,
-  ) {
-    this.#rules = rules;
+  constructor(seed: number, faults: Partial<DiskFaults> = {}, sizes = SIZES) {
     this.#sizes = sizes;
     this.disk = new SimDisk({
       scheduler: this.scheduler,
@@ -68,7 +57,6 @@ export class StoreMachine {
       extents: keyRangeStore(disk, EXTENTS),
       journal: storedJournalFile(keyRangeStore(disk, JOURNAL), this.#sizes.journalBytes),
       space: async () => ({ totalBytes: 1 << 30, usedBytes: 0 }),
-      rules: this.#rules,
       cacheBytes: this.#sizes.cacheBytes,
     });
     const close = store.close.bind(store);

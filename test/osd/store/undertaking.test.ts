@@ -18,7 +18,7 @@ let pending: Map<number, PendingRows>;
 let values: RowValues;
 let count: number;
 beforeEach(async () => {
-  values = new RowValues(new ExtentStore(new MemoryStore(), { trustsReads: false }), 0);
+  values = new RowValues(new ExtentStore(new MemoryStore()), 0);
   numbering = await Numbering.open(new MemoryStore(), new MemoryStore());
   pending = new Map();
   count = 0;

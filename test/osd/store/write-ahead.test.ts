@@ -46,8 +46,8 @@ async function begin(): Promise<void> {
   numbering = await Numbering.open(meta, extents);
   const fail = (error: unknown) => failures.push(error);
   const leftovers = { add: () => {} };
-  const parts = { journal, meta, numbering, leftovers, fail, namesExtentsFirst: false };
-  ahead = new WriteAhead({ ...parts, extents: new ExtentStore(extents, { trustsReads: false }) });
+  const parts = { journal, meta, numbering, leftovers, fail };
+  ahead = new WriteAhead({ ...parts, extents: new ExtentStore(extents) });
 }
 
 function put(key: string, value: string | Uint8Array = key): Promise<void> {

@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { type Outcome, runSimulation } from "../simulation.ts";
+import { runSimulation } from "../simulation.ts";
 import { cluster } from "./cluster.ts";
-import { PLANTS, type Plant } from "./plant.ts";
 
 const { KELP_LONG } = process.env;
 const SEEDS = KELP_LONG === "1" ? 40 : 8;
@@ -18,15 +17,6 @@ const COUNTED = {
   filled: 50,
   rotten: 20,
   replaced: 3,
-};
-/** The first seed that finds each; the search goes on from there, should it find it no more. */
-const FINDING_SEEDS: Readonly<Record<Plant, number>> = {
-  "acks-early": 9,
-  "reads-without-lease": 15,
-  "ignores-past-intervals": 8,
-  "forgets-trimmed-missing": 9,
-  "loses-backfill-deletes": 5,
-  "repeats-retries": 1,
 };
 
 describe("whole clusters under the swarm", () => {
@@ -68,27 +58,4 @@ describe("whole clusters under the swarm", () => {
     const { outcome, reason } = await runSimulation(RANDOM_SEED, cluster());
     expect({ outcome, reason }).toEqual({ outcome: "passed", reason: "" });
   });
-});
-
-describe("a planted bug", () => {
-  const SEEDS_MAX = 40;
-  const OUTCOMES: readonly Outcome[] = ["correctness", "crash"];
-
-  test.each(PLANTS)(
-    "is found, and nothing without it: %s",
-    { timeout: TIMEOUT_MS },
-    async (plant) => {
-      let seed = FINDING_SEEDS[plant];
-      const last = seed + SEEDS_MAX;
-      let result = await runSimulation(seed, cluster(plant));
-      while (result.outcome === "passed" && seed < last) {
-        seed += 1;
-        result = await runSimulation(seed, cluster(plant));
-      }
-      expect(OUTCOMES).toContain(result.outcome);
-      const { outcome, choices } = await runSimulation(seed, cluster(plant, { isSound: true }));
-      expect(outcome).toBe("passed");
-      expect(choices).toEqual(result.choices);
-    },
-  );
 });

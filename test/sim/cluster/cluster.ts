@@ -12,7 +12,6 @@ import type { CommandOf } from "../../../cluster/message/command.ts";
 import { nameOf } from "../../../monitor/monitor.ts";
 import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
 import { isMutation } from "../../../osd/operation/plan.ts";
-import type { OsdRules } from "../../../osd/osd-rules.ts";
 import { startMonitors } from "../controller/coordination.ts";
 import { Journal } from "../monitor/journal.ts";
 import { addressOf } from "../monitor/member.ts";
@@ -26,7 +25,6 @@ import { CONTROLLER, startController, startOsds } from "./daemons.ts";
 import { type Hardship, Hardships } from "./hardships.ts";
 import { ObjectHistory } from "./object-history.ts";
 import { runOperator } from "./operator.ts";
-import { EMPHASIS_OF_PLANT, type Emphasis, type Plant, RULES_OF_PLANT } from "./plant.ts";
 import { Reign } from "./reign.ts";
 import type { Seat } from "./seat.ts";
 
@@ -34,32 +32,27 @@ import type { Seat } from "./seat.ts";
 const NOT_TOLERATED: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
 const PIECE_BYTES_MAX = 64 << 10;
 const POOL = "data";
-const EMPHASIZED_PACE = 2.5;
 /** Of what OSDs ask each other, in the last line of a run: how often copies were mended, and how. */
 const TOLD = ["activate", "push", "filled", "scrub"] as const;
 
 const SCRUB_INTERVAL_MS = 4_000;
 
-/** With a planted bug, and what brings it out; or with the latter alone. */
-export function cluster(plant?: Plant, { isSound = false } = {}): Scenario {
-  const emphasis = plant && EMPHASIS_OF_PLANT[plant];
-  const rules = plant === undefined || isSound ? {} : RULES_OF_PLANT[plant];
+export function cluster(): Scenario {
   return {
-    name: plant === undefined ? "cluster" : `cluster-${plant}`,
-    about: plant === undefined ? "whole clusters with data" : "the same with a planted bug",
+    name: "cluster",
+    about: "whole clusters with data",
     tolerates: FAULTS.filter((fault) => !NOT_TOLERATED.includes(fault)),
     faultyMs: { min: 10_000, max: 24_000 },
     // Of a whole cluster somebody is always hit; more often, and nothing would ever be served.
     intervalMs: { min: 1_000, max: 12_000 },
     // A lease of an OSD has a margin of a tenth, which is for clocks that differ by a fiftieth at most.
     driftPpm: [100, 1_000, 10_000],
-    build: (simulation) => new Cluster(simulation, rules, emphasis),
+    build: (simulation) => new Cluster(simulation),
   };
 }
 
 class Cluster implements Workload {
   readonly #simulation: Simulation;
-  readonly #emphasis: Emphasis | undefined;
   readonly #streams: SimStreamNetwork;
   readonly #coordinator: string;
   readonly #history: ObjectHistory;
@@ -71,9 +64,8 @@ class Cluster implements Workload {
   #isOver = false;
   #isAudited = false;
 
-  constructor(simulation: Simulation, rules: OsdRules, emphasis: Emphasis | undefined) {
+  constructor(simulation: Simulation) {
     this.#simulation = simulation;
-    this.#emphasis = emphasis;
     const violated = (reason: string): void => simulation.violated(reason);
     this.#history = new ObjectHistory(violated);
     this.#reign = new Reign({
@@ -92,9 +84,9 @@ class Cluster implements Workload {
     });
     startController(simulation, { streams: this.#streams, coordinator: this.#coordinator });
     // With one copy left that takes writes, no disk may be lost.
-    const size = emphasis?.size ?? (simulation.choose("copies", 1, 3) === 1 ? 2 : 3);
-    const kinds = emphasis?.hardships ?? this.#drawHardships(size === 2);
-    this.#seats = this.#startOsds(rules, kinds);
+    const size = simulation.choose("copies", 1, 3) === 1 ? 2 : 3;
+    const kinds = this.#drawHardships(size === 2);
+    this.#seats = this.#startOsds(kinds);
     const [loser] = this.#seats.keys();
     if (loser === undefined) throw new Error("a cluster has OSDs");
     const clientCount = simulation.choose("clients", 1, 3);
@@ -103,7 +95,6 @@ class Cluster implements Workload {
       simulation,
       streams: this.#streams,
       kinds,
-      pace: emphasis === undefined ? 1 : EMPHASIZED_PACE,
       victims: this.#seats,
       clients: clients.map(peerName),
       coordinators: [...monitors.map(nameOf), CONTROLLER],
@@ -114,7 +105,7 @@ class Cluster implements Workload {
     this.#startOperator({
       type: "poolCreate",
       name: POOL,
-      pgNum: emphasis?.pgNum ?? simulation.choose("PGs", 1, 8),
+      pgNum: simulation.choose("PGs", 1, 8),
       size,
       minSize: size - 1,
       rule: undefined,
@@ -162,12 +153,11 @@ class Cluster implements Workload {
     return kinds;
   }
 
-  #startOsds(rules: OsdRules, kinds: readonly Hardship[]): ReadonlyMap<Seat, Victim> {
+  #startOsds(kinds: readonly Hardship[]): ReadonlyMap<Seat, Victim> {
     return startOsds(this.#simulation, {
       streams: this.#streams,
       coordinator: this.#coordinator,
       scrubInterval: kinds.includes("rot") ? SCRUB_INTERVAL_MS : 0,
-      rules,
       heard: (by, handler) => this.#reign.heard(by, handler),
       refused: (by, error) => this.#refused(by, error),
     });
@@ -189,7 +179,6 @@ class Cluster implements Workload {
         osds: [...this.#seats.keys()].map(({ osd }) => osd),
         pools: [pool],
         thinkMsMean,
-        flags: this.#emphasis?.isRecoveryOff ? ["norecover"] : [],
         isOver: () => this.#isOver,
         rests,
       }),
@@ -201,7 +190,7 @@ class Cluster implements Workload {
     const objectCount = simulation.choose("objects", 2, 24);
     const objects = Array.from({ length: objectCount }, (_, index) => `object${index}`);
     const laneCount = simulation.choose("lanes", 1, 4);
-    const perSecond = this.#emphasis?.burstsPerSecond ?? simulation.choose("bursts / s", 5, 40);
+    const perSecond = simulation.choose("bursts / s", 5, 40);
     const thinkMsMean = (1_000 * clients.length * laneCount) / perSecond;
     const shared = {
       coordinator: this.#coordinator,

@@ -53,9 +53,7 @@ export function startController(
   simulation.process<never>({ name: CONTROLLER, streams, boot });
 }
 
-export interface OsdsOptions
-  extends DaemonsPlace,
-    Pick<SeatOptions, "rules" | "heard" | "refused"> {
+export interface OsdsOptions extends DaemonsPlace, Pick<SeatOptions, "heard" | "refused"> {
   /** 0: never. */
   readonly scrubInterval: number;
 }

@@ -44,8 +44,6 @@ export interface HardshipsOptions {
   readonly simulation: Simulation;
   readonly streams: SimStreamNetwork;
   readonly kinds: readonly Hardship[];
-  /** So many times as often as usual. */
-  readonly pace: number;
   readonly victims: ReadonlyMap<Seat, Victim>;
   /** Everybody else: who may be cut off together with an OSD, and who may not. */
   readonly clients: readonly PeerName[];
@@ -81,7 +79,7 @@ export class Hardships {
   }
 
   #plan(kind: Hardship): void {
-    this.#later(INTERVALS_MS[kind] / this.#options.pace, () => {
+    this.#later(INTERVALS_MS[kind], () => {
       this.#strikes[kind]();
       if (kind !== "replacement") this.#plan(kind);
     });

@@ -55,7 +55,6 @@ class Idle {
       streams,
       coordinator,
       scrubInterval: 0,
-      rules: {},
       heard: (_, handler) => ({
         receive: (received) => handler.receive(received),
         answer: (received, context) => {
@@ -75,7 +74,6 @@ class Idle {
         osds: [...seats.keys()].map(({ osd }) => osd),
         pools: [{ ...options, rule: undefined, application: "", confirm: true }],
         thinkMsMean: Number.POSITIVE_INFINITY,
-        flags: [],
         isOver: () => true,
         rests: () => {},
       }),

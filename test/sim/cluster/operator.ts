@@ -19,14 +19,12 @@ export interface OperatorOptions {
   readonly pools: readonly CommandOf<"poolCreate">[];
   /** Infinity: changes nothing. */
   readonly thinkMsMean: number;
-  /** Flags that are set at once and stay until the end. */
-  readonly flags: readonly (typeof FLAGS)[number][];
   readonly isOver: () => boolean;
   readonly rests: () => void;
 }
 
 export async function runOperator(env: SimEnv<never>, options: OperatorOptions): Promise<void> {
-  const { coordinator, osds, pools, thinkMsMean, flags, isOver, rests } = options;
+  const { coordinator, osds, pools, thinkMsMean, isOver, rests } = options;
   const client = treeOf(env, coordinator);
   const insist = async (command: Command): Promise<void> => {
     for (;;) {
@@ -37,7 +35,6 @@ export async function runOperator(env: SimEnv<never>, options: OperatorOptions):
     }
   };
   for (const pool of pools) await insist(pool);
-  if (flags.length > 0) await insist({ type: "flagSet", flags: [...flags] });
   while (!isOver()) {
     const thinkMs = randomExponential(env.prng, thinkMsMean);
     for (let sleptMs = 0; sleptMs < thinkMs && !isOver(); sleptMs += AGAIN_MS) {
@@ -45,7 +42,6 @@ export async function runOperator(env: SimEnv<never>, options: OperatorOptions):
     }
     if (isOver()) break;
     await retried(env, () => commanded(env, client, randomCommand(env.prng, osds)));
-    if (flags.length > 0) await insist({ type: "flagSet", flags: [...flags] });
   }
   await insist({ type: "flagUnset", flags: [...FLAGS] });
   for (const osd of osds) await insist({ type: "osdReweight", osd, weight: 1 });

@@ -12,7 +12,6 @@ import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { Osd } from "../../../osd/osd.ts";
 import type { OsdSettings } from "../../../osd/osd-config.ts";
-import type { OsdRules } from "../../../osd/osd-rules.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { storedJournalFile } from "../../osd/store/stored-journal-file.ts";
@@ -52,7 +51,6 @@ export interface SeatOptions {
   readonly seat: Seat;
   readonly coordinator: string;
   readonly settings: OsdSettings;
-  readonly rules: OsdRules;
   /** Hears what it answers. */
   readonly heard: (
     seat: Seat,
@@ -63,7 +61,7 @@ export interface SeatOptions {
 }
 
 export async function runOsd(env: SimEnv<never>, options: SeatOptions): Promise<void> {
-  const { seat, settings, rules } = options;
+  const { seat, settings } = options;
   seat.running = undefined;
   const client = treeOf(env, options.coordinator);
   await enrol(env, client, seat);
@@ -97,7 +95,6 @@ export async function runOsd(env: SimEnv<never>, options: SeatOptions): Promise<
     },
     settings,
     fail: env.exit,
-    rules,
   });
   await Promise.all(listening);
   seat.running = { osd: running, store };

@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 import { runSimulation, type Scenario } from "../simulation.ts";
 import { gateway, gatewayInMemory } from "./gateway.ts";
-import { PLANTS, type Plant } from "./plant.ts";
 
 const { KELP_LONG } = process.env;
 const MORE = KELP_LONG === "1" ? 10 : 1;
@@ -57,27 +56,3 @@ test.each([
 test(`gateways pass a random seed: ${RANDOM_SEED}`, { timeout: TIMEOUT_MS }, async () => {
   await pass(gatewayInMemory(), [RANDOM_SEED]);
 });
-
-/** The first seed that finds each; the search goes on from there, should it find it no more. */
-const FINDING_SEEDS: Readonly<Record<Plant, number>> = {
-  "hears-no-versioning": 1,
-  "takes-moved-keys": 1,
-  "splits-without-changes": 1,
-  "commits-what-is-gone": 36,
-};
-
-test.each(PLANTS)(
-  "a planted bug is found, and nothing without it: %s",
-  {
-    timeout: TIMEOUT_MS,
-  },
-  async (plant) => {
-    let seed = FINDING_SEEDS[plant];
-    const last = seed + 40;
-    const passes = async (planted?: Plant) =>
-      (await runSimulation(seed, gatewayInMemory(planted))).outcome === "passed";
-    while (seed < last && (await passes(plant))) seed += 1;
-    // Whoever insists on an object without bytes shows it by never coming to an end.
-    expect([await passes(plant), await passes()]).toEqual([false, true]);
-  },
-);

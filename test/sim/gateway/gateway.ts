@@ -21,7 +21,6 @@ import { runGateway, VERSIONED_BUCKET } from "./gateway-seat.ts";
 import { type Ground, MemoryCluster, WholeCluster } from "./ground.ts";
 import { takeInventory } from "./inventory.ts";
 import { KeyHistory } from "./key-history.ts";
-import { type Plant, SWITCHED_OFF } from "./plant.ts";
 import { FLEETING_BUCKET, type Shared } from "./user.ts";
 
 /** Damage of disks is for other scenarios. Clocks on walls may differ by a minute at most (G7), but all of them leap here. */
@@ -55,14 +54,12 @@ export function gateway(): Scenario {
   };
 }
 
-/** Where a bug can be planted in the index. */
-export function gatewayInMemory(plant?: Plant): Scenario {
-  const classes = plant && SWITCHED_OFF[plant];
+export function gatewayInMemory(): Scenario {
   return {
     ...SCALE,
-    name: plant === undefined ? "gateway-memory" : `gateway-${plant}`,
-    about: plant === undefined ? "the same over one that never fails" : "and with a planted bug",
-    build: (simulation) => new Gateways(simulation, () => new MemoryCluster(simulation, classes)),
+    name: "gateway-memory",
+    about: "the same over one that never fails",
+    build: (simulation) => new Gateways(simulation, () => new MemoryCluster(simulation)),
   };
 }
 

@@ -8,7 +8,6 @@ import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { POOLS } from "../../../gateway/store/pools.ts";
 import { nameOf } from "../../../monitor/monitor.ts";
-import type { ClassRegistry } from "../../../osd/class/object-class.ts";
 import { DATA_POOL, INDEX_POOL, ToyClient, ToyCluster } from "../../gateway/store/toy-cluster.ts";
 import { connect, poolOf } from "../cluster/client.ts";
 import { CONTROLLER, startController, startOsds } from "../cluster/daemons.ts";
@@ -60,7 +59,6 @@ export class WholeCluster implements Ground {
     this.#osds = startOsds(simulation, {
       ...place,
       scrubInterval: 0,
-      rules: {},
       heard: (_, handler) => handler,
       refused: ({ osd }, error) => violated(`osd.${osd} refuses its disk: ${error.message}`),
     });
@@ -85,7 +83,6 @@ export class WholeCluster implements Ground {
       simulation: this.#simulation,
       streams: this.#streams,
       kinds: HARDSHIPS,
-      pace: 0.5,
       victims: this.#osds,
       clients: gateways,
       coordinators: [nameOf(1), CONTROLLER],
@@ -111,7 +108,6 @@ export class WholeCluster implements Ground {
         osds: [],
         pools: [pool(POOLS.index), pool(POOLS.data)],
         thinkMsMean: 0,
-        flags: [],
         isOver: () => true,
         rests: () => {},
       });
@@ -126,9 +122,9 @@ export class MemoryCluster implements Ground {
   /** Until somebody says more. */
   #isOver = (): boolean => true;
 
-  constructor({ scheduler }: Simulation, classes?: ClassRegistry) {
+  constructor({ scheduler }: Simulation) {
     const wallMs = (): number => scheduler.nowMs + this.#offsetMs;
-    this.#cluster = new ToyCluster({ wallMs }, classes);
+    this.#cluster = new ToyCluster({ wallMs });
   }
 
   /** Whoever asks can die while it is on its way, or the answer. */
