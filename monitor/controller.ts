@@ -32,7 +32,6 @@ import type { ControllerSettings } from "./controller/controller-settings.ts";
 import type {
   ControllerEffect,
   ControllerEvent,
-  ControllerRules,
   ControllerState,
 } from "./controller/controller-state.ts";
 import { ControllerTerm } from "./controller-term.ts";
@@ -70,7 +69,6 @@ export interface ControllerOptions {
   /** Must not go on. Ends the process. */
   readonly fail: (error: unknown) => void;
   readonly checkpointEpochs?: number;
-  readonly rules?: ControllerRules;
 }
 
 export class Controller {
@@ -94,7 +92,6 @@ export class Controller {
       clusterId: options.clusterId,
       settings,
       wallOffsetMs: clock.wallMs() - clock.nowMs(),
-      ...(options.rules !== undefined && { rules: options.rules }),
     });
     this.#transport = options.attach({
       receive: () => {}, // Everything that is said to a controller is a request.

@@ -16,13 +16,7 @@ import { complain } from "./consensus/sense.ts";
 import type { NodeId } from "./consensus/state.ts";
 import { decodeEntries, encodeEntries, entryBytes, isFit, splitEntries } from "./forwarding.ts";
 import { ENTRY_BYTES_MAX } from "./message/limits.ts";
-import {
-  MONITOR_RULES,
-  type MonitorEffect,
-  type MonitorEvent,
-  type MonitorRules,
-  type MonitorState,
-} from "./monitor-state.ts";
+import type { MonitorEffect, MonitorEvent, MonitorState } from "./monitor-state.ts";
 import { followsNotice, servingNotice } from "./notice.ts";
 import {
   isLeader,
@@ -67,14 +61,12 @@ export function createMonitor(options: {
   readonly nowMs: number;
   /** Random, in [1, 2^53). */
   readonly syncSeed: number;
-  readonly rules?: Partial<MonitorRules>;
 }): MonitorState {
   const { machine, nowMs, syncSeed, ...parts } = options;
   const state: MonitorState = {
     ...parts,
     machine,
     nowMs,
-    rules: { ...MONITOR_RULES, ...options.rules },
     // What comes on top stays an exact number.
     syncBase: Math.floor(syncSeed / 2),
     isServing: false,
@@ -134,7 +126,7 @@ export function stepMonitor(
       serve(state, event);
       break;
     case "tick":
-      if (state.rules.forgiveLateness) state.tracker.delay(event.lateMs);
+      state.tracker.delay(event.lateMs);
       replicate(state, event);
       serve(state, event);
       tick(state);
@@ -318,7 +310,6 @@ function followLeadership(state: MonitorState): void {
 function mayServe(state: MonitorState): boolean {
   const { consensus, applied } = state.replica;
   const { role, leader, standing } = consensus;
-  if (state.isServing && !state.rules.cutOffIsSilent) return true;
   const isOwn = role.type === "leader";
   state.backedMs = Math.max(state.backedMs, isOwn ? role.backedAtMs : consensus.backedAtMs);
   if (standing !== "acceptor" || state.nowMs - state.backedMs > state.quietMs) return false;

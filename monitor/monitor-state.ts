@@ -41,37 +41,6 @@ export type MonitorEffect =
   /** We do not lead, or cannot give it up. */
   | { readonly type: "resigned" };
 
-/**
- * For tests only: a simulation turns one off and must then find the run of events that it is there
- * for. Nothing outside of tests sets these.
- */
-export interface MonitorRules {
-  /** M7: a member that knows of no majority behind its leader serves nobody. */
-  readonly cutOffIsSilent: boolean;
-  /** M8: a new leader gives each session a full timeout. */
-  readonly newLeaderWaits: boolean;
-  /** M8: a session ends only after a heartbeat round that began when it was due. */
-  readonly expireConfirmed: boolean;
-  /** M8: a leader is told of a sign of life until it has heard of it. */
-  readonly touchedAgain: boolean;
-  /** M8: a session does not end while the return of its client is on its way through the log. */
-  readonly returningLives: boolean;
-  /** R6: a leader that stood still moves the deadlines of sessions by that. */
-  readonly forgiveLateness: boolean;
-  /** M9: a leader confirms itself before it tells how far the log is chosen. */
-  readonly syncConfirmed: boolean;
-}
-
-export const MONITOR_RULES: MonitorRules = {
-  cutOffIsSilent: true,
-  newLeaderWaits: true,
-  expireConfirmed: true,
-  touchedAgain: true,
-  returningLives: true,
-  forgiveLateness: true,
-  syncConfirmed: true,
-};
-
 export interface MonitorState {
   readonly replica: ReplicaState<Entry>;
   readonly machine: TreeMachine;
@@ -83,7 +52,6 @@ export interface MonitorState {
   readonly quietMs: number;
   /** How often a leader looks for containers and nodes with a time to live that can go. */
   readonly reapIntervalMs: number;
-  readonly rules: MonitorRules;
   /** What our numbers for syncs begin at on their way: an answer to an earlier process here must not be taken for one to us. */
   readonly syncBase: number;
   isServing: boolean;

@@ -19,7 +19,6 @@ import type {
 import type { Identity } from "./consensus/keys.ts";
 import {
   type ConsensusMessage,
-  type ConsensusRules,
   createConsensus,
   type FatalEffect,
   type NodeId,
@@ -28,23 +27,16 @@ import { CONSENSUS_MESSAGES } from "./message/consensus.ts";
 import type { MonitorMessage } from "./message/registry.ts";
 import { SESSION_MESSAGES } from "./message/session.ts";
 import { createMonitor, stepMonitor } from "./monitor-core.ts";
-import type {
-  MonitorEffect,
-  MonitorEvent,
-  MonitorRules,
-  MonitorState,
-  SessionMessage,
-} from "./monitor-state.ts";
+import type { MonitorEffect, MonitorEvent, MonitorState, SessionMessage } from "./monitor-state.ts";
 import { whyNotServing } from "./notice.ts";
 import { recoverReplica } from "./replica/recover.ts";
 import { createReplica } from "./replica/replica.ts";
 import { rowsOf } from "./replica/rows.ts";
 import { sendRows } from "./replica/transfer.ts";
 import type { TreeSettings } from "./tree/settings.ts";
-import type { TreeRules } from "./tree/state.ts";
 import { TreeMachine } from "./tree-machine.ts";
 import type { ClientEffect } from "./zookeeper/server-effects.ts";
-import { createServer, type ServerOptions, type ServerRules } from "./zookeeper/server-state.ts";
+import { createServer, type ServerOptions } from "./zookeeper/server-state.ts";
 import { SessionTracker } from "./zookeeper/session-tracker.ts";
 import { REAP_INTERVAL_MS } from "./zookeeper/zoo-cfg-keys.ts";
 
@@ -85,10 +77,8 @@ export interface MonitorOptions {
   readonly reapIntervalMs?: number;
   /** The store failed, or this member must not go on. Ends the process. */
   readonly fail: (error: unknown) => void;
-  /** For simulations, in which rows have to be sent. */
+  /** Applied slots retained in the log. A member that lags further receives a snapshot. */
   readonly logSlotsKept?: number;
-  /** For simulations, which turn rules off. */
-  readonly rules?: Partial<ConsensusRules & TreeRules & ServerRules & MonitorRules>;
 }
 
 export class Monitor {
@@ -129,8 +119,8 @@ export class Monitor {
 
   /** Recovers what the store holds, and runs. The caller tells the transport where the others are. */
   static async start(options: MonitorOptions): Promise<Monitor> {
-    const { store, clock, randomNumber, rules = {} } = options;
-    const machine = new TreeMachine(rules);
+    const { store, clock, randomNumber } = options;
+    const machine = new TreeMachine();
     const recovered = await recoverReplica(store, machine);
     refuseOthersStore(recovered.consensus.identity, options.self);
     const nowMs = clock.nowMs();
@@ -141,7 +131,6 @@ export class Monitor {
       seed: randomNumber(),
       freshEnsemble: randomNumber(),
       nowMs,
-      rules,
     });
     const wallOffsetMs = clock.wallMs() - nowMs;
     const replica = createReplica({
@@ -153,7 +142,7 @@ export class Monitor {
       nowMs,
     });
     const server = createServer(
-      { ...options.server, server: randomNumber(), tree: machine.tree, rules },
+      { ...options.server, server: randomNumber(), tree: machine.tree },
       nowMs,
     );
     const state = createMonitor({
@@ -166,7 +155,6 @@ export class Monitor {
       quietMs: Math.max(options.server.minSessionTimeoutMs / 3, QUIET_MS_MIN),
       syncSeed: randomNumber(),
       nowMs,
-      rules,
     });
     const monitor = new Monitor(options, state);
     for (const generation of recovered.staleGenerations) monitor.#dropRows(generation);

@@ -11,18 +11,12 @@ import type { Entry } from "./tree/batch.ts";
 import type { Outcome } from "./tree/outcome.ts";
 import type { SessionId } from "./tree/session-table.ts";
 
-const NOBODY: ReadonlySet<SessionId> = new Set();
-
 /** Leadership began. */
 export function startTracking(state: MonitorState): void {
-  const { machine, tracker, rules, toldTouched, nowMs } = state;
+  const { machine, tracker, toldTouched, nowMs } = state;
   // Told to a later leader, it would be no news.
   toldTouched.clear();
   tracker.reset(machine.tree.sessions.all(), nowMs);
-  if (rules.newLeaderWaits) return;
-  for (const { id, timeoutMs } of machine.tree.sessions.all()) {
-    tracker.open(id, timeoutMs, nowMs - timeoutMs);
-  }
 }
 
 /** An entry was applied. */
@@ -46,10 +40,10 @@ export function trackSession(
  * said so yet: its session's end would stand behind its return, and it would be welcomed to a session that is over at once.
  */
 export function dueSessions(state: MonitorState, role: Leading): readonly SessionId[] {
-  const { tracker, machine, submitted, rules, nowMs } = state;
-  const expired = tracker.takeExpired(rules.expireConfirmed ? role.backedAtMs : nowMs);
+  const { tracker, machine, submitted } = state;
+  const expired = tracker.takeExpired(role.backedAtMs);
   if (expired.length === 0) return expired;
-  const returning = rules.returningLives ? returningSessions(submitted) : NOBODY;
+  const returning = returningSessions(submitted);
   return expired.filter((session) => {
     const isKnown = machine.tree.sessions.find(session) !== undefined;
     if (!isKnown) tracker.close(session);

@@ -27,12 +27,7 @@ export function askSync(state: MonitorState, tag: number): void {
 
 export function syncAsked(state: MonitorState, from: NodeId, tag: number): void {
   if (!isLeader(state.replica)) return;
-  if (state.rules.syncConfirmed) {
-    awaitConfirmation(state.syncs, { from, tag });
-    return;
-  }
-  const message = { type: "syncTell", tag, slot: state.replica.consensus.commit } as const;
-  state.out.push({ type: "tell", to: from, message });
+  awaitConfirmation(state.syncs, { from, tag });
 }
 
 /** Not what an earlier process in our place had asked: that says nothing of what was chosen since. */

@@ -26,9 +26,9 @@ export function tellTouched(
 }
 
 /** The leader has heard all that we told until then, by our clock. */
-function untold({ toldTouched, server, rules, nowMs }: MonitorState, heardMs: number): SessionId[] {
+function untold({ toldTouched, server, nowMs }: MonitorState, heardMs: number): SessionId[] {
   for (const [session, toldMs] of toldTouched) {
-    if (toldMs <= heardMs || !rules.touchedAgain) toldTouched.delete(session);
+    if (toldMs <= heardMs) toldTouched.delete(session);
   }
   for (const session of takeTouched(server)) toldTouched.set(session, nowMs);
   return [...toldTouched.keys()];

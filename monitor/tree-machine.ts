@@ -6,7 +6,7 @@ import type { BatchHeader, Machine, MachineLoader, Unreadable } from "./replica/
 import { type Batch, batch, type Entry } from "./tree/batch.ts";
 import { RowLoader } from "./tree/row-loader.ts";
 import { takeDirtyRows } from "./tree/rows.ts";
-import type { Tree, TreeRules } from "./tree/state.ts";
+import type { Tree } from "./tree/state.ts";
 import { applyBatch, createTree, digestOf, type EntryObserver } from "./tree/tree.ts";
 
 /** A digest has 64 bits; what members compare has to stay an exact number. */
@@ -20,13 +20,7 @@ export interface TreeObserver {
 
 export class TreeMachine implements Machine<Entry> {
   observer: TreeObserver | undefined;
-  readonly #rules: Partial<TreeRules>;
-  #tree: Tree;
-
-  constructor(rules: Partial<TreeRules> = {}) {
-    this.#rules = rules;
-    this.#tree = createTree({ rules });
-  }
+  #tree = createTree();
 
   get tree(): Tree {
     return this.#tree;
@@ -56,7 +50,7 @@ export class TreeMachine implements Machine<Entry> {
   }
 
   load(): MachineLoader {
-    const loader = new RowLoader({ rules: this.#rules });
+    const loader = new RowLoader();
     return {
       get slot() {
         return loader.appliedSlot;

@@ -96,8 +96,7 @@ export function onAccept(
     to: from,
     message: { type: "accepted", round, life: state.life, to: accepting.to, gap: isGap },
   };
-  if (state.rules.acceptDurably) out.push({ type: "persist", writes, then: [answer] });
-  else out.push(answer, { type: "persist", writes, then: [] });
+  out.push({ type: "persist", writes, then: [answer] });
 }
 
 export function onHeartbeat(
@@ -145,9 +144,9 @@ function learnCommit(state: ConsensusState, commit: number): void {
 }
 
 /** Whether that node may become leader of that round with our help. */
-function mayPromise({ promise, rules }: ConsensusState, round: number, from: NodeId): boolean {
+function mayPromise({ promise }: ConsensusState, round: number, from: NodeId): boolean {
   if (round !== promise.round) return round > promise.round;
-  return promise.node === from || !rules.oneLeaderPerRound;
+  return promise.node === from;
 }
 
 /**
@@ -157,12 +156,9 @@ function mayPromise({ promise, rules }: ConsensusState, round: number, from: Nod
  */
 function listenTo(state: ConsensusState, round: number, node: NodeId, nowMs: number): Write[] {
   assert(node !== state.self, "a member does not send to itself");
-  const { role, rules } = state;
+  const { role } = state;
   const isRival = role.type === "leader" && role.round === round;
-  assert(
-    !isRival || !rules.oneLeaderPerRound,
-    `round ${round} has the leaders ${state.self}, ${node}`,
-  );
+  assert(!isRival, `round ${round} has the leaders ${state.self}, ${node}`);
   if (state.accepting.round !== round) state.accepting = { round, to: state.commit };
   if (round === state.promise.round && node === state.promise.node) {
     if (role.type === "preCandidate") becomeFollower(state, nowMs);

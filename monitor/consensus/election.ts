@@ -204,13 +204,10 @@ function promisedBy(
 ): void {
   role.promises.set(from, entries);
   if (role.promises.size < state.majority || !role.promises.has(state.self)) return;
-  const { commit, log, rules } = state;
+  const { commit, log } = state;
   // Meanwhile more may have turned out to be chosen, and have left the front of our log.
   const accepted = [log.slice(commit + 1, log.last, Number.POSITIVE_INFINITY)];
-  if (rules.proposeAgain) {
-    for (const promised of role.promises.values())
-      accepted.push(promised.slice(commit - role.base));
-  }
+  for (const promised of role.promises.values()) accepted.push(promised.slice(commit - role.base));
   const { round, sinceMs } = role;
   becomeLeader(state, { round, sinceMs, values: latestOf(accepted) }, nowMs, out);
 }

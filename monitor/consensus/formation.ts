@@ -184,7 +184,7 @@ function leaveEmptiness(state: ConsensusState, out: Effects): void {
     become(state, { standing: "rejoining", ensemble }, out);
     return;
   }
-  if (state.self !== firstPresent(state) || !mayForm(state, presentOnes(state))) return;
+  if (state.self !== firstPresent(state) || !mayForm(presentOnes(state))) return;
   become(state, { standing: "forming", ensemble: state.freshEnsemble }, out);
   finishForming(state, out);
 }
@@ -200,15 +200,14 @@ function presentOnes(state: ConsensusState): Member[] {
     .map((node) => memberOf(state, node));
 }
 
-function mayForm({ majority, rules }: ConsensusState, heard: readonly Member[]): boolean {
-  const unborn = heard.filter(
+function mayForm(heard: readonly Member[]): boolean {
+  return heard.every(
     ({ knowsUs, standing }) => knowsUs && (standing === "empty" || standing === "forming"),
   );
-  return unborn.length >= (rules.formsWithAll ? heard.length : majority - 1);
 }
 
 function finishForming(state: ConsensusState, out: Effects): void {
-  const { ensemble, others, self, members } = state;
+  const { ensemble, others, self } = state;
   if (ensemble === undefined) return;
   const heard = others.map((node) => ({ node, member: memberOf(state, node) }));
   const isBorn = heard.some(
@@ -223,13 +222,12 @@ function finishForming(state: ConsensusState, out: Effects): void {
     ({ node, member }) =>
       !state.absent.has(node) && (member.standing !== "forming" || member.ensemble !== ensemble),
   );
-  const haveEnough = !state.rules.formsWithAll && members.length - missing.length >= state.majority;
-  if (missing.length === 0 || haveEnough) {
+  if (missing.length === 0) {
     become(state, { standing: "acceptor", ensemble }, out);
     for (const node of others) sayHello(state, node, out);
     return;
   }
-  if (!mayForm(state, presentOnes(state))) return;
+  if (!mayForm(presentOnes(state))) return;
   const then: ConsensusEffect[] = missing.map(({ node, member }) => ({
     type: "send",
     to: node,
@@ -239,17 +237,13 @@ function finishForming(state: ConsensusState, out: Effects): void {
 }
 
 function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
-  const { ensemble, rules } = state;
+  const { ensemble } = state;
   if (ensemble === undefined) return;
   const heard = state.others.map((node) => memberOf(state, node));
-  if (!rules.rejoin) {
-    become(state, { standing: "acceptor", ensemble }, out);
-    return;
-  }
   const witnesses = heard.filter((member) => isWitness(member, ensemble));
   if (witnesses.length < state.majority) return;
   const haveAll = heard.every((member) => isWitness(member, ensemble) || isLost(member, ensemble));
-  if (rules.rejoinAsksAll && !haveAll) return;
+  if (!haveAll) return;
   state.rejoinTarget ??= {
     slot: Math.max(...witnesses.map(({ last }) => last)),
     promise: highestPromise(witnesses),

@@ -120,34 +120,6 @@ export type Role =
   | Candidate
   | Leading;
 
-/** Test-only switches: a rule that is off must make its simulation fail. */
-export interface ConsensusRules {
-  /** M1: an ensemble is formed when all members say that they are empty, not a majority. */
-  readonly formsWithAll: boolean;
-  /** M1: a member without its disk hears from the others before it is an acceptor again. */
-  readonly rejoin: boolean;
-  /** M1: it hears from all of them; a majority of the ensemble does not know all that the lost disk promised. */
-  readonly rejoinAsksAll: boolean;
-  /** M2: an acceptor keeps a round for the node that it promised it to. */
-  readonly oneLeaderPerRound: boolean;
-  /** An acceptor answers when what it says is durable. */
-  readonly acceptDurably: boolean;
-  /** A new leader proposes again what acceptors may have chosen. */
-  readonly proposeAgain: boolean;
-  /** M5: a member whose state differs from the leader's stops. */
-  readonly compareDigests: boolean;
-}
-
-export const CONSENSUS_RULES: ConsensusRules = {
-  formsWithAll: true,
-  rejoin: true,
-  rejoinAsksAll: true,
-  oneLeaderPerRound: true,
-  acceptDurably: true,
-  proposeAgain: true,
-  compareDigests: true,
-};
-
 export interface ConsensusState {
   readonly self: NodeId;
   /** In increasing order, ourselves included. */
@@ -159,7 +131,6 @@ export interface ConsensusState {
   readonly freshEnsemble: number;
   /** Those that an operator said to form an ensemble without. They join later, as if they had lost their disks. */
   readonly absent: ReadonlySet<NodeId>;
-  readonly rules: ConsensusRules;
   readonly prng: Prng;
 
   ensemble: number | undefined;
@@ -269,7 +240,6 @@ export function createConsensus(options: {
   readonly absent?: readonly NodeId[];
   readonly recovered: Recovered;
   readonly nowMs: number;
-  readonly rules?: Partial<ConsensusRules>;
 }): ConsensusState {
   const { self, members, recovered, nowMs } = options;
   assert(members.includes(self), `member ${self} is one of ${members.join(", ")}`);
@@ -290,7 +260,6 @@ export function createConsensus(options: {
     life: options.life,
     freshEnsemble: options.freshEnsemble,
     absent: new Set(absent),
-    rules: { ...CONSENSUS_RULES, ...options.rules },
     prng,
     ensemble: identity?.ensemble,
     standing: identity?.standing ?? "empty",

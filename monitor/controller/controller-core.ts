@@ -13,14 +13,12 @@ import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
 import { balanceEdit } from "./command/balance-edit.ts";
 import type { ControllerSettings } from "./controller-settings.ts";
-import {
-  ALL_RULES,
-  type ControllerEffect,
-  type ControllerEvent,
-  type ControllerRules,
-  type ControllerState,
-  type Term,
-  type TermEvent,
+import type {
+  ControllerEffect,
+  ControllerEvent,
+  ControllerState,
+  Term,
+  TermEvent,
 } from "./controller-state.ts";
 import { controllerTick, judge } from "./controller-tick.ts";
 import {
@@ -60,10 +58,8 @@ export function createController(options: {
   readonly clusterId: string;
   readonly settings: ControllerSettings;
   readonly wallOffsetMs: number;
-  readonly rules?: ControllerRules;
 }): ControllerState {
-  const { rules = ALL_RULES, ...given } = options;
-  return { ...given, rules, monitors: [], isAwaitingMonitors: false, term: undefined, out: [] };
+  return { ...options, monitors: [], isAwaitingMonitors: false, term: undefined, out: [] };
 }
 
 export function stepController(
@@ -146,7 +142,7 @@ function elected(
   const term: Term = {
     sinceMs: nowMs,
     drafting: createDrafting(map),
-    membership: createMembership(state.settings, state.rules),
+    membership: createMembership(state.settings),
     pgs: createPgBoard(),
     osds: createOsdBoard(),
     progress: createProgress(),

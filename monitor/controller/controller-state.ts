@@ -11,7 +11,6 @@ import type { BootMessage } from "./boot.ts";
 import type { ControllerSettings } from "./controller-settings.ts";
 import type { Drafting } from "./drafting.ts";
 import type { Registration } from "./membership.ts";
-import { ALL_RULES as MEMBERSHIP_RULES, type MembershipRules } from "./membership-options.ts";
 import type { Membership } from "./membership-state.ts";
 import type { Mute } from "./mutes.ts";
 import type { OsdBoard } from "./osd-board.ts";
@@ -71,20 +70,6 @@ export type ControllerEvent =
   | { readonly type: "monitorsSeen"; readonly monitors: readonly MonitorRow[] }
   | { readonly type: "wallClock"; readonly offsetMs: number }
   | Exclude<TermEvent, Tick>;
-
-/** What tests turn off, to see what goes wrong without it. */
-export interface ControllerRules extends MembershipRules {
-  /** Whoever asked for a change is answered when the epoch with it is published, and not before. */
-  readonly answerPublished: boolean;
-  /** C2: a command that was done, or is under way, is not done again. */
-  readonly rememberRequests: boolean;
-}
-
-export const ALL_RULES: ControllerRules = {
-  ...MEMBERSHIP_RULES,
-  answerPublished: true,
-  rememberRequests: true,
-};
 
 /** What is written to the tree, in the term's name. */
 export type TreeEffect =
@@ -161,7 +146,6 @@ export interface Term {
 export interface ControllerState {
   readonly name: PeerName;
   readonly clusterId: string;
-  readonly rules: ControllerRules;
   settings: ControllerSettings;
   monitors: readonly MonitorRow[];
   /** The first look at them is under way, which takes longest when one of them hangs. */

@@ -6,7 +6,7 @@
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { FailureReport } from "./failure-reports.ts";
-import type { MembershipOptions, MembershipRules } from "./membership-options.ts";
+import type { MembershipOptions } from "./membership-options.ts";
 import type { Absence } from "./presence.ts";
 import type { ProbeFinding } from "./probes.ts";
 
@@ -35,7 +35,6 @@ export interface Evidence {
 export function verdictOf(
   evidence: Evidence,
   { absenceInterval }: Pick<MembershipOptions, "absenceInterval">,
-  { twoWitnesses }: MembershipRules,
   nowMs: number,
 ): string | undefined {
   const { absence, graceMs } = evidence;
@@ -46,11 +45,7 @@ export function verdictOf(
   const isAbsentLong =
     absence !== undefined && !evidence.isInTrouble && nowMs - absence.sinceMs >= absenceInterval;
   const hasSecond = absence !== undefined && (words.length > 0 || probe !== undefined);
-  const isDown =
-    isAbsentLong ||
-    hasSecond ||
-    isToldByTwo(words, evidence) ||
-    (!twoWitnesses && (absence !== undefined || words.length > 0));
+  const isDown = isAbsentLong || hasSecond || isToldByTwo(words, evidence);
   return isDown ? inWords({ absence, words, probe }, nowMs) : undefined;
 }
 

@@ -1,7 +1,6 @@
 /** How whatever changes the map gets its change into the draft, and its answer. */
 import type { Epoch } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { nextEpoch } from "../../cluster/map/osd-map-delta.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import type { ControllerState, Term } from "./controller-state.ts";
 import { baseOf, draftOf, hasRoom, propose } from "./drafting.ts";
@@ -37,17 +36,11 @@ export function proposeEdit<Made extends EditResult>(
     return;
   }
   const answerAt = (epoch: Epoch) => answer(epoch, made as Made & Edit);
-  const waiter =
-    call === undefined || !state.rules.answerPublished ? undefined : { call, answer: answerAt };
   const proposal = {
     author,
     ...(request !== undefined && { request }),
-    ...(waiter !== undefined && { waiter }),
+    ...(call !== undefined && { waiter: { call, answer: answerAt } }),
   };
-  if (call !== undefined && waiter === undefined) {
-    const message = answerAt(nextEpoch(baseOf(drafting)));
-    state.out.push({ type: "answer", call, message });
-  }
   for (const answered of propose(drafting, made, proposal, nowMs)) {
     state.out.push({ type: "answer", call: answered.call, message: answered.answer });
   }

@@ -19,11 +19,3 @@ export interface MembershipOptions {
   /** A booting OSD goes in CRUSH where its host is. */
   readonly crushUpdateOnStart: boolean;
 }
-
-/** What tests turn off, to see what goes wrong without it. */
-export interface MembershipRules {
-  /** C4: no OSD goes down on one witness's word. */
-  readonly twoWitnesses: boolean;
-}
-
-export const ALL_RULES: MembershipRules = { twoWitnesses: true };

@@ -12,7 +12,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { type FailureReports, forgetOldReports, forgetReportsOf } from "./failure-reports.ts";
 import { type Flaps, fell } from "./flapping.ts";
 import type { Graces } from "./grace.ts";
-import { ALL_RULES, type MembershipOptions, type MembershipRules } from "./membership-options.ts";
+import type { MembershipOptions } from "./membership-options.ts";
 import { createPresence, noteBursts, notePresence, type Presence } from "./presence.ts";
 import type { Probes } from "./probes.ts";
 
@@ -29,7 +29,6 @@ interface Incarnation {
 export interface Membership {
   /** May be replaced at any time. */
   options: MembershipOptions;
-  readonly rules: MembershipRules;
   /** How much of the time the process has missed. */
   missedMs: number;
   /** The OSDs of the newest map that was shown. */
@@ -54,13 +53,9 @@ export interface Membership {
 }
 
 /** At each election. */
-export function createMembership(
-  options: MembershipOptions,
-  rules: MembershipRules = ALL_RULES,
-): Membership {
+export function createMembership(options: MembershipOptions): Membership {
   return {
     options,
-    rules,
     missedMs: 0,
     shown: undefined,
     upCount: 0,

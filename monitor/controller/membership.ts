@@ -195,7 +195,7 @@ function verdictOn(
   { base, isInTrouble, isHearing }: Surroundings,
   ownMs: number,
 ): string | undefined {
-  const { presence, reports, probes, graces, options, rules } = state;
+  const { presence, reports, probes, graces, options } = state;
   const words = [...(reports.get(osd) ?? [])].map(([reporter, report]) => {
     return { ...report, osd: reporter, host: hostOf(base, reporter) };
   });
@@ -208,7 +208,7 @@ function verdictOn(
     isHearing,
     isOneHostLeft: () => isOneHostLeft(base, osd),
   };
-  return verdictOf(evidence, options, rules, ownMs);
+  return verdictOf(evidence, options, ownMs);
 }
 
 function isOneHostLeft(map: OsdMap, without: OsdId): boolean {

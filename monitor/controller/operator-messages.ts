@@ -69,14 +69,12 @@ function command(
     epoch: epoch as MessageOf<"commandDone">["epoch"],
     text: `was done before, in epoch ${epoch}`,
   });
-  if (state.rules.rememberRequests) {
-    const isWaitedFor = awaitRequest(term.drafting, requestId, { call, answer: again });
-    if (isWaitedFor) return;
-    const done = term.requests.epochOf(requestId);
-    if (done !== undefined) {
-      state.out.push({ type: "answer", call, message: again(done) });
-      return;
-    }
+  const isWaitedFor = awaitRequest(term.drafting, requestId, { call, answer: again });
+  if (isWaitedFor) return;
+  const done = term.requests.epochOf(requestId);
+  if (done !== undefined) {
+    state.out.push({ type: "answer", call, message: again(done) });
+    return;
   }
   proposeEdit(
     state,

@@ -240,7 +240,6 @@ function compareDigests<Entry>(
 ): void {
   const { slot, digest } = consensus.leaderApplied;
   const own = digests.get(slot);
-  if (!consensus.rules.compareDigests) return;
   if (own === undefined || own === digest || consensus.role.type === "leader") return;
   const reason = `the tree as of slot ${slot} differs from the leader's`;
   out.push({ type: "fatal", code: "STORE_CORRUPT", reason });

@@ -43,15 +43,15 @@ function request(tree: Tree, entry: EntryOf<"request">, wallMs: number): Outcome
   const session = tree.sessions.find(entry.session);
   const isHere = session !== undefined && isPlaceOf(session, entry);
   const ahead = isHere ? entry.sequence - session.lastSequence : 1;
-  if (ahead < 1 && tree.rules.applyOnce) return unchanged(tree, entry, "repeat");
-  if (ahead > 1 && tree.rules.applyInOrder) return unchanged(tree, entry, "skip");
+  if (ahead < 1) return unchanged(tree, entry, "repeat");
+  if (ahead > 1) return unchanged(tree, entry, "skip");
   const { identities, body } = entry;
   const aclBytesLeft = aclBytesMax(body.byteLength);
   return write(tree, { wallMs, session: entry.session, identities, aclBytesLeft }, (context) => {
     if (session === undefined) return { error: ERRORS.SESSIONEXPIRED };
     if (!isHere) return { error: ERRORS.SESSIONMOVED };
     if (entry.op === OPCODES.closeSession) return end(tree, context, session);
-    tree.sessions.sequenceTo(session, Math.max(entry.sequence, session.lastSequence));
+    tree.sessions.sequenceTo(session, entry.sequence);
     return applyRequest(tree, context, entry);
   });
 }
@@ -84,12 +84,10 @@ function attachSession(tree: Tree, entry: EntryOf<"attachSession">): Outcome {
   if (!equalBytes(session.password, entry.password)) {
     return { ...unchanged(tree, entry), error: ERRORS.AUTHFAILED };
   }
-  if (tree.rules.applyOnce) {
-    // An attachment that comes again must not make the requests since then count from 1 once more.
-    if (isPlaceOf(session, entry)) return unchanged(tree, entry);
-    // Nor after the session has moved on: no connection gets a session twice, so `from` tells.
-    if (!isPlaceOf(session, entry.from)) return unchanged(tree, entry, "skip");
-  }
+  // An attachment that comes again must not make the requests since then count from 1 once more.
+  if (isPlaceOf(session, entry)) return unchanged(tree, entry);
+  // Nor after the session has moved on: no connection gets a session twice, so `from` tells.
+  if (!isPlaceOf(session, entry.from)) return unchanged(tree, entry, "skip");
   tree.sessions.move(session, entry, entry.timeoutMs);
   return unchanged(tree, entry);
 }
@@ -127,7 +125,6 @@ function write(
     identities,
     aclBytesLeft,
   });
-  if (error !== ERRORS.OK && !tree.rules.zxidOfFailed) tree.counter -= 1;
   const about = session === NOBODY.session ? undefined : session;
   return { kind: "done", zxid: lastZxid(tree), error, response, session: about, triggers };
 }

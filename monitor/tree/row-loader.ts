@@ -20,7 +20,7 @@ import {
   sessionRow,
   znodeRow,
 } from "./rows.ts";
-import { createState, RULES, RULES_VERSION, type Tree, type TreeRules } from "./state.ts";
+import { createState, RULES_VERSION, type Tree } from "./state.ts";
 import { SYSTEM_PATHS } from "./system-nodes.ts";
 import { digestOf } from "./tree.ts";
 import {
@@ -44,16 +44,12 @@ export interface LoadedTree {
 }
 
 export class RowLoader {
-  readonly #tree: Tree;
+  readonly #tree = createState();
   #meta: MetaRow | undefined;
   #previousKey = EMPTY_BYTES;
   /** Siblings come behind one another. */
   #parentPath = "";
   #parent: ZnodeId | undefined;
-
-  constructor(options: { readonly rules?: Partial<TreeRules> } = {}) {
-    this.#tree = createState({ ...RULES, ...options.rules });
-  }
 
   /** Of which the rows are, once the row that says so has come; 0 before. */
   get appliedSlot(): number {

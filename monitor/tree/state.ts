@@ -14,30 +14,7 @@ import { type ZnodeId, ZnodeTable } from "./znode.ts";
  */
 export const RULES_VERSION = 1;
 
-/**
- * For tests only: a simulation turns one off and must then find the run of events that it is there
- * for. Nothing outside of tests sets these, and they are no part of the replicated state.
- */
-export interface TreeRules {
-  /** A batch that is neither the next of its epoch nor the first of a later one is void. */
-  readonly prefixOrder: boolean;
-  /** A write takes a zxid also when it fails. */
-  readonly zxidOfFailed: boolean;
-  /** What was applied before, a request or the move of a session, is ignored. */
-  readonly applyOnce: boolean;
-  /** A request whose predecessors are missing is ignored. */
-  readonly applyInOrder: boolean;
-}
-
-export const RULES: TreeRules = {
-  prefixOrder: true,
-  zxidOfFailed: true,
-  applyOnce: true,
-  applyInOrder: true,
-};
-
 export interface Tree {
-  readonly rules: TreeRules;
   readonly znodes: ZnodeTable;
   readonly acls: AclTable;
   readonly sessions: SessionTable;
@@ -63,11 +40,10 @@ export interface Tree {
   undo: UndoLog | undefined;
 }
 
-export function createState(rules: TreeRules): Tree {
+export function createState(): Tree {
   const sum = { a: 0, b: 0 };
   const hasher = new Hasher();
   return {
-    rules,
     znodes: new ZnodeTable(),
     acls: new AclTable(),
     sessions: new SessionTable(sum, hasher),

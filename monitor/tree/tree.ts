@@ -13,11 +13,11 @@ import { type Batch, type Entry, EPOCH_MAX } from "./batch.ts";
 import { addHash, toDigest } from "./digest.ts";
 import { applyEntry } from "./entry.ts";
 import type { BatchOutcome, Outcome } from "./outcome.ts";
-import { createState, RULES, type Tree, type TreeRules, zxidsLeft } from "./state.ts";
+import { createState, type Tree, zxidsLeft } from "./state.ts";
 import { addSystemNodes } from "./system-nodes.ts";
 
-export function createTree(options: { readonly rules?: Partial<TreeRules> } = {}): Tree {
-  const tree = createState({ ...RULES, ...options.rules });
+export function createTree(): Tree {
+  const tree = createState();
   addSystemNodes(tree);
   return tree;
 }
@@ -29,7 +29,7 @@ export type EntryObserver = (entry: Entry, outcome: Outcome) => void;
 export function applyBatch(tree: Tree, batch: Batch, observe?: EntryObserver): BatchOutcome {
   assert(batch.epoch <= EPOCH_MAX, `an epoch is at most ${EPOCH_MAX}: ${batch.epoch}`);
   const isNewEpoch = batch.epoch > tree.epoch;
-  if (tree.rules.prefixOrder && !isInOrder(tree, batch)) return { isVoid: true };
+  if (!isInOrder(tree, batch)) return { isVoid: true };
   // In a new epoch zxids start over, and no batch has as many entries as there are.
   if (!isNewEpoch && batch.entries.length > zxidsLeft(tree)) return { isVoid: true };
   if (isNewEpoch) {

@@ -58,8 +58,7 @@ function fireWatches(state: ServerState, { triggers }: Outcome): void {
     for (const id of fired) {
       const client = state.clients.get(id);
       if (client === undefined || !maySee(state, client, trigger)) continue;
-      if (state.rules.watchFirst) writeEvent(state, client, packet);
-      else state.belated.push({ client, packet });
+      writeEvent(state, client, packet);
     }
   }
 }

@@ -19,7 +19,7 @@ import type { Tick } from "../../cluster/runtime/core.ts";
 import { closeClient, dropClient, forgetClient } from "./closing.ts";
 import { forwardHeld, forwardHolding } from "./forwards.ts";
 import { startHandshake } from "./handshake.ts";
-import { flushOutputs, isOutputFull, setUnsent, writeEvent, writePlain } from "./output.ts";
+import { flushOutputs, isOutputFull, setUnsent, writePlain } from "./output.ts";
 import { answerInTurn, takeBacklogs, takePackets } from "./requests.ts";
 import { resendAll, resendOverdue, resendSkipped } from "./resending.ts";
 import { followFullness, noteAlive } from "./room.ts";
@@ -233,7 +233,7 @@ function tick(state: ServerState, lateMs: number, nowMs: number): void {
   resendSkipped(state, nowMs);
   if (nowMs - state.lastScanMs < SCAN_MS) return;
   state.lastScanMs = nowMs;
-  if (state.rules.resendOverdue && state.isServing) resendOverdue(state, nowMs);
+  if (state.isServing) resendOverdue(state, nowMs);
   for (const client of state.clients.values()) {
     if (state.isFull && client.isPaused) judgeUnread(state, client, nowMs);
     closeIfSilent(state, client, nowMs);
@@ -288,9 +288,6 @@ function takeEffects(state: ServerState, nowMs: number): readonly ServerEffect[]
     if (state.waiting.size > 0) takeBacklogs(state, nowMs);
   }
   followFullness(state, nowMs);
-  for (const { client, packet } of state.belated.splice(0)) {
-    if (client.phase === "open") writeEvent(state, client, packet);
-  }
   flushOutputs(state);
   for (const { client, how } of state.closings)
     state.effects.push({ type: how, client: client.id });

@@ -48,19 +48,6 @@ export const SERVER_LIMITS: ServerLimits = {
   watchBytes: 512 << 20,
 };
 
-/**
- * For tests only: a simulation turns one off and must then find the run of events that it is there
- * for. Nothing outside of tests sets these.
- */
-export interface ServerRules {
-  /** A watch fires before any answer that shows the change. */
-  readonly watchFirst: boolean;
-  /** What was forwarded and not answered for long is forwarded again. */
-  readonly resendOverdue: boolean;
-}
-
-export const SERVER_RULES: ServerRules = { watchFirst: true, resendOverdue: true };
-
 export interface ServerOptions {
   /** The number that this process drew at its start; with a connection's, it names it in the log. */
   readonly server: number;
@@ -70,7 +57,6 @@ export interface ServerOptions {
   /** The four-letter words that are answered; "*" for all. */
   readonly wordsWhitelist: ReadonlySet<string>;
   readonly limits?: Partial<ServerLimits>;
-  readonly rules?: Partial<ServerRules>;
 }
 
 /**
@@ -171,7 +157,6 @@ export interface PendingSync {
 export interface ServerState {
   readonly options: ServerOptions;
   readonly limits: ServerLimits;
-  readonly rules: ServerRules;
   /** Replaced when rows of a later slot are loaded. */
   tree: Tree;
   readonly clients: Map<number, Client>;
@@ -216,8 +201,6 @@ export interface ServerState {
   dirty: Client[];
   closings: { readonly client: Client; readonly how: "end" | "destroy" }[];
   readonly writers: Writer[];
-  /** What fired in this step and waits for its end: only where a test has turned `watchFirst` off. */
-  belated: { readonly client: Client; readonly packet: Uint8Array }[];
 }
 
 export function createServer(options: ServerOptions, nowMs: number): ServerState {
@@ -226,7 +209,6 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
   return {
     options,
     limits,
-    rules: { ...SERVER_RULES, ...options.rules },
     tree: options.tree,
     clients: new Map(),
     bySession: new Map(),
@@ -259,7 +241,6 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
     dirty: [],
     closings: [],
     writers: [],
-    belated: [],
   };
 }
 

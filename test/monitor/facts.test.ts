@@ -14,7 +14,7 @@ import { SessionTracker } from "../../monitor/zookeeper/session-tracker.ts";
 import { parseZooCfg } from "../../monitor/zookeeper/zoo-cfg.ts";
 
 function monitor(members: readonly number[]): MonitorState {
-  const machine = new TreeMachine({});
+  const machine = new TreeMachine();
   const consensus = createConsensus({
     self: 1,
     members,

@@ -9,14 +9,11 @@ import { Command, CommanderError, InvalidArgumentError, Option } from "commander
 import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../support/run-options.ts";
 import { cluster } from "./cluster/cluster.ts";
 import { ensemble } from "./consensus/ensemble.ts";
-import { DISK_PLANTS, PLANTS as ENSEMBLE_PLANTS } from "./consensus/plant.ts";
 import { controllers } from "./controller/controllers.ts";
-import { PLANTS as CONTROLLER_PLANTS } from "./controller/plant.ts";
 import { PLANTS } from "./demo/plant.ts";
 import { replicatedCounter } from "./demo/replicated-counter.ts";
 import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
-import { PLANTS as MONITOR_PLANTS } from "./monitor/plant.ts";
 import { type Outcome, runSimulation, type Scenario, type SimulationResult } from "./simulation.ts";
 import { talkingMembers } from "./transport/talking-members.ts";
 
@@ -26,13 +23,9 @@ const SCENARIOS: readonly Scenario[] = [
   ...PLANTS.map((plant) => replicatedCounter(plant)),
   talkingMembers(),
   ensemble(),
-  ...ENSEMBLE_PLANTS.map((plant) => ensemble({ plant })),
   ensemble({ losesDisks: true }),
-  ...DISK_PLANTS.map((plant) => ensemble({ plant, losesDisks: true })),
   monitors(),
-  ...MONITOR_PLANTS.map((plant) => monitors(plant)),
   controllers(),
-  ...CONTROLLER_PLANTS.map((plant) => controllers(plant)),
   cluster(),
   gateway(),
   gatewayInMemory(),

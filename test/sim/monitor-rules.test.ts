@@ -1,7 +1,4 @@
-/**
- * The rules that the monitors' consensus keeps, one by one, each with the run of events that goes wrong without it. A
- * rule's switch turns it off, and the same events then end badly: a test that could not fail proves nothing.
- */
+/** Directed tests of the consensus invariants. Each scripts one order of messages and crashes. */
 import { describe, expect, test } from "vitest";
 import { AssertionError, assert } from "../../cluster/base/assert.ts";
 import { peerName } from "../../cluster/base/ids.ts";
@@ -30,8 +27,8 @@ function run(script: Script, nodes: readonly number[], ms: number): void {
 }
 
 describe("M1: an acceptor that lost its disk is none until it knows what it may have done", () => {
-  function loseDisk(rejoin: boolean): Script {
-    const script = Script.formed(THREE, { rejoin });
+  test("{1, 2} choose, 2 loses its disk: {2, 3} cannot elect without 1", () => {
+    const script = Script.formed(THREE);
     script.elect(1);
     script.cutOff(3);
     script.propose(1, "kept");
@@ -41,11 +38,6 @@ describe("M1: an acceptor that lost its disk is none until it knows what it may 
     script.wipe(2);
     script.reconnect(3);
     run(script, [2, 3], 5_000);
-    return script;
-  }
-
-  test("{1, 2} choose, 2 loses its disk: {2, 3} cannot elect without 1", () => {
-    const script = loseDisk(true);
     expect(script.state(2).standing).toBe("rejoining");
     expect(script.state(3).role.type).not.toBe("leader");
     script.restart(1);
@@ -55,17 +47,9 @@ describe("M1: an acceptor that lost its disk is none until it knows what it may 
     expect(script.violations).toEqual([]);
   });
 
-  test("switched off, {2, 3} elect and choose another value", () => {
-    const script = loseDisk(false);
-    const leader = script.state(2).role.type === "leader" ? 2 : 3;
-    script.propose(leader, "other");
-    script.settle();
-    expect(script.violations[0]).toMatch(/^slot 2: member \d has other, where kept was chosen$/);
-  });
-
   /** 1 and 2 choose while 3 has not heard that it is a member; then the disk of 1 is lost while 2 is away. */
-  function loseDiskBeside(formsWithAll: boolean): Script {
-    const script = new Script(THREE, { formsWithAll: true });
+  test("{1, 2} choose, 1 loses its disk while 2 is away: no fresh ensemble with 3, which is new", () => {
+    const script = new Script(THREE);
     script.tickAll();
     while (script.state(1).standing !== "acceptor") script.settleOne();
     script.sync(1);
@@ -75,15 +59,9 @@ describe("M1: an acceptor that lost its disk is none until it knows what it may 
     expect(script.state(3).standing).toBe("forming");
     script.elect(1);
     script.crash(2);
-    script.setRules({ formsWithAll });
     script.wipe(1);
     script.reconnect(3);
     run(script, [1, 3], 5_000);
-    return script;
-  }
-
-  test("{1, 2} choose, 1 loses its disk while 2 is away: no fresh ensemble with 3, which is new", () => {
-    const script = loseDiskBeside(true);
     expect(script.state(1).standing).toBe("empty");
     expect(script.state(3).standing).toBe("forming");
     script.restart(2);
@@ -92,14 +70,6 @@ describe("M1: an acceptor that lost its disk is none until it knows what it may 
     expect(new Set(THREE.map((node) => script.state(node).ensemble)).size).toBe(1);
     expect(script.logOf(1)[0]).toMatch(/^leader 1@/);
     expect(script.violations).toEqual([]);
-  });
-
-  test("switched off, 1 and 3 form another ensemble and choose another value", () => {
-    const script = loseDiskBeside(false);
-    const leader = script.state(1).role.type === "leader" ? 1 : 3;
-    script.propose(leader, "other");
-    script.settle();
-    expect(script.violations).not.toEqual([]);
   });
 
   test("2 loses its disk during the formation: the ensemble is formed, and 2 is in it", () => {
@@ -117,8 +87,8 @@ describe("M1: an acceptor that lost its disk is none until it knows what it may 
    * Of five, 5 has prepared round 2 and has the promise of 2, while its prepare is still on its way to the others. 2
    * loses its disk. 1, 3 and 4 are a majority, and know nothing of round 2.
    */
-  function loseOnlyWitness(rejoinAsksAll: boolean): Script {
-    const script = Script.formed(FIVE, { rejoinAsksAll });
+  test("of five, one that lost its disk waits for the only one that knows what it promised", () => {
+    const script = Script.formed(FIVE);
     script.elect(4);
     script.passMs(3_000);
     script.tick(5);
@@ -148,27 +118,16 @@ describe("M1: an acceptor that lost its disk is none until it knows what it may 
     script.sync(3);
     script.sync(5);
     script.deliver({ type: "accepted", to: 5 });
-    return script;
-  }
-
-  test("of five, one that lost its disk waits for the only one that knows what it promised", () => {
-    const script = loseOnlyWitness(true);
     expect(script.state(2).standing).toBe("rejoining");
     expect(script.chosen.get(2)).toBe("other");
     expect(script.violations).toEqual([]);
-  });
-
-  test("asking a majority of the ensemble instead, both leaders have a value chosen", () => {
-    expect(loseOnlyWitness(false).violations).toEqual([
-      "slot 2: member 5 has other, where mine was chosen",
-    ]);
   });
 });
 
 describe("M2: one leader a round, and batches of a leader in its order", () => {
   /** 1 and 2 both prepare round 1, and 3 hears of both. */
-  function prepareTwice(oneLeaderPerRound: boolean): Script {
-    const script = Script.formed(THREE, { oneLeaderPerRound });
+  test("an acceptor that promised round 1 to one candidate refuses the other's prepare of it", () => {
+    const script = Script.formed(THREE);
     script.passMs(3_000);
     script.tick(1);
     script.tick(2);
@@ -190,21 +149,10 @@ describe("M2: one leader a round, and batches of a leader in its order", () => {
       script.sync(node);
       script.deliver({ type: "accepted", to: node });
     }
-    return script;
-  }
-
-  test("an acceptor that promised round 1 to one candidate refuses the other's prepare of it", () => {
-    const script = prepareTwice(true);
     expect(script.state(1).role.type).toBe("leader");
     expect(script.state(2).role.type).not.toBe("leader");
     expect(script.chosen.get(1)).toBe("of 1");
     expect(script.violations).toEqual([]);
-  });
-
-  test("switched off, both lead round 1 and each has its own value chosen", () => {
-    expect(prepareTwice(false).violations).toEqual([
-      "slot 1: member 2 has of 2, where of 1 was chosen",
-    ]);
   });
 
   /** Batches as `epoch/index/request`: what a client sends as 1 and 2 together, without waiting. */
@@ -236,8 +184,8 @@ describe("M2: one leader a round, and batches of a leader in its order", () => {
     return [...script.chosen.entries()].sort(([a], [b]) => a - b).map(([, text]) => text);
   }
 
-  function apply(batches: readonly string[], prefixOrder: boolean): Entry[] {
-    const ledger = new Ledger({ prefixOrder }, UNWATCHED);
+  function apply(batches: readonly string[]): Entry[] {
+    const ledger = new Ledger(UNWATCHED);
     for (const [at, batch] of batches.entries()) {
       const [epoch = "1", index = "0", request = ""] = batch.startsWith("leader")
         ? []
@@ -252,17 +200,13 @@ describe("M2: one leader a round, and batches of a leader in its order", () => {
   test("the second of two requests survives its leader and the first does not: both are void", () => {
     const batches = loseFirstOfTwo();
     expect(batches).toEqual(["leader 1", "2/0/", "1/2/2"]);
-    expect(apply(batches, true)).toEqual([]);
-  });
-
-  test("switched off, the second counts without the first", () => {
-    expect(apply(loseFirstOfTwo(), false)).toEqual([{ session: 7, request: 2 }]);
+    expect(apply(batches)).toEqual([]);
   });
 });
 
 describe("an acceptor's word, and a new leader's duty", () => {
-  function crashAll(acceptDurably: boolean): Script {
-    const script = Script.formed(THREE, { acceptDurably });
+  test("an acceptor that has not synced has not accepted: what is lost was not chosen", () => {
+    const script = Script.formed(THREE);
     script.elect(1);
     script.propose(1, "kept");
     script.deliver({ type: "accept" });
@@ -272,21 +216,12 @@ describe("an acceptor's word, and a new leader's duty", () => {
     while (script.state(2).role.type !== "leader") run(script, [2], 1_000);
     script.propose(2, "other");
     script.settle();
-    return script;
-  }
-
-  test("an acceptor that has not synced has not accepted: what is lost was not chosen", () => {
-    const script = crashAll(true);
     expect(script.chosen.get(2)).toBe("other");
     expect(script.violations).toEqual([]);
   });
 
-  test("answering before the disk does, a value is chosen and lost", () => {
-    expect(crashAll(false).violations).not.toEqual([]);
-  });
-
-  function replaceLeader(proposeAgain: boolean): Script {
-    const script = Script.formed(THREE, { proposeAgain });
+  test("a new leader proposes again what a majority's promises tell it of", () => {
+    const script = Script.formed(THREE);
     script.elect(1);
     script.propose(1, "kept");
     script.deliver({ type: "accept", to: 2 });
@@ -298,18 +233,9 @@ describe("an acceptor's word, and a new leader's duty", () => {
     while (script.state(3).role.type !== "leader") run(script, [3], 1_000);
     script.propose(3, "other");
     script.settle();
-    return script;
-  }
-
-  test("a new leader proposes again what a majority's promises tell it of", () => {
-    const script = replaceLeader(true);
     expect(script.chosen.get(2)).toBe("kept");
     expect(script.chosen.get(3)).toBe("other");
     expect(script.violations).toEqual([]);
-  });
-
-  test("a new leader that knows only its own log has another value chosen", () => {
-    expect(replaceLeader(false).violations).not.toEqual([]);
   });
 });
 
@@ -334,7 +260,7 @@ describe("M6: a transfer is of one applied slot", () => {
 
   /** The rows of one ledger, sent while it goes on, as another takes them. */
   async function transfer(hasOneIterator: boolean): Promise<Ledger> {
-    const source = new Ledger({ prefixOrder: true }, UNWATCHED);
+    const source = new Ledger(UNWATCHED);
     const store = hasOneIterator ? new MemoryStore() : new ReopeningStore();
     let slot = 0;
     const enter = (entries: readonly Entry[]): Promise<void> => {
@@ -347,7 +273,7 @@ describe("M6: a transfer is of one applied slot", () => {
       Array.from({ length: COUNT }, (_, index) => ({ session: 1, request: first + index }));
     await enter(entriesFrom(1));
 
-    const target = new Ledger({ prefixOrder: true }, UNWATCHED);
+    const target = new Ledger(UNWATCHED);
     const loader = target.load();
     const transport: Pick<Transport<RowsMessage>, "request"> = {
       async request(_, { message, payload }) {

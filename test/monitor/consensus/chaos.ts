@@ -11,14 +11,13 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import type { ConsensusRules, NodeId } from "../../../monitor/consensus/state.ts";
+import type { NodeId } from "../../../monitor/consensus/state.ts";
 import { Script } from "./script.ts";
 
 export interface ChaosOptions {
   readonly seed: number;
   readonly members: readonly NodeId[];
   readonly steps: number;
-  readonly rules?: Partial<ConsensusRules>;
   readonly losesDisks?: boolean;
 }
 
@@ -29,8 +28,8 @@ const HEAL_ROUNDS = 200;
 export function chaos(options: ChaosOptions): string | undefined {
   const prng = createPrng(options.seed);
   const script = randomChance(prng, 0.3)
-    ? new Script(options.members, options.rules)
-    : Script.formed(options.members, options.rules);
+    ? new Script(options.members)
+    : Script.formed(options.members);
   const world = new Chaos(prng, script, options);
   try {
     for (let step = 0; step < options.steps && script.violations.length === 0; step++) world.act();

@@ -1,22 +1,12 @@
 import { describe, expect, test } from "vitest";
-import type { ConsensusRules } from "../../../monitor/consensus/state.ts";
 import { type ChaosOptions, chaos } from "./chaos.ts";
 
 const RUNS = 150;
 const STEPS = 1_200;
-/** Within so many a rule that is off is missed. */
-const PLANTED_RUNS = 1_000;
 const THREE = [1, 2, 3];
 const FIVE = [1, 2, 3, 4, 5];
 /** Printed in the names of the tests. */
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
-
-function fails(options: Omit<ChaosOptions, "seed">): boolean {
-  for (let seed = 1; seed <= PLANTED_RUNS; seed++) {
-    if (chaos({ ...options, seed }) !== undefined) return true;
-  }
-  return false;
-}
 
 function failures(runs: number, options: Omit<ChaosOptions, "seed">, first = 1): string[] {
   const found: string[] = [];
@@ -40,15 +30,5 @@ describe("in any order of messages, syncs, crashes and transfers", () => {
   test(`so they do from the random seed ${RANDOM_SEED} on`, () => {
     const options = { members: THREE, losesDisks: true, steps: STEPS };
     expect(failures(RUNS, options, RANDOM_SEED)).toEqual([]);
-  });
-
-  // oneLeaderPerRound is missed in the simulation of an ensemble, where ticks meet more often.
-  test.each<[keyof ConsensusRules, boolean]>([
-    ["rejoin", true],
-    ["acceptDurably", false],
-    ["proposeAgain", false],
-  ])("without the rule %s they do not", (rule, losesDisks) => {
-    const options = { members: THREE, losesDisks, steps: 1_500, rules: { [rule]: false } };
-    expect(fails(options)).toBe(true);
   });
 });

@@ -72,7 +72,7 @@ describe("an ensemble is formed", () => {
   test.each([1, 3])(
     "without member %i by an operator's word, and it joins as one that lost its disk",
     (away) => {
-      const script = new Script(THREE, {}, [away]);
+      const script = new Script(THREE, [away]);
       script.crash(away);
       script.cutOff(away);
       run(script, 3_000);

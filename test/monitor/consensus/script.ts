@@ -24,7 +24,6 @@ import {
   type ConsensusEffect,
   type ConsensusEvent,
   type ConsensusMessage,
-  type ConsensusRules,
   type ConsensusState,
   createConsensus,
   type NodeId,
@@ -68,27 +67,21 @@ export class Script {
   readonly violations: string[] = [];
   readonly chosen = new Map<number, string>();
   nowMs = 10_000;
-  #rules: Partial<ConsensusRules>;
   readonly #absent: readonly NodeId[];
   readonly #hosts = new Map<NodeId, Host>();
   readonly #cutOff = new Set<NodeId>();
   #lives = 0;
 
   /** `absent`: whom an operator tells the others to form an ensemble without. */
-  constructor(
-    members: readonly NodeId[],
-    rules: Partial<ConsensusRules> = {},
-    absent: readonly NodeId[] = [],
-  ) {
+  constructor(members: readonly NodeId[], absent: readonly NodeId[] = []) {
     this.members = members;
     this.#absent = absent;
-    this.#rules = rules;
     for (const node of members) this.#boot(node, undefined);
   }
 
   /** All are acceptors of one ensemble, and nobody leads. */
-  static formed(members: readonly NodeId[], rules: Partial<ConsensusRules> = {}): Script {
-    const script = new Script(members, rules);
+  static formed(members: readonly NodeId[]): Script {
+    const script = new Script(members);
     script.tickAll();
     script.settle();
     script.greet();
@@ -234,11 +227,6 @@ export class Script {
     this.#boot(node, host);
   }
 
-  /** For the lives that begin from now on. */
-  setRules(rules: Partial<ConsensusRules>): void {
-    this.#rules = rules;
-  }
-
   /** Its disk is replaced by an empty one. */
   wipe(node: NodeId): void {
     this.crash(node);
@@ -340,7 +328,6 @@ export class Script {
       absent: this.#absent.includes(node) ? [] : this.#absent,
       recovered: recovered(old),
       nowMs: this.nowMs + clockMs,
-      rules: this.#rules,
     });
     this.#hosts.set(node, {
       state,

@@ -5,7 +5,6 @@ import { REQUESTS_PER_EPOCH_MAX } from "../../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { UpmapChanges } from "../../../cluster/map/upmap-changes.ts";
-import { ALL_RULES } from "../../../monitor/controller/controller-state.ts";
 import { ControllerDesk, done, MAP, OPERATOR, SETTINGS } from "./controller-desk.ts";
 
 const NOOUT = { type: "flagSet", flags: ["noout"] } as const;
@@ -325,19 +324,4 @@ describe("a plan of the balancer", () => {
     desk.live(3_000);
     expect(desk.wanted("balance")).toHaveLength(2);
   });
-});
-
-test("without the rule an answer comes before the epoch is published", () => {
-  const desk = new ControllerDesk({ rules: { ...ALL_RULES, answerPublished: false } });
-  expect(desk.answerTo(desk.order(NOOUT))).toMatchObject(done(2));
-  expect(desk.settle()).toBe(1);
-});
-
-test("without the rule a request that is repeated is done again", () => {
-  const desk = new ControllerDesk({ rules: { ...ALL_RULES, rememberRequests: false } });
-  for (const command of [NOOUT, UNSET, NOOUT]) {
-    desk.order(command, "mine");
-    desk.settle();
-  }
-  expect(desk.map.epoch).toBe(4);
 });

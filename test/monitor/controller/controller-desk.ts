@@ -11,7 +11,6 @@ import type { ControllerSettings } from "../../../monitor/controller/controller-
 import type {
   ControllerEffect,
   ControllerEvent,
-  ControllerRules,
   ControllerState,
   Term,
 } from "../../../monitor/controller/controller-state.ts";
@@ -47,7 +46,6 @@ type Elected = Extract<ControllerEvent, { readonly type: "elected" }>;
 
 export interface DeskOptions {
   readonly settings?: Partial<ControllerSettings>;
-  readonly rules?: ControllerRules;
   readonly elected?: Partial<Elected>;
 }
 
@@ -61,13 +59,12 @@ export class ControllerDesk {
   #lastRequest = 0;
   #isInFlight = false;
 
-  constructor({ settings = {}, rules, elected = {} }: DeskOptions = {}) {
+  constructor({ settings = {}, elected = {} }: DeskOptions = {}) {
     this.state = createController({
       name: peerName("mon.1"),
       clusterId: "c1",
       settings: { ...SETTINGS, ...settings },
       wallOffsetMs: 0,
-      ...(rules !== undefined && { rules }),
     });
     this.elect(elected);
   }

@@ -5,7 +5,6 @@ import {
   type PeerWord,
   verdictOf,
 } from "../../../monitor/controller/down-verdict.ts";
-import { ALL_RULES } from "../../../monitor/controller/membership-options.ts";
 
 const NOW = 1_000_000;
 const OPTIONS = { absenceInterval: 60_000 };
@@ -89,15 +88,7 @@ const CASES: readonly (readonly [Partial<Evidence>, string | undefined])[] = [
 describe("the verdict", () => {
   for (const [index, [evidence, expected]] of CASES.entries()) {
     test(`${index}: ${expected ?? "not down"}`, () => {
-      expect(verdictOf({ ...NOTHING, ...evidence }, OPTIONS, ALL_RULES, NOW)).toBe(expected);
+      expect(verdictOf({ ...NOTHING, ...evidence }, OPTIONS, NOW)).toBe(expected);
     });
   }
-
-  test("without the rule one witness is enough, but none is not", () => {
-    const without = (evidence: Partial<Evidence>) =>
-      verdictOf({ ...NOTHING, ...evidence }, OPTIONS, { twoWitnesses: false }, NOW);
-    expect(without({})).toBe(undefined);
-    expect(without({ words: [word(1, "a")] })).toBe("silent to osd.1 (a) for 6 s");
-    expect(without({ absence: absent(0), isInTrouble: true })).toBe("without a session for 0 s");
-  });
 });

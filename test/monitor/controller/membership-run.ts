@@ -17,10 +17,7 @@ import {
   sessionSeen,
   timeMissed,
 } from "../../../monitor/controller/membership.ts";
-import type {
-  MembershipOptions,
-  MembershipRules,
-} from "../../../monitor/controller/membership-options.ts";
+import type { MembershipOptions } from "../../../monitor/controller/membership-options.ts";
 import { createMembership, type Membership } from "../../../monitor/controller/membership-state.ts";
 import type { Later } from "../../../monitor/controller/osd-rows.ts";
 import type { ProbeResult } from "../../../monitor/controller/probes.ts";
@@ -50,7 +47,6 @@ export interface RunOptions {
   readonly tree?: Tree;
   readonly world?: OsdMapWorldOptions;
   readonly options?: Partial<MembershipOptions>;
-  readonly rules?: MembershipRules;
 }
 
 export class MembershipRun {
@@ -62,9 +58,9 @@ export class MembershipRun {
   /** What the shell finds when it is told to probe; undefined: it has not finished. */
   probe: (osd: number) => ProbeResult | undefined = () => undefined;
 
-  constructor({ tree = TREE, world = {}, options = {}, rules }: RunOptions = {}) {
+  constructor({ tree = TREE, world = {}, options = {} }: RunOptions = {}) {
     this.map = osdMapWorld(tree, world);
-    this.state = createMembership({ ...DEFAULTS, ...options }, rules);
+    this.state = createMembership({ ...DEFAULTS, ...options });
     const nonces = [...this.map.osds].filter(([, { up }]) => up);
     registrationsListed(this.state, new Map(nonces.map(([osd, { nonce }]) => [osd, { nonce }])));
     this.decide();

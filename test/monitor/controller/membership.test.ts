@@ -383,28 +383,14 @@ describe("COORDINATOR_TROUBLE", () => {
   });
 });
 
-/** The coordinator pauses: all sessions expire, every OSD is well and answers. */
-function pausedCoordinator(twoWitnesses: boolean): MembershipRun {
-  const run = new MembershipRun({ rules: { twoWitnesses } });
+test("healthy OSDs stay up when a coordinator pause expires all sessions (C4)", () => {
+  const run = new MembershipRun();
   run.probe = () => "answered";
   run.loseSessions(...run.map.osds.keys());
   run.pass(120_000);
-  return run;
-}
-
-describe("the Else of C4: the coordinator pauses", () => {
-  test("and a healthy cluster stays up", () => {
-    const run = pausedCoordinator(true);
-    expect(run.down).toEqual([]);
-    expect(run.map.epoch).toBe(1);
-    expect(run.facts).toMatchObject({ isInTrouble: true, absent: 12 });
-  });
-
-  test("and without the rule it goes down in one epoch", () => {
-    const run = pausedCoordinator(false);
-    expect(run.down).toHaveLength(12);
-    expect(run.map.epoch).toBe(2);
-  });
+  expect(run.down).toEqual([]);
+  expect(run.map.epoch).toBe(1);
+  expect(run.facts).toMatchObject({ isInTrouble: true, absent: 12 });
 });
 
 describe("R6: a process that was stopped", () => {

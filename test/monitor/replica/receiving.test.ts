@@ -10,7 +10,7 @@ import { Stage } from "./stage.ts";
 describe("rows of another member", () => {
   /** The rows as of a slot in which so many entries are. */
   function rowsAsOf(slot: number, count: number): KeyValue[] {
-    const ledger = new Ledger({ prefixOrder: true }, { applied: () => {}, skipped: () => {} });
+    const ledger = new Ledger({ applied: () => {}, skipped: () => {} });
     const entries = Array.from({ length: count }, (_, index) => ({
       session: 1,
       request: index + 1,

@@ -8,7 +8,7 @@ import { generationWrite, rowWrite } from "../../../monitor/replica/rows.ts";
 import { Ledger } from "../../sim/consensus/ledger.ts";
 
 function newLedger(): Ledger {
-  return new Ledger({ prefixOrder: true }, { applied: () => {}, skipped: () => {} });
+  return new Ledger({ applied: () => {}, skipped: () => {} });
 }
 
 /** A ledger's rows as of a slot, in a generation. */

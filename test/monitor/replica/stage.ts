@@ -45,7 +45,7 @@ export class Picky extends Ledger {
 
 /** One replica; what it persists is durable when `sync` is called. */
 export class Stage {
-  readonly ledger = new Picky({ prefixOrder: true }, { applied: () => {}, skipped: () => {} });
+  readonly ledger = new Picky({ applied: () => {}, skipped: () => {} });
   readonly replica: ReplicaState<Entry>;
   readonly persists: Persist<ReplicaEffect>[] = [];
   readonly effects: ReplicaEffect[] = [];

@@ -19,8 +19,8 @@ function attachmentOf(world: World, client: Client, from: Place): EntryOf<"attac
 }
 
 describe("a request counts once, and in its turn", () => {
-  function twice(rules = {}) {
-    const world = new World({ rules });
+  function twice() {
+    const world = new World();
     const client = world.connect();
     const request = world.requestOf(client, "create", {
       ...createFields({ flags: 2 }),
@@ -46,13 +46,6 @@ describe("a request counts once, and in its turn", () => {
     expect(world.zxid).toBe(zxid);
   });
 
-  test("switched off, a sequential node is made twice", () => {
-    const { world, client, request } = twice({ applyOnce: false });
-    world.entry(request);
-    world.entry(request);
-    expect(world.children(client, "/").length).toBe(3);
-  });
-
   test("one whose predecessor is missing is ignored, until it comes after it", () => {
     const { world, client, request } = twice();
     const next = world.requestOf(client, "delete", { path: "/n0000000000", version: -1 });
@@ -60,12 +53,6 @@ describe("a request counts once, and in its turn", () => {
     expect(world.entry(request)).toMatchObject({ kind: "done", error: 0 });
     expect(world.entry(next)).toMatchObject({ kind: "done", error: 0 });
     expect(world.entry(request)).toMatchObject({ kind: "repeat" });
-  });
-
-  test("switched off, it is applied before its predecessor", () => {
-    const { world, client } = twice({ applyInOrder: false });
-    const early = world.requestOf(client, "delete", { path: "/none", version: -1 });
-    expect(world.entry(early)).toMatchObject({ kind: "done", error: -101 });
   });
 
   test("a request that fails counts too", () => {
@@ -136,8 +123,8 @@ describe("sessions", () => {
     expect(world.entry(create).kind).toBe("repeat");
   });
 
-  function comeBackLate(rules = {}) {
-    const world = new World({ rules });
+  function comeBackLate() {
+    const world = new World();
     const client = world.connect();
     const first = placeOf(client);
     world.move(client);
@@ -156,13 +143,6 @@ describe("sessions", () => {
     expect(world.tree.sessions.find(client.session)).toMatchObject(place);
     expect(nameOf(world.entry(create).error)).toBe("SESSIONMOVED");
     expect(world.children(client, "/")).toHaveLength(2);
-  });
-
-  test("switched off, what the connection asked for then is done twice", () => {
-    const { world, client, late, create } = comeBackLate({ applyOnce: false });
-    world.entry(late);
-    world.entry(create);
-    expect(world.children(client, "/")).toHaveLength(3);
   });
 
   test.each(["closeSession", "expireSession"] as const)(
@@ -204,14 +184,6 @@ describe("zxids", () => {
     const { zxid } = world;
     expect(world.delete(client, "/none").outcome.zxid).toBe(zxid + 1);
     expect(world.entry({ type: "expireSession", session: 77 }).zxid).toBe(zxid + 2);
-  });
-
-  test("are not, with the rule switched off", () => {
-    const world = new World({ rules: { zxidOfFailed: false } });
-    const client = world.connect();
-    const { zxid } = world;
-    expect(world.delete(client, "/none").outcome.zxid).toBe(zxid);
-    expect(world.create(client, "/a").outcome.zxid).toBe(zxid + 1);
   });
 
   test("are not taken by settings", () => {

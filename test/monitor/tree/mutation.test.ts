@@ -7,12 +7,12 @@ import {
   deleteZnode,
   type Transaction,
 } from "../../../monitor/tree/mutation.ts";
-import { createState, RULES, type Tree } from "../../../monitor/tree/state.ts";
+import { createState, type Tree } from "../../../monitor/tree/state.ts";
 import { addSystemNodes } from "../../../monitor/tree/system-nodes.ts";
 import { PZXID, ROOT } from "../../../monitor/tree/znode.ts";
 
 function fresh(): Tree {
-  const tree = createState(RULES);
+  const tree = createState();
   addSystemNodes(tree);
   return tree;
 }

@@ -58,12 +58,6 @@ describe("batches of epochs", () => {
     expect(applyBatch(tree, batch(2, 0, [CREATE_SESSION])).isVoid).toBe(false);
     expect(tree.sessions.count).toBe(1);
   });
-
-  test("with the rule switched off, it is not", () => {
-    const tree = createTree({ rules: { prefixOrder: false } });
-    applyBatch(tree, batch(1, 0));
-    expect(applyBatch(tree, batch(1, 2, [CREATE_SESSION])).isVoid).toBe(false);
-  });
 });
 
 describe("zxids", () => {

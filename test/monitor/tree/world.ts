@@ -15,7 +15,7 @@ import { batch as batchCodec } from "../../../monitor/tree/batch.ts";
 import type { BatchOutcome, Outcome } from "../../../monitor/tree/outcome.ts";
 import { type ReadOutcome, read } from "../../../monitor/tree/read.ts";
 import { DEFAULT_SETTINGS, type TreeSettings } from "../../../monitor/tree/settings.ts";
-import { lastZxid, type Tree, type TreeRules } from "../../../monitor/tree/state.ts";
+import { lastZxid, type Tree } from "../../../monitor/tree/state.ts";
 import { applyBatch, createTree } from "../../../monitor/tree/tree.ts";
 
 export interface Client {
@@ -41,8 +41,8 @@ export class World {
   readonly log: { readonly bytes: Uint8Array; readonly outcome: BatchOutcome }[] = [];
   #connections = 0;
 
-  constructor(options: { rules?: Partial<TreeRules>; settings?: Partial<TreeSettings> } = {}) {
-    this.tree = createTree({ rules: options.rules ?? {} });
+  constructor(options: { settings?: Partial<TreeSettings> } = {}) {
+    this.tree = createTree();
     if (options.settings !== undefined) this.settings(options.settings);
   }
 

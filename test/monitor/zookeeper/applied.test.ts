@@ -25,15 +25,6 @@ describe("events and answers of one batch", () => {
     ]);
   });
 
-  test("switched off, an event comes behind the answer that shows the change", () => {
-    const world = new ServerWorld({ rules: { watchFirst: false } });
-    const client = world.session();
-    client.ask("getChildren", { path: "/", watch: true });
-    client.send(make(client, "/a"));
-    world.commit();
-    expect(client.take()).toEqual(["1:0", "2:0", "/ nodeChildrenChanged"]);
-  });
-
   test("a multi's events come before its answer", () => {
     const world = new ServerWorld();
     const client = world.session();

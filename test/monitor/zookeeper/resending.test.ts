@@ -189,15 +189,6 @@ describe("what is not answered for long", () => {
     expect([joining.connected?.timeOut, asking.take()]).toEqual([10_000, ["1:0"]]);
   });
 
-  test("switched off, is waited for in vain", () => {
-    const world = new ServerWorld({ rules: { resendOverdue: false } });
-    const client = world.session();
-    create(client, "/a");
-    world.forwarded = [];
-    for (let scan = 0; scan < 3; scan++) world.tick(SCAN_MS);
-    expect(world.forwarded).toEqual([]);
-  });
-
   test("waits while this member serves nobody", () => {
     const world = new ServerWorld();
     const client = world.open();

@@ -31,7 +31,6 @@ import type { ServerEffect } from "../../../monitor/zookeeper/server-effects.ts"
 import {
   createServer,
   type ServerLimits,
-  type ServerRules,
   type ServerState,
 } from "../../../monitor/zookeeper/server-state.ts";
 
@@ -166,7 +165,6 @@ export interface WorldOptions {
   readonly limits?: Partial<ServerLimits>;
   readonly words?: readonly string[];
   readonly isServing?: boolean;
-  readonly rules?: Partial<ServerRules>;
 }
 
 /** As the log names its connection. */
@@ -195,7 +193,6 @@ export class ServerWorld {
         maxSessionTimeoutMs: 40_000,
         wordsWhitelist: new Set(options.words ?? ["*"]),
         limits: options.limits ?? {},
-        rules: options.rules ?? {},
       },
       this.nowMs,
     );

@@ -2,7 +2,6 @@
 import { osdId, peerName } from "../../../cluster/base/ids.ts";
 import { loadConfig } from "../../../cluster/runtime/config.ts";
 import type { ControllerSettings } from "../../../monitor/controller/controller-settings.ts";
-import { ALL_RULES } from "../../../monitor/controller/controller-state.ts";
 import { controllerConfig } from "../../../monitor/controller-config.ts";
 import { type OsdSettings, osdConfig } from "../../../osd/osd-config.ts";
 import { runController } from "../controller/coordination.ts";
@@ -48,7 +47,6 @@ export function startController(
     runController(env, {
       client: treeOf(env, coordinator),
       settings: CONTROLLER_SETTINGS,
-      rules: ALL_RULES,
     });
   simulation.process<never>({ name: CONTROLLER, streams, boot });
 }

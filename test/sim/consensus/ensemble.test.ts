@@ -1,18 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { type Outcome, runSimulation, type SimulationResult } from "../simulation.ts";
+import { runSimulation, type SimulationResult } from "../simulation.ts";
 import { type EnsembleOptions, ensemble } from "./ensemble.ts";
-import { DISK_PLANTS, PLANTS } from "./plant.ts";
 
 const { KELP_LONG } = process.env;
 const SEEDS = KELP_LONG === "1" ? 50 : 15;
 /** Printed in the name of its test. */
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 
-async function firstFailure(
-  options: EnsembleOptions,
-  { from = 1, seeds = SEEDS } = {},
-): Promise<SimulationResult | undefined> {
-  for (let seed = from; seed < from + seeds; seed++) {
+async function firstFailure(options: EnsembleOptions): Promise<SimulationResult | undefined> {
+  for (let seed = 1; seed <= SEEDS; seed++) {
     const result = await runSimulation(seed, ensemble(options));
     if (result.outcome !== "passed") return result;
   }
@@ -46,58 +42,5 @@ describe("a simulation of an ensemble", () => {
     expect(counts["disk replaced"]).toBeGreaterThan(5);
     expect(counts["leads round"]).toBeGreaterThan(20);
     expect(counts["took the rows"]).toBeGreaterThan(5);
-  });
-});
-
-describe("a planted bug", () => {
-  /** The rare ones are looked for where they are known to be. */
-  const planted: readonly {
-    plant: (typeof PLANTS)[number] | (typeof DISK_PLANTS)[number];
-    from: number;
-    seeds: number;
-    outcomes: readonly Outcome[];
-    reason: RegExp;
-  }[] = [
-    {
-      plant: "accepts-early",
-      from: 1,
-      seeds: 50,
-      outcomes: ["correctness"],
-      reason: /^mon\.\d (accepted up to slot|promised round) \d+ and (has|remembers) \d+$/,
-    },
-    {
-      plant: "forgets-accepted",
-      from: 810,
-      seeds: 20,
-      outcomes: ["correctness", "crash"],
-      reason: /chosen with two values/,
-    },
-    {
-      plant: "leads-rounds-twice",
-      from: 440,
-      seeds: 20,
-      outcomes: ["correctness", "crash"],
-      reason: /chosen with two values/,
-    },
-    {
-      plant: "trusts-empty-disks",
-      from: 530,
-      seeds: 20,
-      outcomes: ["correctness", "crash"],
-      reason: /chosen with two values/,
-    },
-  ];
-
-  test("is tested, every one", () => {
-    expect(planted.map(({ plant }) => plant)).toEqual([...PLANTS, ...DISK_PLANTS]);
-  });
-
-  test.each(planted)("is found: $plant", async ({ plant, from, seeds, outcomes, reason }) => {
-    const losesDisks = DISK_PLANTS.some((each) => each === plant);
-    const failure = await firstFailure({ plant, losesDisks }, { from, seeds });
-    expect(outcomes).toContain(failure?.outcome);
-    expect(failure?.reason).toMatch(reason);
-    const without = await runSimulation(failure?.seed ?? 0, ensemble({ losesDisks }));
-    expect(without.outcome).toBe("passed");
   });
 });

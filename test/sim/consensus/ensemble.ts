@@ -18,7 +18,6 @@ import { runClient } from "./client.ts";
 import type { LedgerWatch } from "./ledger.ts";
 import { bootMember, type Member, nameOf } from "./member.ts";
 import { ledgerRegistry } from "./messages.ts";
-import { nameOfPlant, type Plant, rulesOf } from "./plant.ts";
 import { Testimony } from "./testimony.ts";
 
 /** A store without checksums cannot survive these; the sealed store has simulations of its own. */
@@ -29,26 +28,24 @@ const REPLACEMENT_MS_MEAN = 300;
 const PROGRESS_MS_MAX = 15_000;
 
 export interface EnsembleOptions {
-  readonly plant?: Plant;
   /** Now and then a member's disk is replaced by an empty one: one at a time, and the next when it is a member again. */
   readonly losesDisks?: boolean;
 }
 
-export function ensemble({ plant = "none", losesDisks = false }: EnsembleOptions = {}): Scenario {
+export function ensemble({ losesDisks = false }: EnsembleOptions = {}): Scenario {
   const about = losesDisks
     ? "monitors that agree on a log, and lose disks"
     : "monitors that agree on a log";
   return {
-    name: nameOfPlant(losesDisks ? "ensemble-lost-disks" : "ensemble", plant),
-    about: plant === "none" ? about : `the same, planted: ${plant}`,
+    name: losesDisks ? "ensemble-lost-disks" : "ensemble",
+    about,
     tolerates: FAULTS.filter((fault) => !NOT_TOLERATED.includes(fault)),
-    build: (simulation) => new Ensemble(simulation, plant, losesDisks),
+    build: (simulation) => new Ensemble(simulation, losesDisks),
   };
 }
 
 class Ensemble implements Workload {
   readonly #simulation: Simulation;
-  readonly #plant: Plant;
   readonly #members: readonly number[];
   readonly #clients: number;
   readonly #logSlotsKept: number;
@@ -62,9 +59,8 @@ class Ensemble implements Workload {
   #healedMs: number | undefined;
   #lost: number | undefined;
 
-  constructor(simulation: Simulation, plant: Plant, losesDisks: boolean) {
+  constructor(simulation: Simulation, losesDisks: boolean) {
     this.#simulation = simulation;
-    this.#plant = plant;
     this.#members = simulation.choose("members / 2", 1, 2) === 1 ? [1, 2, 3] : [1, 2, 3, 4, 5];
     this.#clients = simulation.choose("clients", 1, 6);
     const thinkMsMean = simulation.choose("think ms", 1, 40);
@@ -108,10 +104,9 @@ class Ensemble implements Workload {
       this.#testimonies.set(self, testimony);
       const boot = async (env: Parameters<typeof bootMember>[0]): Promise<void> => {
         this.#running.delete(self);
-        const rules = rulesOf(this.#plant);
         const watch = this.#watch(name);
         const logSlotsKept = this.#logSlotsKept;
-        const options = { self, members, rules, logSlotsKept, testimony, watch };
+        const options = { self, members, logSlotsKept, testimony, watch };
         this.#running.set(self, await bootMember(env, options));
       };
       this.#processes.set(self, simulation.process({ name, network, boot }));

@@ -26,11 +26,6 @@ const HEAD_KEY = utf8("t");
 /** Entries of this session change nothing: reads wait for one to be chosen. */
 export const READER: Entry = { session: 0, request: 0 };
 
-export interface LedgerRules {
-  /** M2: a batch counts only where its leader put it. */
-  readonly prefixOrder: boolean;
-}
-
 /** Who watches a ledger. */
 export interface LedgerWatch {
   applied(slot: number, value: Uint8Array): void;
@@ -47,11 +42,9 @@ export class Ledger implements Machine<Entry> {
   #index = 0;
   #writtenCount = 0;
   #digest = 0;
-  readonly #rules: LedgerRules;
   readonly #watch: LedgerWatch;
 
-  constructor(rules: LedgerRules, watch: LedgerWatch) {
-    this.#rules = rules;
+  constructor(watch: LedgerWatch) {
     this.#watch = watch;
   }
 
@@ -73,7 +66,7 @@ export class Ledger implements Machine<Entry> {
     const { epoch, index, entries } = decode(batchCodec, value);
     const follows =
       epoch === this.#epoch ? index === this.#index + 1 : epoch > this.#epoch && index === 0;
-    if (this.#rules.prefixOrder && !follows) return undefined;
+    if (!follows) return undefined;
     this.#epoch = epoch;
     this.#index = index;
     for (const entry of entries) this.#enter(entry);

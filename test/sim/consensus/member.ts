@@ -8,7 +8,6 @@ import { Loop } from "../../../cluster/runtime/loop.ts";
 import type { Outgoing, Received } from "../../../cluster/runtime/transport.ts";
 import {
   type ConsensusMessage,
-  type ConsensusRules,
   createConsensus,
   type NodeId,
 } from "../../../monitor/consensus/state.ts";
@@ -26,14 +25,12 @@ import {
 import { rowsOf } from "../../../monitor/replica/rows.ts";
 import { sendRows } from "../../../monitor/replica/transfer.ts";
 import type { SimEnv } from "../process.ts";
-import { Ledger, type LedgerRules, type LedgerWatch, READER } from "./ledger.ts";
+import { Ledger, type LedgerWatch, READER } from "./ledger.ts";
 import type { Entry, LedgerMessage } from "./messages.ts";
 import type { Testimony } from "./testimony.ts";
 
 const QUEUE_CAPACITY = 100_000;
 const ENTRY_BYTES = 12;
-
-export type Rules = Partial<ConsensusRules> & Partial<LedgerRules>;
 
 export interface Member {
   readonly replica: ReplicaState<Entry>;
@@ -54,14 +51,13 @@ export async function bootMember(
   options: {
     readonly self: NodeId;
     readonly members: readonly NodeId[];
-    readonly rules: Rules;
     readonly logSlotsKept: number;
     readonly testimony: Testimony;
     readonly watch: LedgerWatch;
   },
 ): Promise<Member> {
   const { store, clock, prng } = env;
-  const ledger = new Ledger({ prefixOrder: true, ...options.rules }, options.watch);
+  const ledger = new Ledger(options.watch);
   const recovered = await recoverReplica(store, ledger);
   options.testimony.recovered(recovered.consensus);
   for (const generation of recovered.staleGenerations) await drop(generation);

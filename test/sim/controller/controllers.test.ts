@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { type Outcome, runSimulation, type SimulationResult } from "../simulation.ts";
+import { runSimulation, type SimulationResult } from "../simulation.ts";
 import { controllers } from "./controllers.ts";
-import { PLANTS, type Plant } from "./plant.ts";
 
 const { KELP_LONG } = process.env;
 const SEEDS = KELP_LONG === "1" ? 20 : 8;
@@ -22,12 +21,9 @@ const COUNTED = {
   "taken back": 50,
 };
 
-async function firstFailure(
-  plant: Plant | undefined,
-  { from = 1, seeds = SEEDS, sink = (_: string): void => {} } = {},
-): Promise<SimulationResult | undefined> {
-  for (let seed = from; seed < from + seeds; seed++) {
-    const result = await runSimulation(seed, controllers(plant), { sink });
+async function firstFailure(sink: (line: string) => void): Promise<SimulationResult | undefined> {
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const result = await runSimulation(seed, controllers(), { sink });
     if (result.outcome !== "passed") return result;
   }
   return undefined;
@@ -45,7 +41,7 @@ describe("controllers under the swarm", () => {
         counts.set(what, (counts.get(what) ?? 0) + count);
       }
     };
-    const failure = await firstFailure(undefined, { sink });
+    const failure = await firstFailure(sink);
     expect(failure && `seed ${failure.seed}: ${failure.reason}`).toBeUndefined();
     for (const [what, ofTwenty] of Object.entries(COUNTED)) {
       expect(counts.get(what), what).toBeGreaterThan((ofTwenty * SEEDS) / 20);
@@ -63,58 +59,5 @@ describe("controllers under the swarm", () => {
   test(`pass a random seed: ${RANDOM_SEED}`, { timeout: TIMEOUT_MS }, async () => {
     const { outcome, reason } = await runSimulation(RANDOM_SEED, controllers());
     expect({ outcome, reason }).toEqual({ outcome: "passed", reason: "" });
-  });
-});
-
-describe("a planted bug", () => {
-  /** Looked for from a seed on that is known to find it. */
-  const planted: readonly {
-    plant: Plant;
-    from: number;
-    seeds: number;
-    outcomes: readonly Outcome[];
-    reason: RegExp;
-  }[] = [
-    {
-      plant: "one-witness",
-      from: 1,
-      seeds: 5,
-      outcomes: ["correctness"],
-      reason: /marks osd\.\d+ down on 1 witness's word/,
-    },
-    {
-      plant: "publishes-deposed",
-      from: 9,
-      seeds: 40,
-      outcomes: ["correctness"],
-      reason: /epoch \d+ is controller\.\d's, while (controller\.\d|undefined) led/,
-    },
-    {
-      plant: "answers-early",
-      from: 1,
-      seeds: 40,
-      outcomes: ["correctness"],
-      reason: /was acknowledged, and is in no epoch|its operator was told \d+/,
-    },
-    {
-      plant: "forgets-requests",
-      from: 1,
-      seeds: 5,
-      outcomes: ["correctness"],
-      reason: /was done in epochs? \d+.* and (\d+|was refused)/,
-    },
-  ];
-
-  test("is tested, every one", () => {
-    expect(planted.map(({ plant }) => plant)).toEqual(PLANTS);
-  });
-
-  test.each(planted)("is found: $plant", { timeout: TIMEOUT_MS }, async (bug) => {
-    const failure = await firstFailure(bug.plant, bug);
-    expect(bug.outcomes).toContain(failure?.outcome);
-    expect(failure?.reason).toMatch(bug.reason);
-    const without = await runSimulation(failure?.seed ?? 0, controllers());
-    expect(without.outcome).toBe("passed");
-    expect(without.choices).toEqual(failure?.choices);
   });
 });

@@ -11,7 +11,6 @@ import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { loadConfig } from "../../../cluster/runtime/config.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
 import type { ControllerSettings } from "../../../monitor/controller/controller-settings.ts";
 import type { Controller } from "../../../monitor/controller.ts";
 import { controllerConfig } from "../../../monitor/controller-config.ts";
@@ -28,7 +27,6 @@ import { pause, retried, SESSION_TIMEOUT_MS, treeOf } from "./daemon.ts";
 import { runOperator } from "./operator.ts";
 import { Orders } from "./orders.ts";
 import { runStub, stubName } from "./osd-stub.ts";
-import { type Plant, rulesOf, withoutCheck } from "./plant.ts";
 
 /** Disks are the monitors' own business, which has a scenario of its own. */
 const TOLERATED: readonly Fault[] = [
@@ -57,16 +55,13 @@ const SETTINGS: ControllerSettings = {
   epochsKept: 1_000_000,
 };
 
-export function controllers(plant?: Plant): Scenario {
+export function controllers(): Scenario {
   return {
-    name: plant === undefined ? "controllers" : `controllers-${plant}`,
-    about:
-      plant === undefined
-        ? "controllers, OSDs without data, and the map"
-        : "the same with a planted bug",
+    name: "controllers",
+    about: "controllers, OSDs without data, and the map",
     tolerates: TOLERATED,
     faultyMs: { min: 10_000, max: 40_000 },
-    build: (simulation) => new Cluster(simulation, plant, chosenSize(simulation)),
+    build: (simulation) => new Cluster(simulation, chosenSize(simulation)),
   };
 }
 
@@ -92,7 +87,6 @@ function chosenSize(simulation: Simulation): Size {
 
 export class Cluster implements Workload {
   readonly #simulation: Simulation;
-  readonly #plant: Plant | undefined;
   readonly #size: Size;
   readonly #osds: readonly OsdId[];
   readonly #chronicle: Chronicle;
@@ -108,9 +102,8 @@ export class Cluster implements Workload {
   #records: readonly EpochRecord[] | undefined;
   #isOver = false;
 
-  constructor(simulation: Simulation, plant: Plant | undefined, size: Size) {
+  constructor(simulation: Simulation, size: Size) {
     this.#simulation = simulation;
-    this.#plant = plant;
     this.#size = size;
     this.#osds = Array.from({ length: size.osdCount }, (_, id) => osdId(id));
     const violated = (reason: string): void => simulation.violated(reason);
@@ -197,9 +190,8 @@ export class Cluster implements Workload {
 
   async #runController(env: SimEnv<never>): Promise<void> {
     await runController(env, {
-      client: this.#controllersTree(env),
+      client: treeOf(env, this.#coordinator),
       settings: SETTINGS,
-      rules: rulesOf(this.#plant),
       log: this.#noting(env),
       stands: (name, id) => this.#chronicle.stands(name, id),
       attached: (messenger, controller) =>
@@ -217,11 +209,6 @@ export class Cluster implements Workload {
         log.info(message, fields);
       },
     };
-  }
-
-  #controllersTree(env: SimEnv<never>): ZooKeeperClient {
-    const client = treeOf(env, this.#coordinator);
-    return this.#plant === "publishes-deposed" ? withoutCheck(client) : client;
   }
 
   /** Pauses as others have them end before the session does; this one wakes up about when another has been elected. */

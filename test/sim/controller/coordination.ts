@@ -10,7 +10,6 @@ import type { Transport } from "../../../cluster/runtime/transport.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
 import type { NodeId } from "../../../monitor/consensus/state.ts";
 import type { ControllerSettings } from "../../../monitor/controller/controller-settings.ts";
-import type { ControllerRules } from "../../../monitor/controller/controller-state.ts";
 import { Controller } from "../../../monitor/controller.ts";
 import { type MonitorMessage, monitorRegistry } from "../../../monitor/message/registry.ts";
 import { nameOf } from "../../../monitor/monitor.ts";
@@ -37,7 +36,7 @@ export function startMonitors(
     const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
       try {
         const seen = { ...env, streams: env.streams };
-        await bootMember(seen, { self, members, journal, rules: {} });
+        await bootMember(seen, { self, members, journal });
       } catch (error) {
         env.exit(error);
       }
@@ -49,7 +48,6 @@ export function startMonitors(
 export interface ControllerOptions {
   readonly client: ZooKeeperClient;
   readonly settings: ControllerSettings;
-  readonly rules: ControllerRules;
   readonly log?: Log;
   /** It will stand for election under this id. */
   readonly stands?: (name: PeerName, id: string) => void;
@@ -62,7 +60,7 @@ export interface ControllerOptions {
 
 export async function runController(
   env: SimEnv<never>,
-  { client, settings, rules, log = env.log, stands, attached, started }: ControllerOptions,
+  { client, settings, log = env.log, stands, attached, started }: ControllerOptions,
 ): Promise<void> {
   const { cluster } = await retried(env, () =>
     initCluster(client, { id: "simulated", wallMs: 1, acl: ACL }),
@@ -89,7 +87,6 @@ export async function runController(
     balance: async (map, options) => balanceUpmaps(placementMapOf(map), options).changes,
     fail: env.exit,
     checkpointEpochs: CHECKPOINT_EPOCHS,
-    rules,
   });
   started?.(controller);
   for (const messenger of messengers) await messenger.listen(addressOf(env.name));

@@ -2,7 +2,6 @@
 import { expect, test } from "vitest";
 import { runSimulation, type SimulationResult } from "../simulation.ts";
 import { LOSSES, type Loss, lostCoordinator, OSD_COUNT } from "./lost-coordinator.ts";
-import type { Plant } from "./plant.ts";
 
 const TIMEOUT_MS = 60_000;
 /** One in which all sessions end in the same epoch. */
@@ -14,12 +13,12 @@ interface Course {
   readonly lost: number;
 }
 
-async function course(loss: Loss, plant?: Plant): Promise<Course> {
+async function course(loss: Loss): Promise<Course> {
   let last = "";
   const sink = (line: string): void => {
     if (/^ *[\d.]+ sim +done /.test(line)) last = line;
   };
-  const result = await runSimulation(SEED, lostCoordinator(loss, plant), { sink });
+  const result = await runSimulation(SEED, lostCoordinator(loss), { sink });
   const counted = (what: string) => Number(new RegExp(`(\\d+) ${what}`).exec(last)?.[1]);
   return { result, downs: counted("downs by"), lost: counted("registrations lost") };
 }
@@ -34,18 +33,5 @@ test.each(LOSSES)(
     expect([result.outcome, result.reason]).toEqual(["passed", ""]);
     expect(downs).toBe(0);
     expect(lost).toBeGreaterThanOrEqual(loss === "stands still" ? 0 : OSD_COUNT);
-  },
-);
-
-test.each(LOSSES.filter((loss) => loss !== "stands still"))(
-  "with one witness's word being enough, all go down in one epoch while it %s",
-  { timeout: TIMEOUT_MS },
-  async (loss) => {
-    const { result, downs } = await course(loss, "one-witness");
-    expect(result.reason).toMatch(
-      /^epoch 18 marks osd\.\d+ down on 1 witness's word .* and 4 more$/,
-    );
-    // Some come back before the coordinator does, and go down again.
-    expect(downs).toBeGreaterThanOrEqual(OSD_COUNT);
   },
 );

@@ -6,7 +6,6 @@ import { osdId } from "../../../cluster/base/ids.ts";
 import type { Scenario, Workload } from "../simulation.ts";
 import { Cluster, CONTROLLERS } from "./controllers.ts";
 import { stubName } from "./osd-stub.ts";
-import type { Plant } from "./plant.ts";
 
 export const OSD_COUNT = 12;
 const LOST_MS = 8_000;
@@ -22,14 +21,14 @@ export const LOSSES = [
 ] as const;
 export type Loss = (typeof LOSSES)[number];
 
-export function lostCoordinator(loss: Loss, plant?: Plant): Scenario {
+export function lostCoordinator(loss: Loss): Scenario {
   return {
     name: `the coordinator ${loss}`,
     about: "and all OSDs are well",
     tolerates: [],
     faultyMs: { min: LENGTH_MS, max: LENGTH_MS },
     build(simulation): Workload {
-      const cluster = new Cluster(simulation, plant, {
+      const cluster = new Cluster(simulation, {
         osdCount: OSD_COUNT,
         hostCount: 4,
         operatorCount: 0,

@@ -7,15 +7,13 @@ import { openSealedStore } from "../../../cluster/kv/sealed-store.ts";
 import type { Transport } from "../../../cluster/runtime/transport.ts";
 import type { NodeId, Recovered } from "../../../monitor/consensus/state.ts";
 import type { MonitorMessage } from "../../../monitor/message/registry.ts";
-import { Monitor, type MonitorOptions, nameOf, REJOIN } from "../../../monitor/monitor.ts";
+import { Monitor, nameOf, REJOIN } from "../../../monitor/monitor.ts";
 import type { MonitorState } from "../../../monitor/monitor-state.ts";
 import { ClientPort } from "../../../monitor/port/client-port.ts";
 import type { ServerState } from "../../../monitor/zookeeper/server-state.ts";
 import type { Testimony } from "../consensus/testimony.ts";
 import type { SimEnv } from "../process.ts";
 import type { Journal } from "./journal.ts";
-
-export type Rules = NonNullable<MonitorOptions["rules"]>;
 
 export const CLIENT_PORT = 2181;
 /** Short, so that sessions end within a simulation; a third of it is longer than an election takes. */
@@ -34,7 +32,6 @@ export interface MemberOptions {
   readonly self: NodeId;
   readonly members: readonly NodeId[];
   readonly journal: Journal;
-  readonly rules: Rules;
   readonly logSlotsKept?: number;
   readonly minSessionTimeoutMs?: number;
   readonly testimony?: Testimony;
@@ -42,7 +39,7 @@ export interface MemberOptions {
 
 export async function bootMember(
   env: SimEnv<MonitorMessage>,
-  { self, members, journal, rules, logSlotsKept, testimony, ...rest }: MemberOptions,
+  { self, members, journal, logSlotsKept, testimony, ...rest }: MemberOptions,
 ): Promise<Member> {
   const store = await openSealedStore(env.store, { name: `${env.name}'s store`, remedy: REJOIN });
   let transport: Transport<MonitorMessage> | undefined;
@@ -72,7 +69,6 @@ export async function bootMember(
       config: utf8("simulated"),
     },
     fail: env.exit,
-    rules,
     ...(logSlotsKept !== undefined && { logSlotsKept }),
   });
   testimony?.recovered(recoveredOf(monitor.state));

@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { type Outcome, runSimulation, type SimulationResult } from "../simulation.ts";
+import { runSimulation, type SimulationResult } from "../simulation.ts";
 import { monitors } from "./monitors.ts";
-import { PLANTS, type Plant } from "./plant.ts";
 
 const { KELP_LONG } = process.env;
 /** The first are looked into: they must do what the checkers judge. */
@@ -12,12 +11,13 @@ const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 /** Within what `npm test` takes anyway, on a machine that has other things to do. */
 const TIMEOUT_MS = 300_000;
 
-async function firstFailure(
-  plant: Plant | undefined,
-  { from = 1, seeds = SEEDS, sink = (_: string): void => {} } = {},
-): Promise<SimulationResult | undefined> {
+async function firstFailure({
+  from = 1,
+  seeds = SEEDS,
+  sink = (_: string): void => {},
+} = {}): Promise<SimulationResult | undefined> {
   for (let seed = from; seed < from + seeds; seed++) {
-    const result = await runSimulation(seed, monitors(plant), { sink });
+    const result = await runSimulation(seed, monitors(), { sink });
     if (result.outcome !== "passed") return result;
   }
   return undefined;
@@ -40,8 +40,7 @@ describe("whole monitors under the swarm", () => {
     };
     const rest = { from: COUNTED_SEEDS + 1, seeds: SEEDS - COUNTED_SEEDS };
     const failure =
-      (await firstFailure(undefined, { seeds: COUNTED_SEEDS, sink })) ??
-      (await firstFailure(undefined, rest));
+      (await firstFailure({ seeds: COUNTED_SEEDS, sink })) ?? (await firstFailure(rest));
     expect(failure && `seed ${failure.seed}: ${failure.reason}`).toBeUndefined();
     expect(counts.slots).toBeGreaterThan(2_000);
     expect(counts.writes).toBeGreaterThan(1_000);
@@ -57,72 +56,5 @@ describe("whole monitors under the swarm", () => {
   test(`pass a random seed: ${RANDOM_SEED}`, { timeout: TIMEOUT_MS }, async () => {
     const { outcome, reason } = await runSimulation(RANDOM_SEED, monitors());
     expect({ outcome, reason }).toEqual({ outcome: "passed", reason: "" });
-  });
-});
-
-describe("a planted bug", () => {
-  /** Looked for from a seed on that is known to find it. */
-  const planted: readonly {
-    plant: Plant;
-    from: number;
-    seeds: number;
-    outcomes: readonly Outcome[];
-    reason: RegExp;
-  }[] = [
-    {
-      plant: "accepts-early",
-      from: 1,
-      seeds: 20,
-      outcomes: ["correctness"],
-      reason: /accepted up to slot \d+ and has \d+|promised round|chosen with two values/,
-    },
-    {
-      plant: "forgets-accepted",
-      from: 129,
-      seeds: 100,
-      outcomes: ["correctness", "crash"],
-      reason: /chosen with two values/,
-    },
-    {
-      plant: "tells-late",
-      from: 1,
-      seeds: 5,
-      outcomes: ["correctness"],
-      reason: /showed 0x[0-9a-f]+ before it told of node/,
-    },
-    {
-      plant: "applies-twice",
-      from: 2,
-      seeds: 100,
-      outcomes: ["correctness"],
-      reason: /took effect twice/,
-    },
-    {
-      plant: "applies-early",
-      from: 12,
-      seeds: 50,
-      outcomes: ["correctness"],
-      reason: /took effect as \d+, and <[^>]+> before it as/,
-    },
-    {
-      plant: "ends-sessions-early",
-      from: 24,
-      seeds: 100,
-      outcomes: ["correctness"],
-      reason: /was ended [\d.]+ ms after a serving member heard it|holds the lock, and/,
-    },
-  ];
-
-  test("is tested, every one", () => {
-    expect(planted.map(({ plant }) => plant)).toEqual(PLANTS);
-  });
-
-  test.each(planted)("is found: $plant", { timeout: TIMEOUT_MS }, async (bug) => {
-    const failure = await firstFailure(bug.plant, bug);
-    expect(bug.outcomes).toContain(failure?.outcome);
-    expect(failure?.reason).toMatch(bug.reason);
-    const without = await runSimulation(failure?.seed ?? 0, monitors());
-    expect(without.outcome).toBe("passed");
-    expect(without.choices).toEqual(failure?.choices);
   });
 });

@@ -22,8 +22,7 @@ import { DiskLoss, type Loser } from "./disk-loss.ts";
 import { ExpiryRule } from "./expiry-rule.ts";
 import { Journal } from "./journal.ts";
 import { LockRule } from "./lock-rule.ts";
-import { addressOf, bootMember, type Member, type Rules } from "./member.ts";
-import { type Plant, RULES_OF_PLANT } from "./plant.ts";
+import { addressOf, bootMember, type Member } from "./member.ts";
 import { registerModel } from "./register-model.ts";
 import { SessionRules } from "./session-rules.ts";
 import { Witness } from "./witness.ts";
@@ -32,14 +31,12 @@ import { Witness } from "./witness.ts";
 const NOT_TOLERATED: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
 const PIECE_BYTES_MAX = 4_096;
 
-export function monitors(plant?: Plant): Scenario {
-  const rules = plant === undefined ? {} : RULES_OF_PLANT[plant];
-  const name = plant === undefined ? "monitors" : `monitors-${plant}`;
+export function monitors(): Scenario {
   return {
-    name,
-    about: plant === undefined ? "whole monitors and their clients" : `the same, planted: ${plant}`,
+    name: "monitors",
+    about: "whole monitors and their clients",
     tolerates: FAULTS.filter((fault) => !NOT_TOLERATED.includes(fault)),
-    build: (simulation) => new Ensemble(simulation, rules),
+    build: (simulation) => new Ensemble(simulation),
   };
 }
 
@@ -55,7 +52,7 @@ class Ensemble implements Workload {
   readonly #witness: Witness;
   #isOver = false;
 
-  constructor(simulation: Simulation, rules: Rules) {
+  constructor(simulation: Simulation) {
     this.#simulation = simulation;
     const violated = (reason: string): void => simulation.violated(reason);
     const { scheduler } = simulation;
@@ -74,7 +71,7 @@ class Ensemble implements Workload {
       later: (delayMs, callback) => scheduler.after(delayMs, callback),
     });
     this.#witness = new Witness(this.#journal, lock, violated);
-    this.#startClients(this.#startMembers(rules));
+    this.#startClients(this.#startMembers());
   }
 
   finish(): void {
@@ -112,7 +109,7 @@ class Ensemble implements Workload {
     trace.record(scheduler.nowMs, "sim", "done", `${done}, ${ends}`);
   }
 
-  #startMembers(rules: Rules): SimStreamNetwork {
+  #startMembers(): SimStreamNetwork {
     const simulation = this.#simulation;
     const members = this.#numbers;
     const network = simulation.network(monitorRegistry);
@@ -133,7 +130,7 @@ class Ensemble implements Workload {
       const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
         this.#running.delete(self);
         const { journal } = this.#witness;
-        const options = { self, members, journal, rules, logSlotsKept, testimony };
+        const options = { self, members, journal, logSlotsKept, testimony };
         const exit = (reason: unknown): void => {
           if (isClusterError(reason, "STORE_CORRUPT")) diskLoss.refused(self, reason);
           else env.exit(reason);

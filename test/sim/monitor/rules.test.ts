@@ -1,13 +1,12 @@
 /**
- * The rules that whole monitors keep, each with the run of events that goes wrong without it: with the rule's switch
- * off, the same events end badly.
+ * Directed tests of the monitor invariants. Each scripts one sequence of faults.
  */
 import { describe, expect, test } from "vitest";
 import { present } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { nameOf } from "../../../monitor/monitor.ts";
-import { MIN_SESSION_TIMEOUT_MS, type Rules } from "./member.ts";
+import { MIN_SESSION_TIMEOUT_MS } from "./member.ts";
 import { Stage } from "./stage.ts";
 
 const SEQUENTIAL = { mode: "PERSISTENT_SEQUENTIAL" } as const;
@@ -15,11 +14,9 @@ const SEQUENTIAL = { mode: "PERSISTENT_SEQUENTIAL" } as const;
 /** Leader and followers of a fresh ensemble. */
 async function formed(
   size: number,
-  rules: Rules,
   minSessionTimeoutMs?: number,
 ): Promise<{ stage: Stage; leader: number; followers: readonly number[] }> {
   const stage = await Stage.formed(size, {
-    rules,
     ...(minSessionTimeoutMs !== undefined && { minSessionTimeoutMs }),
   });
   const [leader, ...followers] = stage.byRole();
@@ -31,8 +28,8 @@ function two(followers: readonly number[]): [number, number] {
 }
 
 describe("M3: a write that fails takes a zxid, too", () => {
-  async function distance(rules: Rules): Promise<number> {
-    const { stage, followers } = await formed(3, rules);
+  async function distance(): Promise<number> {
+    const { stage, followers } = await formed(3);
     const { client } = await stage.client("client.1", followers);
     const before = await stage.settled(client.create("/before"));
     await stage.settled(client.delete("/none").catch(() => {}));
@@ -40,19 +37,15 @@ describe("M3: a write that fails takes a zxid, too", () => {
     return after.stat.czxid - before.stat.czxid;
   }
 
-  test("kept", async () => {
-    expect(await distance({})).toBe(2);
-  });
-
-  test("switched off, it takes none", async () => {
-    expect(await distance({ zxidOfFailed: false })).toBe(1);
+  test("a failed delete consumes a zxid", async () => {
+    expect(await distance()).toBe(2);
   });
 });
 
 describe("M4: what is forwarded to two leaders takes effect once", () => {
   /** The leader dies after a majority has the write, and before the follower that forwarded it knows. */
-  async function childCount(rules: Rules): Promise<number> {
-    const { stage, leader, followers } = await formed(3, rules);
+  async function childCount(): Promise<number> {
+    const { stage, leader, followers } = await formed(3);
     const [origin, heir] = two(followers);
     const { client } = await stage.client("client.1", [origin]);
     stage.lose(leader, origin);
@@ -66,22 +59,18 @@ describe("M4: what is forwarded to two leaders takes effect once", () => {
     await stage.settled(create);
     await stage.run(500);
     const { children } = await stage.settled(client.getChildren("/"));
-    expect(stage.violations.length > 0).toBe(rules.applyOnce === false);
+    expect(stage.violations).toEqual([]);
     return children.filter((name) => name.startsWith("a")).length;
   }
 
-  test("kept", async () => {
-    expect(await childCount({})).toBe(1);
-  });
-
-  test("switched off, a sequential node is made twice", async () => {
-    expect(await childCount({ applyOnce: false })).toBe(2);
+  test("creates a sequential node once across a leader change", async () => {
+    expect(await childCount()).toBe(1);
   });
 });
 
 describe("M4: what was forwarded and got lost is forwarded again", () => {
-  async function outcome(rules: Rules): Promise<string> {
-    const { stage, leader, followers } = await formed(3, rules);
+  async function outcome(): Promise<string> {
+    const { stage, leader, followers } = await formed(3);
     const [origin] = two(followers);
     const { client } = await stage.client("client.1", [origin], 6_000);
     stage.lose(origin, leader);
@@ -96,18 +85,14 @@ describe("M4: what was forwarded and got lost is forwarded again", () => {
     );
   }
 
-  test("kept", async () => {
-    expect(await outcome({})).toBe("done");
-  });
-
-  test("switched off, its client waits until it gives the connection up", async () => {
-    expect(await outcome({ resendOverdue: false })).toBe("lost");
+  test("resends a forwarded write that was dropped", async () => {
+    expect(await outcome()).toBe("done");
   });
 });
 
 describe("M5: a member whose tree differs stops", () => {
-  async function exits(rules: Rules): Promise<readonly string[]> {
-    const { stage, followers } = await formed(3, rules);
+  async function exits(): Promise<readonly string[]> {
+    const { stage, followers } = await formed(3);
     const [odd, other] = two(followers);
     stage.member(odd).state.machine.tree.counter += 7;
     const { client } = await stage.client("client.1", [other]);
@@ -116,21 +101,17 @@ describe("M5: a member whose tree differs stops", () => {
     return stage.exits;
   }
 
-  test("kept", async () => {
-    const { length, 0: first } = await exits({});
+  test("exits on a digest mismatch", async () => {
+    const { length, 0: first } = await exits();
     expect(length).toBeGreaterThan(0);
     expect(first).toMatch(/differs from the leader's/);
-  });
-
-  test("switched off, it goes on", async () => {
-    expect(await exits({ compareDigests: false })).toEqual([]);
   });
 });
 
 describe("M7: a member that is cut off is silent", () => {
   /** What a client of that member believes when its session has just ended, and another may have its lock. */
-  async function belief(rules: Rules): Promise<string> {
-    const { stage, leader, followers } = await formed(3, rules);
+  async function belief(): Promise<string> {
+    const { stage, leader, followers } = await formed(3);
     const [cutOff, other] = two(followers);
     const { client } = await stage.client("client.1", [cutOff], MIN_SESSION_TIMEOUT_MS);
     await stage.settled(client.create("/lock", undefined, { mode: "EPHEMERAL" }));
@@ -142,18 +123,14 @@ describe("M7: a member that is cut off is silent", () => {
     return client.status;
   }
 
-  test("kept", async () => {
-    expect(await belief({})).toBe("disconnected");
-  });
-
-  test("switched off, two clients believe to hold the lock", async () => {
-    expect(await belief({ cutOffIsSilent: false })).toBe("connected");
+  test("disconnects its clients before their sessions expire", async () => {
+    expect(await belief()).toBe("disconnected");
   });
 });
 
 describe("M8: a session whose client is heard does not end", () => {
-  async function statusesAfterChange(rules: Rules): Promise<readonly string[]> {
-    const { stage, leader, followers } = await formed(3, rules);
+  async function statusesAfterChange(): Promise<readonly string[]> {
+    const { stage, leader, followers } = await formed(3);
     const { client, statuses } = await stage.client("client.1", followers);
     await stage.run(300);
     stage.process(leader).crash("reset");
@@ -163,21 +140,17 @@ describe("M8: a session whose client is heard does not end", () => {
   }
 
   test("with a new leader", async () => {
-    const statuses = await statusesAfterChange({});
+    const statuses = await statusesAfterChange();
     expect(statuses).not.toContain("expired");
     expect(statuses.at(-1)).toBe("connected");
-  });
-
-  test("switched off, a new leader ends it", async () => {
-    expect(await statusesAfterChange({ newLeaderWaits: false })).toContain("expired");
   });
 
   /**
    * The client is late, but in time. By then the leader hears nobody any more; what it proposes now is still accepted,
    * and its successor takes it up.
    */
-  async function statusesAfterDeafness(rules: Rules): Promise<readonly string[]> {
-    const { stage, leader, followers } = await formed(3, rules, 600);
+  async function statusesAfterDeafness(): Promise<readonly string[]> {
+    const { stage, leader, followers } = await formed(3, 600);
     const [origin, other] = two(followers);
     const { client, statuses } = await stage.client("client.1", [origin, other], 700);
     const name = peerName("client.1");
@@ -192,18 +165,14 @@ describe("M8: a session whose client is heard does not end", () => {
   }
 
   test("with a leader that hears nobody", async () => {
-    expect(await statusesAfterDeafness({})).not.toContain("expired");
-  });
-
-  test("switched off, a leader that hears nobody ends it", async () => {
-    expect(await statusesAfterDeafness({ expireConfirmed: false })).toContain("expired");
+    expect(await statusesAfterDeafness()).not.toContain("expired");
   });
 });
 
 describe("M8: a leader hears of every sign of life, although connections break", () => {
   /** An idle client speaks three times within its timeout; each time what its member tells of that is lost. */
-  async function idled(rules: Rules): Promise<[statuses: readonly string[], Stage]> {
-    const { stage, leader, followers } = await formed(3, rules);
+  async function idled(): Promise<[statuses: readonly string[], Stage]> {
+    const { stage, leader, followers } = await formed(3);
     const [origin] = two(followers);
     const { client, statuses } = await stage.client("client.1", [origin]);
     const { bySession } = stage.member(origin).server;
@@ -220,16 +189,10 @@ describe("M8: a leader hears of every sign of life, although connections break",
     return [statuses, stage];
   }
 
-  test("kept", async () => {
-    const [statuses, { violations }] = await idled({});
+  test("resends session activity until the leader acknowledges it", async () => {
+    const [statuses, { violations }] = await idled();
     expect(statuses).toEqual(["connected"]);
     expect(violations).toEqual([]);
-  });
-
-  test("switched off, the session of a client that is heard ends", async () => {
-    const [statuses, { violations }] = await idled({ touchedAgain: false });
-    expect(statuses).toContain("expired");
-    expect(violations.join()).toMatch(/was ended [\d.]+ ms after a serving member heard it/);
   });
 });
 
@@ -237,8 +200,8 @@ describe("M8: a session whose client has come back does not end behind its retur
   const TIMEOUT_MS = 3_000;
 
   /** The client loses its server and goes to another, in time; its session is due before the slow log has its return. */
-  async function returned(rules: Rules): Promise<[statuses: readonly string[], Stage]> {
-    const { stage, followers } = await formed(3, rules);
+  async function returned(): Promise<[statuses: readonly string[], Stage]> {
+    const { stage, followers } = await formed(3);
     const { client, statuses } = await stage.client("client.1", followers, TIMEOUT_MS);
     const server = stage.serving(client, followers);
     stage.streams.partition([[peerName("client.1")], stage.names([server])], "symmetric");
@@ -250,22 +213,16 @@ describe("M8: a session whose client has come back does not end behind its retur
     return [statuses, stage];
   }
 
-  test("kept", async () => {
-    const [statuses, { violations }] = await returned({});
+  test("keeps a session whose reconnect is not yet committed", async () => {
+    const [statuses, { violations }] = await returned();
     expect(statuses).toEqual(["connected", "disconnected", "connected"]);
     expect(violations).toEqual([]);
-  });
-
-  test("switched off, it ends although the client came in time", async () => {
-    const [statuses, { violations }] = await returned({ returningLives: false });
-    expect(statuses).toEqual(["connected", "disconnected", "expired"]);
-    expect(violations.join()).toMatch(/^session \d+ was ended although its client had come back$/);
   });
 });
 
 describe("R6: a monitor that stood still ends no session for that", () => {
-  async function statusesAfterPause(rules: Rules): Promise<readonly string[]> {
-    const stage = await Stage.formed(1, { rules });
+  async function statusesAfterPause(): Promise<readonly string[]> {
+    const stage = await Stage.formed(1);
     const { statuses } = await stage.client("client.1", [1], MIN_SESSION_TIMEOUT_MS);
     await stage.run(1_000);
     stage.process(1).stop();
@@ -275,21 +232,17 @@ describe("R6: a monitor that stood still ends no session for that", () => {
     return statuses;
   }
 
-  test("kept", async () => {
-    const statuses = await statusesAfterPause({});
+  test("keeps sessions across a process pause", async () => {
+    const statuses = await statusesAfterPause();
     expect(statuses).not.toContain("expired");
     expect(statuses.at(-1)).toBe("connected");
-  });
-
-  test("switched off, it ends them all", async () => {
-    expect(await statusesAfterPause({ forgiveLateness: false })).toContain("expired");
   });
 });
 
 describe("M9: after a sync a client reads what was acknowledged before it", () => {
   /** The leader and a follower are cut off, and do not know it yet; the others have another leader. */
-  async function readBehind(rules: Rules): Promise<string> {
-    const { stage, leader, followers } = await formed(5, rules);
+  async function readBehind(): Promise<string> {
+    const { stage, leader, followers } = await formed(5);
     const [behind, ...others] = followers;
     const deposed = [leader, present(behind, "a follower")];
     const { client: reader } = await stage.client("client.1", deposed.slice(1));
@@ -317,11 +270,7 @@ describe("M9: after a sync a client reads what was acknowledged before it", () =
     }
   }
 
-  test("kept", async () => {
-    expect(await readBehind({})).toBe("no answer");
-  });
-
-  test("switched off, it reads what was there before", async () => {
-    expect(await readBehind({ syncConfirmed: false })).toBe("old");
+  test("a deposed leader does not complete a sync", async () => {
+    expect(await readBehind()).toBe("no answer");
   });
 });

@@ -18,7 +18,7 @@ import { NO_STREAM_FAULTS, SimStreamNetwork } from "../stream-network.ts";
 import { Trace } from "../trace.ts";
 import { ExpiryRule } from "./expiry-rule.ts";
 import { Journal } from "./journal.ts";
-import { addressOf, bootMember, type Member, type Rules } from "./member.ts";
+import { addressOf, bootMember, type Member } from "./member.ts";
 
 const FORM_MS = 10_000;
 const NO_TRACE = new Trace({});
@@ -34,7 +34,6 @@ export interface CrashPoint {
 const RESTART_MS = 150;
 
 export interface StageOptions {
-  readonly rules?: Rules;
   readonly minSessionTimeoutMs?: number;
   /** Few, so that rows have to be sent. */
   readonly logSlotsKept?: number;
@@ -188,7 +187,7 @@ export class Stage {
     return promise;
   }
 
-  #addMember(self: number, { rules = {}, crash, ...rest }: StageOptions): void {
+  #addMember(self: number, { crash, ...rest }: StageOptions): void {
     const name = nameOf(self);
     const { scheduler, network, streams, nodes: members } = this;
     const world = { scheduler, prng: this.#prng, trace: NO_TRACE, name };
@@ -213,7 +212,6 @@ export class Stage {
           ...rest,
           self,
           members,
-          rules,
           journal: this.#journal,
         };
         const member = await bootMember(seen, options);
