@@ -189,6 +189,7 @@ function measure(scale: Scale, progress: (step: string) => void): Measurement[] 
       membership: { isInTrouble: false, flapping: [], outBrake: [] },
       monitors: [],
       advice,
+      jobAlerts: [],
       epochsKept: 1,
       floor,
       poolSizeDefault: 3,

@@ -193,11 +193,13 @@ function jobsOf(gateway: Gateway, client: ClusterClient, pool: PoolId): readonly
     {
       name: "the collector",
       everyMs: COLLECT_EVERY_MS,
-      run: (signal) => collect({ client, clock, pool, stripes }, signal),
+      failureCode: "GC_FAILED",
+      run: (signal, alerts) => collect({ client, clock, pool, stripes, alerts }, signal),
     },
     {
       name: "the lifecycle run",
       everyMs: Math.min(dayMs / RUNS_PER_DAY, LIFECYCLE_EVERY_MS),
+      failureCode: "LIFECYCLE_FAILED",
       run: (signal) => runLifecycle({ gateway, client, pool }, signal),
     },
   ];

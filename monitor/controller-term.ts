@@ -2,6 +2,7 @@
  * Shell: one term of a controller, from the election that it won until its node is gone. It begins with reading what is
  * published and the history, and whatever it writes carries the check of that node (C2), so it can do no harm after its end.
  */
+
 import { isClusterError } from "../cluster/base/error.ts";
 import type { OsdId } from "../cluster/base/ids.ts";
 import { type Epoch, epoch, osdId } from "../cluster/base/ids.ts";
@@ -11,16 +12,20 @@ import { guardedWrite, type Mandate } from "../cluster/coordination/guarded-writ
 import { MapPublisher } from "../cluster/coordination/map-publisher.ts";
 import { readHistory, readNewestMap } from "../cluster/coordination/map-reader.ts";
 import { trimMap } from "../cluster/coordination/map-trimmer.ts";
-import { PATHS } from "../cluster/coordination/paths.ts";
+import { JOB_REPORTS_PATH, PATHS } from "../cluster/coordination/paths.ts";
 import {
   type RegistrationChange,
   RegistrationWatch,
 } from "../cluster/coordination/registration.ts";
+import { type JobAlert, jobReport } from "../cluster/message/job-report.ts";
+import { decode } from "../cluster/wire/codec.ts";
+import { CodecError } from "../cluster/wire/codec-error.ts";
 import type { Acl } from "../cluster/zookeeper/acl.ts";
 import type { ZooKeeperClient } from "../cluster/zookeeper/client.ts";
 import type { MultiOp } from "../cluster/zookeeper/multi-records.ts";
 import { ANY_VERSION } from "../cluster/zookeeper/node-records.ts";
 import { persistently } from "../cluster/zookeeper/recipe/retry.ts";
+import { MemberList } from "../cluster/zookeeper/recipe/service-registry.ts";
 import { isZooKeeperError } from "../cluster/zookeeper/zookeeper-error.ts";
 import type { ControllerEvent, TreeEffect } from "./controller/controller-state.ts";
 import type { Registration } from "./controller/membership.ts";
@@ -45,6 +50,7 @@ interface Instruments {
   readonly publisher: MapPublisher;
   readonly events: ClusterLogWriter;
   readonly registrations: RegistrationWatch;
+  readonly jobReports: MemberList;
 }
 
 export class ControllerTerm {
@@ -70,6 +76,7 @@ export class ControllerTerm {
   end(): void {
     this.#abort.abort();
     void this.#instruments?.registrations.stop();
+    void this.#instruments?.jobReports.stop();
   }
 
   perform(effect: TreeEffect): void {
@@ -119,6 +126,7 @@ export class ControllerTerm {
       publisher,
       events: new ClusterLogWriter({ ...this.#mandate, acl, log }),
       registrations: this.#watchRegistrations(),
+      jobReports: this.#watchJobReports(),
     };
   }
 
@@ -161,6 +169,26 @@ export class ControllerTerm {
       onFailure: (error) => this.#failed(error),
     });
     return watch;
+  }
+
+  #watchJobReports(): MemberList {
+    const { client, log } = this.#options;
+    const decodeAlerts = ([gateway, data]: [string, Uint8Array]): readonly JobAlert[] => {
+      try {
+        return decode(jobReport, data).alerts;
+      } catch (error) {
+        if (!(error instanceof CodecError)) throw error;
+        log.warn(`cannot decode the job report of gateway.${gateway}`, { error });
+        return [];
+      }
+    };
+    return new MemberList({
+      client,
+      path: JOB_REPORTS_PATH,
+      onChange: (reports) =>
+        this.#submit({ type: "jobAlertsSeen", alerts: [...reports].flatMap(decodeAlerts) }),
+      onFailure: (error) => this.#failed(error),
+    });
   }
 
   async #publish(

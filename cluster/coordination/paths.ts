@@ -10,6 +10,7 @@
  *   /kelp/osd/<id>, /kelp/gateway/<name>, /kelp/monitor/<name>, /kelp/agent/<host>    who is there
  *   /kelp/controller/...      candidates
  *   /kelp/janitor/...         gateways that stand for the work that one of them does
+ *   /kelp/job/<gateway>       outcome of the background jobs that this gateway runs
  *   /kelp/config/<who>/<key>  central configuration
  *   /kelp/user/<name>         gateway users
  *   /kelp/event/<first>.<n>   the cluster log
@@ -42,6 +43,8 @@ export const PATHS = {
 
 /** Made by the first gateway that stands for election: a cluster may be older than this path. */
 export const JANITOR_PATH = `${KELP}/janitor`;
+/** Created on first use, like `JANITOR_PATH`. */
+export const JOB_REPORTS_PATH = `${KELP}/job`;
 
 /** Each after the one above it. */
 export const DIRECTORIES: readonly string[] = [

@@ -2,21 +2,27 @@
 
 import { utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { JANITOR_PATH } from "../../cluster/coordination/paths.ts";
+import { JANITOR_PATH, JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
+import { type JobAlert, type JobHealthCode, jobReport } from "../../cluster/message/job-report.ts";
+import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
 import { LeaderElection } from "../../cluster/zookeeper/recipe/leader-election.ts";
-import { S3Error } from "../s3/s3-error.ts";
-import { IndexRefused } from "../store/operation.ts";
+import { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import { JobAlerts } from "../store/job-alerts.ts";
 
 /** How long a job that was told to end is waited for. */
 const FINISH_MS_MAX = 1_000;
+/** A run that raised alerts is retried after this delay, which doubles up to the job's period. */
+const FIRST_RETRY_MS = 5_000;
 
 export interface Job {
   readonly name: string;
   readonly everyMs: number;
-  run(signal: AbortSignal): Promise<void>;
+  /** The health code to raise if `run` throws. */
+  readonly failureCode: JobHealthCode;
+  /** An alert stays in `kelp health` until a run ends without raising it. */
+  run(signal: AbortSignal, alerts: JobAlerts): Promise<void>;
 }
 
 export interface JanitorOptions {
@@ -32,11 +38,21 @@ export interface JanitorOptions {
 export class Janitor {
   readonly #options: JanitorOptions;
   readonly #election: LeaderElection;
+  readonly #report: Registration;
+  /** Alerts from the last run of each job in the current term. */
+  readonly #alerts = new Map<Job, readonly JobAlert[]>();
   #term: AbortController | undefined;
   #running: Promise<unknown> = Promise.resolve();
 
   constructor(options: JanitorOptions) {
     this.#options = options;
+    this.#report = new Registration({
+      client: options.tree,
+      path: JOB_REPORTS_PATH,
+      name: options.name,
+      data: this.#encodeReport(),
+      onFailure: options.fail,
+    });
     this.#election = new LeaderElection({
       client: options.tree,
       path: JANITOR_PATH,
@@ -45,7 +61,7 @@ export class Janitor {
       onRole: (role, error) => {
         if (error !== undefined) options.fail(error);
         if (role === "leading") this.#begin();
-        else this.#term?.abort();
+        else this.#endTerm();
       },
     });
   }
@@ -57,7 +73,17 @@ export class Janitor {
       const timer = this.#options.clock.after(FINISH_MS_MAX, resolve);
       this.#running.finally(() => timer.cancel()).then(() => resolve(), reject);
     });
-    await this.#election.stop();
+    await Promise.all([this.#election.stop(), this.#report.stop()]);
+  }
+
+  #endTerm(): void {
+    this.#term?.abort();
+    this.#alerts.clear();
+    this.#report.update(this.#encodeReport());
+  }
+
+  #encodeReport(): Uint8Array {
+    return encode(jobReport, { alerts: [...this.#alerts.values()].flat() });
   }
 
   #begin(): void {
@@ -70,17 +96,17 @@ export class Janitor {
 
   async #repeat(job: Job, signal: AbortSignal): Promise<void> {
     const { log } = this.#options;
+    let retryMs = FIRST_RETRY_MS;
     while (!signal.aborted) {
-      try {
-        await job.run(signal);
-      } catch (error) {
-        // The cluster may be busy or half down. What was not done today is done next time.
-        const isPassing =
-          isClusterError(error) || error instanceof S3Error || error instanceof IndexRefused;
-        if (!isPassing) throw error;
-        log.warn(`${job.name} did not get through: ${error.message}`);
-      }
-      await this.#pause(job.everyMs, signal);
+      const alerts = new JobAlerts();
+      await alerts.isolate(job.failureCode, job.name, () => job.run(signal, alerts));
+      if (signal.aborted) return;
+      for (const { code, ...fields } of alerts.all) log.warn(`${job.name} raised ${code}`, fields);
+      this.#alerts.set(job, alerts.all);
+      this.#report.update(this.#encodeReport());
+      const isHealthy = alerts.all.length === 0;
+      await this.#pause(isHealthy ? job.everyMs : Math.min(retryMs, job.everyMs), signal);
+      retryMs = isHealthy ? FIRST_RETRY_MS : 2 * retryMs;
     }
   }
 

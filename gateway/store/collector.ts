@@ -2,6 +2,7 @@
  * Deletes what nobody needs any more: stripes of versions that were replaced or removed, and of uploads whose gateway died. Two of
  * them at once do no harm: what counts is decided by the shards (G4, G6).
  */
+
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import {
@@ -11,6 +12,7 @@ import {
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import { firstShard, shardsOf } from "./bucket-index.ts";
 import { isGone } from "./gone-bucket.ts";
+import type { JobAlerts } from "./job-alerts.ts";
 import { callIndex, failed, isRefused, type Operating, removeObject } from "./operation.ts";
 import { unreadAfterMs } from "./readers.ts";
 import { mendSplit } from "./splitter.ts";
@@ -30,13 +32,15 @@ export interface CollectorOptions {
   readonly pool: PoolId;
   readonly stripes: StripePool;
   readonly clock: Clock;
+  /** Receives the error of each shard that fails. Without it, the first error ends the pass. */
+  readonly alerts?: JobAlerts;
   readonly intentAgeMs?: number;
   readonly deleteAgeMs?: number;
 }
 
 /** Until all shards were visited, or the signal is aborted. */
 export async function collect(options: CollectorOptions, signal: AbortSignal): Promise<void> {
-  const { client, pool } = options;
+  const { client, pool, alerts } = options;
   let cursor: Awaited<ReturnType<typeof client.list>>["cursor"];
   do {
     const page = await client.list(pool, { limit: PAGE, ...(cursor && { cursor }) });
@@ -44,8 +48,8 @@ export async function collect(options: CollectorOptions, signal: AbortSignal): P
       if (signal.aborted) return;
       const [, kind, bucket] = /^(index|gone)\.([^.]+\.[^.]+)/.exec(object) ?? [];
       if (bucket === undefined) continue;
-      if (kind === "index") await collectShard(options, { object, bucket });
-      else await forget(options, { object, bucket });
+      const visit = () => (kind === "index" ? collectShard : forget)(options, { object, bucket });
+      await (alerts?.isolate("GC_FAILED", object, visit) ?? visit());
     }
     cursor = page.cursor;
   } while (cursor !== undefined);

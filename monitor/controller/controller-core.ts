@@ -111,6 +111,9 @@ function stepTerm(state: ControllerState, term: Term, event: TermEvent, nowMs: n
     case "sessionSeen":
       sessionSeen(term.membership, event.osd, event.registration);
       break;
+    case "jobAlertsSeen":
+      term.jobAlerts = event.alerts;
+      break;
     case "probed":
       probed(term.membership, event.osd, event.result, nowMs);
       judge(state, term, nowMs);
@@ -152,6 +155,7 @@ function elected(
     boots: new Map(),
     triedBase: undefined,
     mutes,
+    jobAlerts: [],
     health: NO_HEALTH,
     healthQuestions: [],
     oldest,

@@ -1,10 +1,12 @@
 /** What the controller's core is told, keeps and wants; controller-core.ts is what it does. */
+
 import type { Epoch, OsdId, PeerName } from "../../cluster/base/ids.ts";
 import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Inverse } from "../../cluster/map/undo.ts";
 import type { UpmapChanges } from "../../cluster/map/upmap-changes.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
+import type { JobAlert } from "../../cluster/message/job-report.ts";
 import type { HealthReport, MonitorRow } from "../../cluster/message/query.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
 import type { BootMessage } from "./boot.ts";
@@ -31,6 +33,7 @@ export type TermEvent =
       readonly osd: OsdId;
       readonly registration: Registration | undefined;
     }
+  | { readonly type: "jobAlertsSeen"; readonly alerts: readonly JobAlert[] }
   | { readonly type: "probed"; readonly osd: OsdId; readonly result: ProbeResult }
   /** Undefined: it came to nothing. */
   | {
@@ -130,6 +133,7 @@ export interface Term {
   /** They were tried on top of it. */
   triedBase: OsdMap | undefined;
   mutes: readonly Mute[];
+  jobAlerts: readonly JobAlert[];
   health: HealthReport;
   /** They wait until the monitors are seen. The shell refuses more calls than CALLS_MAX. */
   readonly healthQuestions: (ControllerEvent & { readonly type: "asked" })[];

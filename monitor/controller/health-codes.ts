@@ -199,6 +199,18 @@ export const HEALTH_CODES = {
       "Old epochs of the map cannot be forgotten, because PGs may still need them: make all PGs clean, or start those that nobody serves.",
     command: "kelp pg ls --stuck unclean",
   },
+  GC_FAILED: {
+    severity: WARN,
+    explanation:
+      "Garbage collection failed on some bucket index shards, so their deleted data stays on disk. Other shards are still collected.",
+    command: "kelp health --detail",
+  },
+  LIFECYCLE_FAILED: {
+    severity: WARN,
+    explanation:
+      "Lifecycle rules could not be applied to some buckets, so their objects expire late.",
+    command: "kelp health --detail",
+  },
 } as const satisfies Readonly<Record<string, HealthCodeInfo>>;
 
 export type HealthCode = keyof typeof HEALTH_CODES;

@@ -1,6 +1,8 @@
 /** All that health is computed from, as it is at one moment. */
+
 import type { Epoch, PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { JobAlert } from "../../cluster/message/job-report.ts";
 import type { MonitorRow } from "../../cluster/message/query.ts";
 import type { MembershipFacts } from "./membership.ts";
 import type { OsdBoard } from "./osd-board.ts";
@@ -17,6 +19,8 @@ export interface HealthInput {
   /** Empty on a tree that is not Kelp's own. */
   readonly monitors: readonly MonitorRow[];
   readonly advice: ReadonlyMap<PoolId, PgAdvice>;
+  /** Raised by the background jobs of gateways. */
+  readonly jobAlerts: readonly JobAlert[];
   readonly epochsKept: number;
   /** Below it epochs may be forgotten (C7). */
   readonly floor: Epoch | undefined;

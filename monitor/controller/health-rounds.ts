@@ -70,6 +70,7 @@ function inputOf(
     membership: membershipFacts(term.membership, baseOf(term.drafting), nowMs),
     monitors,
     advice: pgAdvice(term.osds, map, pgs),
+    jobAlerts: term.jobAlerts,
     epochsKept: map.epoch - term.oldest,
     floor: pgFloor(term.pgs, map),
     poolSizeDefault: settings.poolDefaultSize,

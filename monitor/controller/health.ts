@@ -2,6 +2,7 @@
  * What is wrong with the cluster, as checks with stable codes (health-codes.ts), worst first. Nothing here is remembered:
  * the same input gives the same checks, and what must last a while before it counts has its time in the input.
  */
+import { JOB_HEALTH_CODES, type JobHealthCode } from "../../cluster/message/job-report.ts";
 import {
   HEALTH_STATUSES,
   type HealthCheck,
@@ -29,6 +30,7 @@ export function healthChecks(input: HealthInput): HealthCheck[] {
     ...poolChecks(input),
     ...pgChecks(input),
     ...historyChecks(input),
+    ...jobChecks(input),
   ]);
 }
 
@@ -61,4 +63,19 @@ function* historyChecks({ epochsKept, floor, pgs }: HealthInput): Generator<Heal
     count: epochsKept,
     details: [why],
   });
+}
+
+const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
+  GC_FAILED: "the last garbage collection pass had errors",
+  LIFECYCLE_FAILED: "the last lifecycle pass had errors",
+};
+
+function* jobChecks({ jobAlerts }: HealthInput): Generator<HealthCheck> {
+  for (const code of JOB_HEALTH_CODES) {
+    const raised = jobAlerts.filter((alert) => alert.code === code);
+    if (raised.length === 0) continue;
+    const count = raised.reduce((sum, alert) => sum + alert.count, 0);
+    const details = raised.flatMap((alert) => alert.details);
+    yield healthCheck(code, { summary: JOB_SUMMARIES[code], count, details, detailCount: count });
+  }
 }

@@ -3,6 +3,7 @@ import { present } from "../../cluster/base/assert.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { epoch, osdId } from "../../cluster/base/ids.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
+import { Janitor } from "../../gateway/jobs/janitor.ts";
 import type { ControllerEvent } from "../../monitor/controller/controller-state.ts";
 import { ControllerTerm } from "../../monitor/controller-term.ts";
 import { ACL, type Controller, changed, MapWorld } from "../cluster/coordination/map-world.ts";
@@ -112,6 +113,7 @@ describe("a term begins", () => {
     await world.untilTrue(() => of(running, "sessionSeen").length === 2);
     expect(running.events.map(({ type }) => type)).toEqual([
       "elected",
+      "jobAlertsSeen",
       "registrationsListed",
       "sessionSeen",
       "sessionSeen",
@@ -261,4 +263,27 @@ test("where the tree is damaged the process ends", async () => {
   const running = await begin(elected);
   await world.untilTrue(() => running.failures.length > 0);
   expect(running.failures).toMatchObject([{ code: "STORE_CORRUPT" }]);
+});
+
+test("reports a failing gateway job until a retry succeeds", async () => {
+  const running = await begun();
+  const alerts = () => of(running, "jobAlertsSeen").at(-1)?.alerts;
+  let isBroken = true;
+  const run = async () => {
+    if (isBroken) throw new Error("corrupt");
+  };
+  const janitor = new Janitor({
+    tree: running.elected.client,
+    clock: world.clock,
+    log: world.log,
+    name: "a",
+    fail: (error) => running.failures.push(error),
+    jobs: [{ name: "gc", everyMs: 3_600_000, failureCode: "GC_FAILED", run }],
+  });
+  await world.pass(1_000);
+  expect(alerts()).toEqual([{ code: "GC_FAILED", count: 1, details: ["gc: corrupt"] }]);
+  isBroken = false;
+  await world.pass(6_000);
+  expect([alerts(), running.failures]).toEqual([[], []]);
+  await world.until(janitor.stop());
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { AssertionError } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { Janitor, type Job } from "../../../gateway/jobs/janitor.ts";
@@ -15,7 +16,7 @@ async function start() {
       log: SILENT_LOG,
       name,
       fail: (error) => failures.push(error),
-      jobs: [{ name: "the job", everyMs: 1_000, run }],
+      jobs: [{ name: "the job", everyMs: 1_000, failureCode: "GC_FAILED", run }],
     });
   return { world, janitor, failures };
 }
@@ -37,9 +38,9 @@ test("one gateway does the work, and the next one when that stops", async () => 
   await world.until(second.stop());
 });
 
-test("a cluster that is busy is tried again; a mistake ends the process", async () => {
+test("retries a job after an error; a failed assertion ends the process", async () => {
   const { world, janitor, failures } = await start();
-  const errors = [new ClusterError("TIMEOUT", "busy"), new TypeError("wrong")];
+  const errors = [new ClusterError("TIMEOUT", "busy"), new AssertionError("wrong")];
   let runs = 0;
   const running = janitor("a", async () => {
     runs += 1;

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { collect } from "../../../gateway/store/collector.ts";
+import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { DAY_MS, divide, startBucket, startWorld, VERSIONED } from "../api/gateway-world.ts";
 import { DATA_POOL, INDEX_POOL } from "./toy-cluster.ts";
 
@@ -198,3 +199,23 @@ async function leavesNothing(...borders: readonly string[]): Promise<void> {
   expect(world.cluster.namesIn(DATA_POOL)).toEqual([]);
   expect(world.cluster.namesIn(INDEX_POOL)).toEqual(["buckets.alice"]);
 }
+
+test("a corrupt shard raises GC_FAILED and the other shards are still collected", async () => {
+  const world = await startBucket();
+  const { client, clock, stripes } = world.gateway;
+  const corrupt = ["index.a.a", "index.z.z"];
+  for (const object of corrupt) {
+    await client.operate({ pool: INDEX_POOL, object }, [
+      { type: "create", isExclusive: true },
+      { type: "setAttributes", attributes: new Map([["shard", Uint8Array.of(0xff)]]) },
+    ]);
+  }
+  await world.caller().put("/bucket/key", LARGE);
+  await world.caller().delete("/bucket/key");
+  world.clock.pass(11 * MINUTE_MS);
+  const alerts = new JobAlerts();
+  await collect({ client, clock, stripes, alerts, pool: INDEX_POOL }, new AbortController().signal);
+  expect(world.cluster.namesIn(DATA_POOL)).toEqual([]);
+  const details = expect.arrayContaining(corrupt.map((object) => expect.stringContaining(object)));
+  expect(alerts.all).toEqual([{ code: "GC_FAILED", count: 2, details }]);
+});

@@ -56,6 +56,7 @@ export function healthInput(given: GivenHealth = {}): HealthInput {
     membership: { isInTrouble: false, flapping: [], outBrake: [] },
     monitors: [],
     advice: new Map(),
+    jobAlerts: [],
     epochsKept: 1,
     floor: epoch(1),
     poolSizeDefault: 3,

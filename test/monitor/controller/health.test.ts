@@ -60,6 +60,8 @@ const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
   PG_BACKFILL_FULL: { pgStat: said("active", "backfill_toofull") },
   OBJECT_UNFOUND: { pgStat: () => ({ objects: 2, unfound: 1 }) },
   OBJECT_MISPLACED: { pgStat: () => ({ objects: 2, misplaced: 1 }) },
+  GC_FAILED: { jobAlerts: [{ code: "GC_FAILED", count: 1, details: ["timeout"] }] },
+  LIFECYCLE_FAILED: { jobAlerts: [{ code: "LIFECYCLE_FAILED", count: 1, details: ["timeout"] }] },
   EPOCH_HISTORY_LONG: { epochsKept: 10_001 },
 };
 

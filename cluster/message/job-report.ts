@@ -1,0 +1,21 @@
+/** The outcome of a gateway's background jobs, as published for the controller and the CLI. */
+import { list, oneOf, record, str, type TypeOf, u53 } from "../wire/codec.ts";
+import { versioned } from "../wire/versioned.ts";
+import { HEALTH_DETAILS_MAX } from "./query.ts";
+
+/** Health codes that a job can raise. Codes are encoded by position, so only append. */
+export const JOB_HEALTH_CODES = ["GC_FAILED", "LIFECYCLE_FAILED"] as const;
+export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
+
+const MAX_ALERTS = 64;
+
+const jobAlert = record({
+  code: oneOf(...JOB_HEALTH_CODES),
+  /** Number of occurrences. `details` describes the first few. */
+  count: u53,
+  details: list(str, { max: HEALTH_DETAILS_MAX }),
+});
+export type JobAlert = TypeOf<typeof jobAlert>;
+
+export const jobReport = versioned(1, record({ alerts: list(jobAlert, { max: MAX_ALERTS }) }));
+export type JobReport = TypeOf<typeof jobReport>;
