@@ -89,6 +89,12 @@ describe("the nemesis", () => {
     expect(struck.length).toBeGreaterThan(20);
   });
 
+  test("crashes every process in a power loss before it restarts any", async () => {
+    const { struck } = await strikesOf(["power-loss"], 1);
+    expect(struck.slice(0, OSDS.length)).toEqual(OSDS.map(() => "crash silence"));
+    for (const name of OSDS) expect(struck).toContain(`start ${name}`);
+  });
+
   test("parts some from others, always, and one alone from nobody", async () => {
     const cutsOf = async (names: string[]): Promise<Set<string | undefined>> => {
       const { struck } = await strikesOf(["partition"], 1, names);

@@ -81,6 +81,13 @@ export class Nemesis {
       victim.crash(randomChance(this.#prng, 0.5) ? "reset" : "silence");
       this.#later(300, () => victim.start());
     },
+    // All machines fail at the same instant, so only synced writes are certain to survive anywhere.
+    "power-loss": () => {
+      for (const victim of this.#victims) {
+        victim.crash("silence");
+        this.#later(100, () => victim.start());
+      }
+    },
     pause: (victim) => {
       victim.stop();
       this.#later(500, () => victim.resume());

@@ -161,8 +161,8 @@ describe("the trace of a seed", () => {
   // for a change of the simulator or the demo, and for nothing else: another machine or version of
   // node must give the same.
   test.each([
-    { seed: 11, digest: "d941b534825e94d8" },
-    { seed: 12, digest: "5a6701f35a70848b" },
+    { seed: 11, digest: "231883ac4bf73b00" },
+    { seed: 12, digest: "7b9cbfc5acba0e7b" },
   ])("has digest $digest on every machine: seed $seed", async ({ seed, digest }) => {
     expect((await runSimulation(seed, replicatedCounter())).digest).toBe(digest);
   });

@@ -19,6 +19,7 @@ import { type NetworkFaults, NO_NETWORK_FAULTS } from "./lane.ts";
  */
 export const STRIKES = [
   "crash",
+  "power-loss",
   "pause",
   "partition",
   "clog",

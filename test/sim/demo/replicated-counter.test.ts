@@ -52,7 +52,7 @@ describe("the replicated counter", () => {
     {
       plant: "primary-replicates-early",
       outcome: "crash",
-      reason: /counter\.\d has entries that the primary lost/,
+      reason: /counter\.\d has entries that the primary lost|hold the same entries/,
     },
     {
       plant: "backup-acks-early",
