@@ -40,10 +40,9 @@ interface Setting<T> {
   write(value: T): XmlNode;
   /** What a bucket without one answers. */
   readonly none: S3ErrorCode;
-  readonly putStatus?: 204;
 }
 
-function operations<T>({ name, codec, read, write, none, putStatus }: Setting<T>) {
+function operations<T>({ name, codec, read, write, none }: Setting<T>) {
   return {
     async get(call: Call): Promise<Answer> {
       const value = setting(await call.allowedBucket(), name, codec);
@@ -54,7 +53,7 @@ function operations<T>({ name, codec, read, write, none, putStatus }: Setting<T>
       const bucket = await call.allowedBucket();
       const value = read(await call.document(), bucket);
       await call.gateway.buckets.set(bucket, name, encode(codec, value));
-      return putStatus === undefined ? DONE : NOTHING;
+      return DONE;
     },
     remove: (call: Call) => removeSetting(call, name),
   };
@@ -87,7 +86,6 @@ export const bucketTagging = operations({
   read: (body) => readTagging(body, BUCKET_TAGS_MAX),
   write: taggingXml,
   none: "NoSuchTagSet",
-  putStatus: 204,
 });
 
 export const bucketOwnership = operations({

@@ -96,7 +96,7 @@ test("two who change settings at once both have their way, or hear that they hav
     alice.put("/bucket?tagging", DOCUMENTS.tagging),
     other.put("/bucket?cors", DOCUMENTS.cors),
   ]);
-  expect(outcomes.map(({ status }) => status)).toEqual([204, 200]);
+  expect(outcomes.map(({ status }) => status)).toEqual([200, 200]);
   expect((await alice.get("/bucket?tagging")).one("Key")).toBe("k");
   expect((await alice.get("/bucket?cors")).one("AllowedMethod")).toBe("GET");
 });

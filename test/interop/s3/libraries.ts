@@ -38,6 +38,10 @@ function awsSdk(cluster: S3Cluster): S3Client {
   return evaluate(cluster.setup("AWS SDK for JavaScript"), { S3Client });
 }
 
+function minioSdk(cluster: S3Cluster): MinioClient {
+  return evaluate(cluster.setup("minio for JavaScript"), { Client: MinioClient });
+}
+
 function boto3(cluster: () => S3Cluster): void {
   test("uploads in parts, signs links, lists and deletes, by signatures of both versions", async () => {
     const scenario = await readFile(new URL("boto3-scenario.py", import.meta.url), "utf8");
@@ -75,9 +79,7 @@ function aws(cluster: () => S3Cluster): void {
 
 function minio(cluster: () => S3Cluster): void {
   test("uploads in parts, lists, takes a form and removes", async () => {
-    const s3: MinioClient = evaluate(cluster().setup("minio for JavaScript"), {
-      Client: MinioClient,
-    });
+    const s3 = minioSdk(cluster());
     const bucket = "minio";
     await s3.makeBucket(bucket);
     await s3.putObject(bucket, "folder/naïve + 100%", createReadStream(cluster().big));
@@ -100,6 +102,15 @@ function minio(cluster: () => S3Cluster): void {
     expect(names).toEqual(["folder/naïve + 100%", "form"]);
     await s3.removeObjects(bucket, names);
     await s3.removeBucket(bucket);
+  });
+
+  test("sets, gets and removes bucket tags", async () => {
+    const s3 = minioSdk(cluster());
+    await s3.makeBucket("minio-tags");
+    await s3.setBucketTagging("minio-tags", { team: "storage" });
+    expect(await s3.getBucketTagging("minio-tags")).toEqual([{ Key: "team", Value: "storage" }]);
+    await s3.removeBucketTagging("minio-tags");
+    await expect(s3.getBucketTagging("minio-tags")).rejects.toMatchObject({ code: "NoSuchTagSet" });
   });
 }
 
