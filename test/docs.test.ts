@@ -9,7 +9,7 @@ import { fixedAnswer } from "../gateway/s3/fixed-answer.ts";
 import { OPERATIONS, type Operation } from "../gateway/s3/operation.ts";
 import { S3Error } from "../gateway/s3/s3-error.ts";
 import { HEALTH_CODES } from "../monitor/controller/health-codes.ts";
-import { readOutcomes, readTable } from "./interop/s3-tests/outcomes.ts";
+import { readTable, skipReason } from "./interop/s3-tests/outcomes.ts";
 import { type ShownCommand, shownCommands } from "./support/document-commands.ts";
 
 const DOCUMENTS = [
@@ -82,18 +82,20 @@ describe("s3-compatibility.md", () => {
   });
 
   test("counts the tests of ceph/s3-tests as they were recorded", () => {
-    const outcomes = [...readOutcomes().byTest.values()];
-    const planned = [...readTable("planned.tsv").values()];
-    const reasons = [...new Set(planned)].map(
-      (reason) => [planned.filter((one) => one === reason).length, reason] as const,
+    const outcomes = readTable("outcomes.tsv");
+    const notRun = readTable("not-run.tsv");
+    const skipped = [...outcomes.keys()].flatMap((name) => skipReason(notRun, name) ?? []);
+    const reasons = [...new Set(skipped)].map(
+      (reason) => [skipped.filter((one) => one === reason).length, reason] as const,
     );
-    const passed = outcomes.filter((outcome) => outcome === "passed").length;
+    const passed = [...outcomes.values()].filter((outcome) => outcome === "passed").length;
     const rows = [
-      `| passed | ${passed} |`,
-      `| left out | ${outcomes.length - planned.length - passed} |`,
+      `| passed | ${passed} | |`,
+      `| failed | ${outcomes.size - skipped.length - passed} | See below. |`,
       ...reasons
         .sort(([left], [right]) => right - left)
-        .map(([count, reason]) => `| ${reason.replace(/\.$/, "")} | ${count} |`),
+        .map(([count, reason]) => `| not run | ${count} | ${reason} |`),
+      `| **total** | **${outcomes.size}** | |`,
     ];
     expect(rowsOf(suite)).toEqual(rows);
   });

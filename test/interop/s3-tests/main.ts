@@ -1,17 +1,26 @@
 /**
  * BOTO=trixie npm run s3tests -- --suite DIR [TEST...]
  *
- * Runs ceph/s3-tests (a checkout of its repository in DIR) against a gateway on a cluster of its own: those tests that are named, or
- * all but the planned ones, whose outcomes are then recorded beside this file.
+ * Runs ceph/s3-tests (checked out in DIR) against a temporary cluster, and exits with 1 if a test
+ * of passing.tsv fails. Without TEST arguments it runs all tests that not-run.tsv does not list, and
+ * records the results in outcomes.tsv.
  */
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
-import { collectedTests, HERE, outcomesText, readTable } from "./outcomes.ts";
+import {
+  collectedTests,
+  findRegressions,
+  HERE,
+  parseOutcomes,
+  readTable,
+  skipReason,
+  type TestTable,
+} from "./outcomes.ts";
 import { startSuiteCluster } from "./suite-cluster.ts";
 
 const { values, positionals } = parseArgs({
@@ -24,7 +33,6 @@ if (suite === undefined) {
   process.exit(2);
 }
 
-const MODULES = ["test_s3.py", "test_headers.py"];
 const folder = await mkdtemp(join(tmpdir(), "kelp-s3tests-"));
 const report = join(folder, "report.tsv");
 
@@ -42,22 +50,33 @@ async function runSuite(port: string, tests: readonly string[], ...flags: readon
   return await said;
 }
 
+async function recordOutcomes(outcomes: TestTable): Promise<void> {
+  const commit = execFileSync("git", ["rev-parse", "--short", "HEAD"], { cwd: suite });
+  const date = new Date().toISOString().slice(0, 10);
+  const header = `# ceph/s3-tests ${String(commit).trim()}, recorded on ${date} by npm run s3tests`;
+  const rows = Array.from(outcomes, (row) => row.join("\t")).sort();
+  await writeFile(join(HERE, "outcomes.tsv"), `${[header, ...rows].join("\n")}\n`);
+}
+
 try {
-  // The suite can have tests that are on no list yet.
-  const all = collectedTests(await runSuite("0", MODULES, "--collect-only"));
-  const planned = readTable("planned.tsv");
-  const tests = positionals.length > 0 ? positionals : all.filter((name) => !planned.has(name));
+  const isFullRun = positionals.length === 0;
+  const all = isFullRun ? collectedTests(await runSuite("0", ["."], "--collect-only")) : [];
+  const notRun = readTable("not-run.tsv");
+  const tests = isFullRun
+    ? all.filter((name) => skipReason(notRun, name) === undefined)
+    : positionals;
   const cluster = await startSuiteCluster();
   try {
     await runSuite(cluster.port, tests);
   } finally {
     await cluster.close();
   }
-  const rows = await readFile(report, "utf8");
-  if (positionals.length === 0)
-    await writeFile(join(HERE, "outcomes.tsv"), outcomesText(all, rows));
-  const failed = rows.split("\n").filter((line) => /\t(?!passed\t)[\w-]+\t[\d.]+\t/.test(line));
-  process.stdout.write(`${failed.join("\n")}\n${tests.length - failed.length} passed\n`);
+  const outcomes = parseOutcomes(all, await readFile(report, "utf8"));
+  if (isFullRun) await recordOutcomes(outcomes);
+  const regressions = findRegressions(outcomes, readTable("passing.tsv"));
+  for (const name of regressions) process.stdout.write(`regression: ${name}\n`);
+  process.stdout.write(`${regressions.length} regressions\n`);
+  process.exitCode = regressions.length === 0 ? 0 : 1;
 } finally {
   await rm(folder, { recursive: true });
 }

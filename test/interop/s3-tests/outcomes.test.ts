@@ -1,41 +1,39 @@
 import { expect, test } from "vitest";
-import { codeDigest, collectedTests, outcomesText, readOutcomes, readTable } from "./outcomes.ts";
+import {
+  collectedTests,
+  findRegressions,
+  parseOutcomes,
+  readTable,
+  skipReason,
+} from "./outcomes.ts";
 
-/** The list only grows, and this with it. */
+/** Raise this when tests are added to passing.tsv. */
 const PASSING_MIN = 554;
 
-const [passing, excluded, planned] = ["passing.tsv", "excluded.tsv", "planned.tsv"].map(
-  readTable,
-) as [ReadonlyMap<string, string>, ReadonlyMap<string, string>, ReadonlyMap<string, string>];
-const { digest, byTest } = readOutcomes();
+const passing = readTable("passing.tsv");
+const excluded = readTable("excluded.tsv");
+const notRun = readTable("not-run.tsv");
+const recorded = readTable("outcomes.tsv");
 
-test("every test of ceph/s3-tests is on one list, and what is not to pass has a reason", () => {
-  const listed = [...passing.keys(), ...excluded.keys(), ...planned.keys()];
-  expect(listed.sort()).toEqual([...byTest.keys()].sort());
-  for (const [name, reason] of [...excluded, ...planned]) expect([name, reason]).not.toContain("");
+test("every recorded test is on exactly one list, with a reason unless it passes", () => {
+  const skipped = [...recorded.keys()].filter((name) => skipReason(notRun, name) !== undefined);
+  const listed = [...passing.keys(), ...excluded.keys(), ...skipped];
+  expect(listed.sort()).toEqual([...recorded.keys()].sort());
+  for (const [name, reason] of [...excluded, ...notRun]) expect([name, reason]).not.toContain("");
 });
 
-test("what has passed once is to pass for good", () => {
+test("the list of required tests does not shrink", () => {
   expect(passing.size).toBeGreaterThanOrEqual(PASSING_MIN);
 });
 
-test("those that are to pass did when they were run last", () => {
-  const others = [...passing.keys()].filter((name) => byTest.get(name) !== "passed");
-  expect(others).toEqual([]);
+test("every required test passed in the recorded run", () => {
+  expect(findRegressions(recorded, passing)).toEqual([]);
 });
 
-test("they were run against this code", () => {
-  const { S3_RESULTS } = process.env;
-  const isFresh = digest === codeDigest();
-  if (S3_RESULTS === "fresh") expect(isFresh).toBe(true);
-  else if (!isFresh) process.stderr.write("The gateway has changed since: npm run s3tests\n");
-});
-
-test("the record has every test of the suite, also those that were not run", () => {
-  const all = collectedTests(
-    "s3tests/functional/a.py::old\ns3tests/functional/a.py::new\n\n2 tests\n",
-  );
-  const report = "nodeid\tmarkers\toutcome\ns3tests/functional/a.py::old\tmark\tpassed\t0.1\t\n";
-  const lines = outcomesText(all, report).split("\n");
-  expect(lines.slice(2)).toEqual(["a.py::new\tnot-run", "a.py::old\tpassed", ""]);
+test("a required test that fails or does not run is a regression", () => {
+  const tests = collectedTests("x/a.py::good\nx/a.py::bad\nx/a.py::absent\n\n3 tests\n");
+  const report = "nodeid\tmarkers\toutcome\nx/a.py::good\t\tpassed\nx/a.py::bad\t\tfailed\n";
+  const required = new Map(tests.map((name) => [name, ""]));
+  const regressions = findRegressions(parseOutcomes(tests, report), required);
+  expect(regressions).toEqual(["a.py::bad", "a.py::absent"]);
 });
