@@ -2,6 +2,7 @@
  * Shell: an OSD. It ties together its place in the cluster (member.ts), its store, and its PGs, and gives each what it needs of
  * the others. It decides nothing.
  */
+
 import type { Clock, Timer } from "../cluster/base/clock.ts";
 import { isClusterError } from "../cluster/base/error.ts";
 import { type Epoch, epoch, type OsdId } from "../cluster/base/ids.ts";
@@ -36,6 +37,8 @@ import { PG_ROWS } from "./pg/pg-rows.ts";
 import { statOfPg } from "./pg-statistics.ts";
 import { Pgs } from "./pgs.ts";
 import { Reservations } from "./reservations.ts";
+import { OPERATION_WORK_BYTES } from "./scheduler/background.ts";
+import { SpaceReclaimer } from "./space-reclaimer.ts";
 import type { ObjectStore, StoreSpace } from "./store/object-store.ts";
 import { takePlaces } from "./take-places.ts";
 
@@ -46,6 +49,8 @@ const UNUSED_MS = 15_000;
 const REPORT_MS = 1_000;
 /** All PGs are reported again after so many reports, for a controller that is new. */
 const FULL_REPORT_EVERY = 10;
+/** Minimum client writes between two reports that are sent early because the disk is filling up. */
+const MIN_EARLY_REPORT_BYTES = 4 << 20;
 
 export interface OsdOptions {
   readonly osd: OsdId;
@@ -94,6 +99,7 @@ export class Osd {
   readonly #leases = new LeaseBook();
   readonly #requests: ControllerRequests;
   readonly #disk: DiskWatch;
+  readonly #reclaimer: SpaceReclaimer;
   /** Places that PGs of this OSD have here, and those that PGs of others have. */
   readonly #own: Record<"backfill" | "scrub", Reservations>;
   readonly #renewing = new Set<OsdId>();
@@ -107,6 +113,8 @@ export class Osd {
   #leasedMs = 0;
   #reportMs = 0;
   #reportCount = 0;
+  /** Client writes until the next report: fast writers could use up the reserve within a period. */
+  #bytesUntilReport = Number.POSITIVE_INFINITY;
   #sequence = 0;
 
   /** Reads what the store knows; then it joins the cluster and serves by itself. */
@@ -162,6 +170,8 @@ export class Osd {
       fail,
     });
     this.#disk = new DiskWatch(options.store, host.fail);
+    const { scheduler } = this.work;
+    this.#reclaimer = new SpaceReclaimer({ store: options.store, scheduler, log, fail: host.fail });
     this.#tickedMs = options.clock.nowMs();
     this.#tick();
   }
@@ -224,21 +234,27 @@ export class Osd {
     const { clock } = this.#options;
     const nowMs = clock.nowMs();
     const passedMs = Math.min(nowMs - this.#tickedMs, TICK_MS + LONG_TICK_SLACK_MS);
-    this.#disk.tick(passedMs, this.work.counts.commits);
+    const { commits } = this.work.counts;
+    this.#disk.tick(passedMs, commits);
+    const { fullness = "ok" } = this.map.osds.get(this.#options.osd) ?? {};
+    this.#reclaimer.tick(passedMs, { commits, isUrgent: fullness !== "ok" });
     this.#tickedMs = nowMs;
     for (const pg of this.pgs) pg.tick(nowMs);
     if (nowMs >= this.#renewMs) {
       this.#renewMs = nowMs + RENEW_MS;
       if (nowMs - this.#leasedMs < UNUSED_MS) this.#renewAll();
     }
-    if (nowMs >= this.#reportMs && this.isUp) {
-      this.#reportMs = nowMs + REPORT_MS;
-      // The controller may be late; a disk that cannot even say how full it is does not come back.
-      this.#report().catch((error: unknown) => {
-        if (!this.#isClosed) this.#options.fail(error);
-      });
-    }
+    if (nowMs >= this.#reportMs && this.isUp) this.#startReport();
     this.#timer = clock.after(TICK_MS, () => this.#tick(), LONG_TICK_SLACK_MS);
+  }
+
+  #startReport(): void {
+    this.#reportMs = this.#options.clock.nowMs() + REPORT_MS;
+    this.#bytesUntilReport = Number.POSITIVE_INFINITY;
+    // The controller may be late; a disk that cannot even say how full it is does not come back.
+    this.#report().catch((error: unknown) => {
+      if (!this.#isClosed) this.#options.fail(error);
+    });
   }
 
   #renewAll(): void {
@@ -272,8 +288,11 @@ export class Osd {
     const { map } = this.#maps;
     const isFull = this.#reportCount % FULL_REPORT_EVERY === 0;
     this.#reportCount += 1;
-    const { totalBytes, usedBytes } = await store.space();
-    const stat = { ...this.work.report(), totalBytes, usedBytes };
+    const space = await store.space();
+    const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
+    if (untilFullBytes > 0)
+      this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);
+    const stat = { ...this.work.report(), ...space };
     const pgs = this.#pgStats(isFull);
     try {
       await this.member.controller.request(
@@ -354,7 +373,12 @@ export class Osd {
       admit: (kind, bytes, signal) => this.work.scheduler.admit(kind, bytes, signal),
       spent: (kind, bytes) => this.work.scheduler.spent(kind, bytes),
       recovered: (objects, bytes) => this.work.recovered(objects, bytes),
-      committed: (bytes, latencyMs) => this.work.committed(bytes, latencyMs),
+      committed: (bytes, latencyMs) => {
+        this.work.committed(bytes, latencyMs);
+        // `bytes` does not include omap rows, which hold small S3 objects.
+        this.#bytesUntilReport -= bytes + OPERATION_WORK_BYTES;
+        if (this.#bytesUntilReport <= 0) this.#startReport();
+      },
       reserve: (interval, pg, wanted) => {
         const peers = this.#peers;
         const failed = (error: unknown): void => this.#failed(error);

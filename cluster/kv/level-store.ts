@@ -3,7 +3,9 @@
  * durable ones share a sync. What LevelDB reports becomes a ClusterError here: callers know nothing
  * of its codes.
  */
+import { randomBytes } from "node:crypto";
 import { Level, type Iterator as LevelIterator } from "level";
+import { concatBytes, EMPTY_BYTES } from "../base/bytes.ts";
 import { ClusterError, type ClusterErrorCode } from "../base/error.ts";
 import { createDirectory } from "./durable-directory.ts";
 import { type CommitStatistics, GROUP_BYTES_MAX, GroupCommit } from "./group-commit.ts";
@@ -42,6 +44,7 @@ export interface LevelStoreOptions {
 /** `level` runs in browsers too, so its types leave out what only LevelDB itself can do. */
 type Database = Level<Uint8Array, Uint8Array> & {
   approximateSize(from: Uint8Array, to: Uint8Array): Promise<number>;
+  compactRange(from: Uint8Array, to: Uint8Array): Promise<void>;
 };
 type EntryIterator = LevelIterator<Database, Uint8Array, Uint8Array>;
 
@@ -57,6 +60,9 @@ const RANGE_ENTRIES = 10_000;
 /** LevelDB's binding takes limits as 32-bit integers; below zero there is none. */
 const LIMIT_MAX = 2 ** 31 - 1;
 const LIMIT_NONE = -1;
+
+/** Random bytes appended to a key to make a neighbouring key that cannot exist. */
+const ANCHOR_SUFFIX_BYTES = 16;
 
 const WRITE_BUFFER_BYTES = 4 << 20;
 /** LevelDB stops its writers at twelve tables on level 0; the next open makes two logs into more. */
@@ -84,6 +90,7 @@ export class LevelStore implements KvStore {
   readonly #database: Database;
   readonly #reserve: ReserveFile | undefined;
   readonly #commit = new GroupCommit((writes, sync) => this.#write(writes, sync));
+  #rowsWritten = 0;
   #closed: Promise<void> | undefined;
 
   constructor(
@@ -99,6 +106,11 @@ export class LevelStore implements KvStore {
 
   get statistics(): CommitStatistics {
     return this.#commit.statistics;
+  }
+
+  /** Puts and deletes since the store was opened. */
+  get rowsWritten(): number {
+    return this.#rowsWritten;
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
@@ -157,6 +169,32 @@ export class LevelStore implements KvStore {
     return this.#read(this.#database.approximateSize(from, to));
   }
 
+  /**
+   * Writes the memtable to a table, which frees its log. Also unlinks obsolete tables that a read
+   * still pinned when their compaction ended.
+   */
+  async flush(): Promise<void> {
+    this.#requireOpen();
+    await this.#database.compactRange(EMPTY_BYTES, EMPTY_BYTES);
+  }
+
+  /**
+   * Rewrites the tables of a key range without their deleted and overwritten rows.
+   *
+   * LevelDB rewrites a table on the deepest level only when a table above overlaps it, so a value
+   * that shares a table with its tombstone would stay forever. A tombstone next to each of the
+   * `anchors`, which should be spread over the range, forces that overlap.
+   */
+  async compact(from: Uint8Array, to: Uint8Array, anchors: readonly Uint8Array[]): Promise<void> {
+    await this.flush();
+    const suffix = randomBytes(ANCHOR_SUFFIX_BYTES);
+    const tombstones = anchors.map(
+      (key): Write => ({ type: "delete", key: concatBytes(key, suffix) }),
+    );
+    await this.batch(tombstones, { durable: false });
+    await this.#database.compactRange(from, to);
+  }
+
   close(): Promise<void> {
     this.#closed ??= this.#finish();
     return this.#closed;
@@ -206,6 +244,7 @@ export class LevelStore implements KvStore {
   }
 
   async #write(writes: readonly Write[], sync: boolean): Promise<void> {
+    this.#rowsWritten += writes.length;
     const operations = writes.map((write) =>
       write.type === "put" ? write : ({ type: "del", key: write.key } as const),
     );

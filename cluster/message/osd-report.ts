@@ -12,6 +12,7 @@ import {
   f64,
   list,
   oneOf,
+  optional,
   record,
   str,
   type TypeOf,
@@ -50,6 +51,11 @@ export type PgStat = TypeOf<typeof pgStat>;
 export const osdStat = record({
   totalBytes: u53,
   usedBytes: u53,
+  /** Equal for OSDs that share a file system. Absent, like the next two, without a real disk. */
+  diskId: optional(str),
+  /** The OSD's own part of `usedBytes`, and an upper estimate of the deleted data in that part. */
+  storeBytes: optional(u53),
+  garbageBytes: optional(u53),
   /** Operations that wait for longer than they should, and how long the oldest does. */
   slowOps: u32,
   oldestSlowMs: u53,

@@ -309,7 +309,8 @@ class Turn {
     const { map } = host;
     const blocked = refusalOf(map, this.#asked.client);
     if (blocked !== undefined) return blocked;
-    const isGrowing = change.exists && (change.size > size || change.rows.length > 0);
+    const setsRows = change.rows.some(({ value }) => value !== undefined);
+    const isGrowing = change.exists && (change.size > size || setsRows);
     if (!isGrowing || isFreeing) return undefined;
     const { acting, up } = interval.situation;
     // Those that are being filled take most writes, too.

@@ -5,6 +5,7 @@
  *
  * What is where: meta-keys.ts. What a crash leaves and how it is found: numbering.ts, leftovers.ts.
  */
+
 import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
@@ -13,7 +14,9 @@ import { openSealedStore, type SealedStore } from "../../cluster/kv/sealed-store
 import type { KeyRange, KeyValue, KvStore } from "../../cluster/kv/store.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OmapRow } from "../../cluster/message/osd-op.ts";
+import { type CompactionTarget, Compactor } from "./compactor.ts";
 import { ExtentStore } from "./extent-store.ts";
+import { GarbageLedger } from "./garbage-ledger.ts";
 import { decodeHead, NO_OMAP } from "./head-row.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalFile } from "./journal-file.ts";
@@ -35,6 +38,7 @@ import type {
   ObjectRange,
   ObjectStore,
   OpenObject,
+  ReclaimOptions,
   StoreSpace,
   Transaction,
 } from "./object-store.ts";
@@ -62,6 +66,8 @@ export interface ObjectStoreOptions {
   readonly space: () => Promise<StoreSpace>;
   /** For what is known of objects that nobody has open; 32 MiB by default. Values of rows may take half as much besides. */
   readonly cacheBytes?: number;
+  /** Omitted for stores in which a delete frees its space immediately. */
+  readonly compaction?: CompactionTarget;
 }
 
 /** Closes the stores and the journal with the one that it returns. If it fails, they stay the caller's. */
@@ -70,7 +76,10 @@ export async function openObjectStore(options: ObjectStoreOptions): Promise<KvOb
   const meta = await openSealedStore(options.meta, { name, remedy: REMEDY });
   const journal = await recoverJournal(options.journal, { meta, extents });
   const numbering = await Numbering.open(meta, extents);
-  const store = new KvObjectStore(options, { meta, journal, numbering });
+  const { compaction } = options;
+  const compactor =
+    compaction && new Compactor(compaction, await GarbageLedger.open(meta, numbering), numbering);
+  const store = new KvObjectStore(options, { meta, journal, numbering, compactor });
   await store.recover();
   return store;
 }
@@ -80,6 +89,7 @@ interface Recovered {
   readonly meta: SealedStore;
   readonly journal: Journal;
   readonly numbering: Numbering;
+  readonly compactor: Compactor | undefined;
 }
 
 export class KvObjectStore implements ObjectStore {
@@ -95,11 +105,12 @@ export class KvObjectStore implements ObjectStore {
   readonly #objects: OpenObjects;
   readonly #writeAhead: WriteAhead;
   readonly #lanes: Lanes;
+  readonly #compactor: Compactor | undefined;
   #count = 0;
   #failure: { readonly error: unknown } | undefined;
   #closed: Promise<void> | undefined;
 
-  constructor(options: ObjectStoreOptions, { meta, journal, numbering }: Recovered) {
+  constructor(options: ObjectStoreOptions, { meta, journal, numbering, compactor }: Recovered) {
     const { extents, name = NAME, cacheBytes = CACHE_BYTES } = options;
     this.#name = name;
     this.#meta = meta;
@@ -112,7 +123,9 @@ export class KvObjectStore implements ObjectStore {
     const rows = { read, readNow: meta.getNow };
     this.#objects = new OpenObjects(rows, cacheBytes);
     const fail = (error: unknown): unknown => this.#fail(error);
-    this.#leftovers = new Leftovers({ meta, extents, gate: this.#gate, fail });
+    this.#compactor = compactor;
+    const ledger = compactor?.ledger;
+    this.#leftovers = new Leftovers({ meta, extents, ledger, gate: this.#gate, fail });
     const shared = { extents: this.#extents, fail };
     const leftovers = this.#leftovers;
     this.#writeAhead = new WriteAhead({ ...shared, journal, meta, numbering, leftovers });
@@ -269,8 +282,17 @@ export class KvObjectStore implements ObjectStore {
     }
   }
 
-  space(): Promise<StoreSpace> {
-    return this.#space();
+  async space(): Promise<StoreSpace> {
+    const space = await this.#space();
+    if (this.#compactor === undefined) return space;
+    const garbageBytes = Math.min(this.#compactor.ledger.totalBytes, space.storeBytes ?? 0);
+    return { garbageBytes, ...space };
+  }
+
+  async reclaim(options: ReclaimOptions): Promise<void> {
+    if (this.#compactor === undefined) return;
+    await this.sweep();
+    await this.#compactor.run(options);
   }
 
   /** Removes now what removed objects left, instead of when enough of it has gathered. */

@@ -3,10 +3,12 @@
  * them only lists it, in a row of its own. It is deleted later and many at once, because a few deletes among new extents make
  * a table that overlaps every other one, which LevelDB would then rewrite again and again (R3).
  */
+
 import type { SealedStore } from "../../cluster/kv/sealed-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import { decode, encode, list, record, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import type { GarbageLedger } from "./garbage-ledger.ts";
 import { NO_OMAP, type StoredHead } from "./head-row.ts";
 import { extentKey, kindRange, numberedKey } from "./meta-keys.ts";
 import { numbersOf } from "./object-data.ts";
@@ -40,6 +42,7 @@ interface Listed extends Leftover {
 export class Leftovers {
   readonly #meta: SealedStore;
   readonly #extents: KvStore;
+  readonly #ledger: GarbageLedger | undefined;
   readonly #gate: ReadGate;
   readonly #fail: (error: unknown) => unknown;
   #listed: Listed[] = [];
@@ -50,12 +53,14 @@ export class Leftovers {
   constructor(options: {
     readonly meta: SealedStore;
     readonly extents: KvStore;
+    readonly ledger?: GarbageLedger | undefined;
     /** All reads of what may be left over. */
     readonly gate: ReadGate;
     readonly fail: (error: unknown) => unknown;
   }) {
     this.#meta = options.meta;
     this.#extents = options.extents;
+    this.#ledger = options.ledger;
     this.#gate = options.gate;
     this.#fail = options.fail;
   }
@@ -113,9 +118,10 @@ export class Leftovers {
     );
   }
 
-  #removeExtents(numbers: readonly number[]): Promise<void> {
+  async #removeExtents(numbers: readonly number[]): Promise<void> {
     const writes = numbers.map((number) => deletion(extentKey(number)));
-    return this.#extents.batch(writes, DURABLE);
+    await this.#extents.batch(writes, DURABLE);
+    await this.#ledger?.recordDeleted(numbers);
   }
 
   async #removeOmap(number: number): Promise<void> {

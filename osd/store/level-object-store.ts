@@ -6,7 +6,9 @@
  * do that to many rows at once, so those of `meta/` are verified at each start, and its log. To read all of a large store would
  * take hours: damage that hides single rows stays unnoticed until fsck, or until a scrub compares the PG's copies.
  */
-import { statfs } from "node:fs/promises";
+
+import { readFile, stat, statfs } from "node:fs/promises";
+import { hostname } from "node:os";
 import { join } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import {
@@ -15,6 +17,7 @@ import {
   openLevelStore,
 } from "../../cluster/kv/level-store.ts";
 import type { MemoryShares } from "../osd-memory.ts";
+import { tableBytes } from "./compactor.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
 import type { StoreSpace } from "./object-store.ts";
@@ -26,13 +29,19 @@ import type { StoreSpace } from "./object-store.ts";
 export const EXTENT_STORE_OPTIONS = {
   compression: false,
   writeBufferBytes: 4 << 20,
-  tableBytes: 32 << 20,
+  // LevelDB lets a table of tombstones overlap ten times this much data on the next level, and
+  // rewrites all of it in one compaction. The table size therefore bounds the temporary space.
+  tableBytes: 4 << 20,
 } as const;
 const META_STORE_OPTIONS = {
   compression: false,
   writeBufferBytes: 32 << 20,
   tableBytes: 32 << 20,
 } as const;
+
+/** Space withheld from the reported capacity, so that deletes and compaction work at `full`. */
+const MAX_RESERVE_BYTES = 1 << 30;
+const MAX_RESERVE_SHARE = 0.25;
 
 export interface LevelObjectStoreOptions {
   /** Created if missing. One process at a time. */
@@ -87,11 +96,13 @@ export async function openLevelObjectStore(
   const stores = await openLevelStores(directory, memory);
   const name = `the store in ${directory}`;
   try {
+    const diskId = await identifyDisk(directory);
     return await openObjectStore({
       ...stores,
       ...(memory !== undefined && { cacheBytes: memory.cacheBytes }),
       name,
-      space: () => spaceAround(directory),
+      space: async () => ({ diskId, ...(await measureSpace(directory, stores)) }),
+      compaction: { ...stores, freeBytes: async () => (await diskUsage(directory)).freeBytes },
     });
   } catch (error) {
     await closeLevelStores(stores);
@@ -99,10 +110,27 @@ export async function openLevelObjectStore(
   }
 }
 
-async function spaceAround(directory: string): Promise<StoreSpace> {
+/** Device numbers are unique per kernel. Unlike the host name, containers share its boot ID. */
+async function identifyDisk(directory: string): Promise<string> {
+  const kernel = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => hostname());
+  return `${kernel.trim()}:${(await stat(directory)).dev}`;
+}
+
+async function measureSpace(directory: string, stores: LevelStores): Promise<StoreSpace> {
+  const [{ usedBytes, freeBytes }, metaBytes, extentBytes] = await Promise.all([
+    diskUsage(directory),
+    tableBytes(stores.meta),
+    tableBytes(stores.extents),
+  ]);
+  const diskBytes = usedBytes + freeBytes;
+  const reserveBytes = Math.min(MAX_RESERVE_BYTES, Math.floor(diskBytes * MAX_RESERVE_SHARE));
+  const storeBytes = metaBytes + extentBytes + stores.journal.size;
+  return { totalBytes: diskBytes - reserveBytes, usedBytes, storeBytes };
+}
+
+async function diskUsage(directory: string): Promise<{ usedBytes: number; freeBytes: number }> {
   const { blocks, bavail, bfree, bsize } = await statfs(directory).catch((cause: Error) => {
     throw new ClusterError("STORE_FAILED", cause.message, { cause });
   });
-  const usedBytes = (blocks - bfree) * bsize;
-  return { totalBytes: usedBytes + bavail * bsize, usedBytes };
+  return { usedBytes: (blocks - bfree) * bsize, freeBytes: bavail * bsize };
 }

@@ -3,6 +3,8 @@
  * the store below would have to move it.
  *
  *   "c" | key of the caller            a row of the caller
+ *   "g" | u64 first extent             deleted bytes that await compaction: garbage-ledger.ts
+ *   "h"                                progress of the one-time audit: garbage-ledger.ts
  *   "l" | u64 number                   what a removed object left behind: leftovers.ts
  *   "m"                                the numbers that were handed out: numbering.ts
  *   "n" | u64 first extent             extents that a transaction named: numbering.ts
@@ -19,12 +21,13 @@ import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import type { KeyRange } from "../../cluster/kv/store.ts";
 import type { Position } from "./object-store.ts";
 
-export type KeyKind = "c" | "l" | "n" | "o" | "r" | "t";
+export type KeyKind = "c" | "g" | "l" | "n" | "o" | "r" | "t";
 
 const NUMBER_SIZE = 8;
 const OBJECT_PREFIX_SIZE = 1 + NUMBER_SIZE;
 
 export const NUMBERING_KEY: Uint8Array = utf8("m");
+export const AUDIT_KEY: Uint8Array = utf8("h");
 
 export function extentKey(number: number): Uint8Array {
   const key = Buffer.allocUnsafe(NUMBER_SIZE);
@@ -37,7 +40,7 @@ export function numberOfExtent(key: Uint8Array): number {
 }
 
 /** Of the rows that stand under a number, or of those under it that belong to an object's omap. */
-export function numberedKey(kind: "l" | "n" | "r" | "t", number: number): Uint8Array {
+export function numberedKey(kind: "g" | "l" | "n" | "r" | "t", number: number): Uint8Array {
   const key = Buffer.allocUnsafe(1 + NUMBER_SIZE);
   key[0] = kind.charCodeAt(0);
   writeNumber(key, number, 1);

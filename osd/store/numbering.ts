@@ -53,6 +53,8 @@ export interface ExtentRange {
 }
 
 export class Numbering {
+  /** Extents that a crash left unreferenced and that `open` deleted. */
+  readonly orphans: readonly ExtentRange[];
   readonly #journal: bigint;
   #bypassed: number;
   #next: number;
@@ -63,7 +65,11 @@ export class Numbering {
   /** Extents from the mark on that have a row. */
   #named: ExtentRange[] = [];
 
-  private constructor({ used, mark, journal, bypassed }: NumberingRow) {
+  private constructor(
+    { used, mark, journal, bypassed }: NumberingRow,
+    orphans: readonly ExtentRange[],
+  ) {
+    this.orphans = orphans;
     this.#journal = journal;
     this.#bypassed = bypassed;
     this.#next = used;
@@ -85,7 +91,7 @@ export class Numbering {
     await removeExtents(extents, unnamed);
     const moved = { ...found, mark: next };
     if (next > mark) await meta.batch([...named.map(deletion), numberingRow(moved)], DURABLE);
-    return new Numbering(moved);
+    return new Numbering(moved, unnamed);
   }
 
   /** For whatever is no extent. */

@@ -9,7 +9,9 @@
  * - Whatever fails to be written leaves a store that refuses everything (R5): whoever uses it must end the process.
  * - Nothing damaged is ever handed out (R4).
  */
+
 import type { PoolId } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
 import type { KeyRange, KeyValue, Write } from "../../cluster/kv/store.ts";
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
 import type { OmapRow } from "../../cluster/message/osd-op.ts";
@@ -82,6 +84,22 @@ export interface ObjectRange {
 export interface StoreSpace {
   readonly totalBytes: number;
   readonly usedBytes: number;
+  /** Equal for stores on the same file system. */
+  readonly diskId?: string;
+  /** The part of `usedBytes` that this store occupies. */
+  readonly storeBytes?: number;
+  /** Upper estimate of the deleted data in `storeBytes`. */
+  readonly garbageBytes?: number;
+}
+
+export interface ReclaimOptions {
+  /** The disk is nearly full, so even a small gain is worth a compaction. */
+  readonly isUrgent: boolean;
+  /** No client has written for a few seconds. */
+  readonly isIdle: boolean;
+  /** Resolves when this much background I/O may proceed. A rejection ends the round. */
+  readonly throttle: (bytes: number) => Promise<void>;
+  readonly log: Log;
 }
 
 export interface ObjectStore {
@@ -141,6 +159,8 @@ export interface ObjectStore {
 
   /** Of the disk that it is on; what is used there by others counts too. */
   space(): Promise<StoreSpace>;
+  /** Returns the space of deleted data to the file system. One call at a time. */
+  reclaim(options: ReclaimOptions): Promise<void>;
   /** Finishes what was handed over. */
   close(): Promise<void>;
 }
