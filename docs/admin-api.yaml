@@ -203,6 +203,9 @@ paths:
                   type: string
                 id:
                   type: string
+                reuseId:
+                  type: boolean
+                  description: Allow the id of a removed user, and inherit its buckets.
                 tenant:
                   type: string
                 displayName:

@@ -46,6 +46,7 @@ function keyOf({ accessKey, secretKey: given }: KeyFlags): UserKey {
 
 interface CreateFlags extends KeyFlags {
   readonly id?: string;
+  readonly reuseId?: true;
   readonly displayName?: string;
   readonly email?: string;
   readonly tenant?: string;
@@ -56,6 +57,7 @@ function registerCreate(user: Command): void {
   takesKey(takesMap(subcommand(user, "create", "make a user with a key, and print both its parts")))
     .argument("<name>", "letters, digits and _.@+=,-")
     .option("--id <id>", "what S3 shows as an owner, if not the name")
+    .option("--reuse-id", "allow the id of a removed user, and inherit its buckets")
     .option("--display-name <text>", "as S3 shows it (the name)")
     .option("--email <address>", "others can give it access by this")
     .option("--tenant <name>", "its buckets have names of their own")
@@ -66,7 +68,7 @@ function registerCreate(user: Command): void {
       const given = { name, id, displayName, email, tenant, isAdmin };
       const made = newUser({ ...given, createdMs: key.createdMs, keys: [key] });
       await withUsers(flags, undefined, async (users) => {
-        await printKey(flags, await users.create(made), key);
+        await printKey(flags, await users.create(made, flags), key);
       });
     });
 }

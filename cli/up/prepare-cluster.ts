@@ -87,6 +87,8 @@ async function keyOf(users: UserStore, found: User | undefined): Promise<UserKey
   else
     await users.create(
       newUser({ name: USER, isAdmin: true, keys: [key], createdMs: key.createdMs }),
+      // The default user always stands for the owner of the cluster directory.
+      { reuseId: true },
     );
   return key;
 }

@@ -65,6 +65,9 @@ export const newUserBody = Type.Object(
   {
     name: Type.String(),
     id: Type.Optional(Type.String()),
+    reuseId: Type.Optional(
+      Type.Boolean({ description: "Allow the id of a removed user, and inherit its buckets." }),
+    ),
     tenant: Type.Optional(Type.String()),
     ...settable,
     ...givenKey,

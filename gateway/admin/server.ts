@@ -159,6 +159,7 @@ const USER_STATUS: Readonly<Record<UserErrorCode, number>> = {
   INVALID: 400,
   NOT_FOUND: 404,
   TAKEN: 409,
+  ID_RETIRED: 409,
   UNREADABLE: 500,
 };
 

@@ -49,7 +49,7 @@ export function addUserRoutes(app: AdminApp, options: UserRoutesOptions): void {
     async ({ body }, reply) => {
       const key = keyOf(body, clock);
       const made = newUser({ ...body, createdMs: key.createdMs, keys: [key] });
-      const user = await store.create(made);
+      const user = await store.create(made, { reuseId: body.reuseId === true });
       reply.status(201);
       return { ...user, accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
     },

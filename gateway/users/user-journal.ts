@@ -5,6 +5,7 @@
  *   /kelp/user                 revision │ the latest changes: name, token
  *   /kelp/user/<name>          a user, sealed
  *   /kelp/user/.claim/<hash>   the name of the user to whom a name, an e-mail address or an access key belongs
+ *   /kelp/user/.claim/<hash>.removed   tombstone for the id of a removed user
  *
  * So a gateway needs one watch for any number of users and reads only what changed; changes have one order; and who lost the
  * answer to one finds it by its token.

@@ -43,6 +43,8 @@ interface Change {
   readonly before: User | undefined;
   /** Undefined if the user is removed. */
   readonly after: User | undefined;
+  /** The new user takes the id of a removed one. */
+  readonly hasTombstone?: boolean;
 }
 
 interface JournalNode extends UserJournal {
@@ -75,8 +77,23 @@ export class UserStore {
     });
   }
 
-  async create(user: User): Promise<User> {
-    await this.#commit(async () => ({ before: undefined, after: user }));
+  /**
+   * Buckets, grants and policies refer to users by id and outlive them. Throws ID_RETIRED if the id
+   * belonged to a removed user, unless `reuseId` is set.
+   */
+  async create(user: User, { reuseId }: { readonly reuseId?: boolean } = {}): Promise<User> {
+    await this.#commit(async () => {
+      const hasTombstone =
+        (await this.#options.client.exists(this.#tombstonePath(user))) !== undefined;
+      if (hasTombstone && reuseId !== true) {
+        throw new UserError(
+          "ID_RETIRED",
+          `the id ${user.id} belonged to a removed user, whose buckets and permissions the new ` +
+            "user would inherit; choose another id, or confirm with --reuse-id (admin API: reuseId)",
+        );
+      }
+      return { before: undefined, after: user, hasTombstone };
+    });
     return user;
   }
 
@@ -168,9 +185,11 @@ export class UserStore {
     }
   }
 
-  #transactionOf(journal: JournalNode, { before, after }: Change, token: number): Transaction {
+  #transactionOf(journal: JournalNode, change: Change, token: number): Transaction {
+    const { before, after, hasTombstone } = change;
     const { client, seal, randomBytes } = this.#options;
-    const { name } = present(after ?? before, "who is changed");
+    const user = present(after ?? before, "who is changed");
+    const { name } = user;
     const path = userPath(name);
     const made = client
       .transaction()
@@ -178,7 +197,8 @@ export class UserStore {
     if (journal.revision === 0) made.create(CLAIMS_PATH);
     for (const claim of claimsWithout(before, after)) made.delete(this.#pathOf(claim));
     for (const claim of claimsWithout(after, before)) made.create(this.#pathOf(claim), utf8(name));
-    if (after === undefined) return made.delete(path);
+    if (after === undefined) return made.delete(path).create(this.#tombstonePath(user));
+    if (hasTombstone === true) made.delete(this.#tombstonePath(user));
     const data = seal.seal(after, { path, nonce: randomBytes(NONCE_SIZE) });
     return before === undefined ? made.create(path, data) : made.setData(path, data);
   }
@@ -187,6 +207,10 @@ export class UserStore {
   async #holderOf(claim: Claim): Promise<string | undefined> {
     const read = await unless("NONODE", this.#options.client.getData(this.#pathOf(claim)));
     return read === undefined ? undefined : textOf(read.data);
+  }
+
+  #tombstonePath({ id }: User): string {
+    return `${this.#pathOf(claimOf("name", id))}.removed`;
   }
 
   #pathOf(claim: Claim): string {

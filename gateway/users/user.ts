@@ -55,6 +55,8 @@ export type UserErrorCode =
   | "INVALID"
   /** Somebody else has what belongs to one user only. */
   | "TAKEN"
+  /** The id belonged to a removed user. */
+  | "ID_RETIRED"
   | "NOT_FOUND"
   /** The record is damaged, or of a newer program. */
   | "UNREADABLE";

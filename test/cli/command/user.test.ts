@@ -75,6 +75,13 @@ describe("kelp user", () => {
     expect(await cluster.json("user", "ls")).toEqual([]);
   });
 
+  test("re-creating a removed user needs --reuse-id", async () => {
+    await cluster.out("user", "create", "alice");
+    await cluster.out("user", "rm", "alice", "--yes-i-really-mean-it");
+    expect(await cluster.run("user", "create", "alice")).toMatchObject({ exitCode: 3 });
+    await cluster.out("user", "create", "alice", "--reuse-id");
+  });
+
   test("says what is wrong, and changes nothing", async () => {
     await cluster.out("user", "create", "alice", "--access-key", "AK");
     const refusals: [string[], number, string][] = [

@@ -31,6 +31,15 @@ test("a user is made, changed and removed, and its secret is shown once", async 
   ).toEqual(["bob", "root"]);
 });
 
+test("re-creating a removed user needs reuseId", async () => {
+  const create = (flags = {}) => world.ask("POST", "/v1/users", { name: "dave", ...flags });
+  await create();
+  await world.ask("DELETE", "/v1/users/dave");
+  expect(said(await create())).toEqual([409, "ID_RETIRED"]);
+  expect((await create({ reuseId: true })).status).toBe(201);
+  await world.ask("DELETE", "/v1/users/dave");
+});
+
 test.each([
   ["POST", "/v1/users", { name: "x y" }, 400, "INVALID"],
   ["POST", "/v1/users", { name: "bob" }, 409, "TAKEN"],

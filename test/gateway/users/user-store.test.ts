@@ -55,8 +55,19 @@ describe("a store of users", () => {
     await world.until(store.remove("alice"));
     await expect(world.until(store.get("0123"))).rejects.toThrow("there is no user 0123");
     expect(await listed()).toEqual([bob]);
-    // All that was hers is free again.
+    // The name, e-mail address and access key are free again.
+    await create({ ...alice, id: "4567" });
+  });
+
+  test("refuses the id of a removed user unless reuse is confirmed", async () => {
     await create(alice);
+    for (const successor of [alice, { ...bob, id: alice.id }]) {
+      await world.until(store.remove(alice.id));
+      await expect(create(successor)).rejects.toMatchObject({ code: "ID_RETIRED" });
+      expect(await listed()).toEqual([]);
+      await world.until(store.create(successor, { reuseId: true }));
+      expect(await listed()).toEqual([successor]);
+    }
   });
 
   test("closes all that it writes to strangers", async () => {
