@@ -33,6 +33,7 @@ const UNCERTAIN =
 
 export interface ControllerFlags extends MapFlags {
   readonly timeout?: number;
+  readonly force?: true;
 }
 
 export function takesController(command: Command): Command {
@@ -41,6 +42,11 @@ export function takesController(command: Command): Command {
     "how long to wait for an answer (15s)",
     parseDuration,
   );
+}
+
+/** Like `takesController`, for commands that the controller refuses if they endanger a pool. */
+export function takesForce(command: Command): Command {
+  return takesController(command).option("--force", "proceed even if this endangers a pool");
 }
 
 export type AnswerOf<Type extends ControllerMessage["type"]> = Extract<
@@ -75,9 +81,12 @@ export class Asking {
     );
   }
 
-  async order(command: ControllerCommand): Promise<AnswerOf<"commandDone">> {
+  async order(
+    command: ControllerCommand,
+    { force }: Pick<ControllerFlags, "force"> = {},
+  ): Promise<AnswerOf<"commandDone">> {
     const requestId = `cli-${toHex(randomBytes(12))}`;
-    const message = { type: "command", requestId, author: author(), command } as const;
+    const message = { type: "command", requestId, author: author(), command, force } as const;
     const answer = await this.#answerTo(message, this.#timeoutMs);
     if (answer.type === "commandDone") return answer;
     if (answer.type !== "refused") return await this.ask(message, "commandDone");
@@ -116,7 +125,7 @@ export async function withController<T>(
 /** Gives an order and prints what came of it. */
 export async function ordered(flags: ControllerFlags, command: ControllerCommand): Promise<void> {
   await withController(flags, async (asking) => {
-    await printDone(flags, await asking.order(command));
+    await printDone(flags, await asking.order(command, flags));
   });
 }
 

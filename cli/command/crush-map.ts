@@ -9,7 +9,7 @@ import { encodeBinary } from "../../crush/binary.ts";
 import { printText } from "../../crush/text-printer.ts";
 import { TUNABLES_PROFILES } from "../../crush/tunables.ts";
 import { formatBytes } from "../amount.ts";
-import { type ControllerFlags, ordered, takesController } from "../controller.ts";
+import { type ControllerFlags, ordered, takesController, takesForce } from "../controller.ts";
 import {
   crushItems,
   crushRules,
@@ -55,7 +55,7 @@ function registerListing(crush: Command): void {
 }
 
 function registerBuckets(crush: Command): void {
-  takesController(subcommand(crush, "add-bucket", "make a bucket in the cluster's map"))
+  takesForce(subcommand(crush, "add-bucket", "make a bucket in the cluster's map"))
     .argument("<name>", "of the bucket")
     .argument("<type>", "as host or rack")
     .argument("[parent]", PARENT, parentOperand)
@@ -76,7 +76,7 @@ function registerBuckets(crush: Command): void {
 }
 
 function registerItems(crush: Command): void {
-  takesController(subcommand(crush, "add", "give an OSD a place in the cluster's map"))
+  takesForce(subcommand(crush, "add", "give an OSD a place in the cluster's map"))
     .argument("<osd>", "as 3 or osd.3", osdOperand)
     .argument("<weight>", "usually its size in TiB", numberOperand)
     .argument("<parent>", PARENT, parentOperand)
@@ -104,13 +104,13 @@ function registerItems(crush: Command): void {
     names: ["item", "parent"],
     order: (item, parent) => ({ type: "crushUnlink", item, parent: parentOperand(parent) }),
   });
-  takesController(subcommand(crush, "remove", "take an item out of the cluster's map"))
+  takesForce(subcommand(crush, "remove", "take an item out of the cluster's map"))
     .alias("rm")
     .argument("<item>", ITEM)
     .action((item: string, flags: ControllerFlags) =>
       ordered(flags, { type: "crushRemove", item }),
     );
-  takesController(
+  takesForce(
     subcommand(crush, "reweight", "change the weight of a device, or of all below a bucket"),
   )
     .argument("<item>", ITEM)
@@ -133,7 +133,7 @@ function onTwo(
     readonly order: (first: string, second: string) => ControllerCommand;
   },
 ): void {
-  takesController(subcommand(crush, name, summary))
+  takesForce(subcommand(crush, name, summary))
     .argument(`<${first}>`)
     .argument(`<${second}>`)
     .action((one: string, other: string, flags: ControllerFlags) =>
@@ -142,13 +142,13 @@ function onTwo(
 }
 
 function registerClasses(crush: Command): void {
-  takesController(subcommand(crush, "set-device-class", "say of which class OSDs are"))
+  takesForce(subcommand(crush, "set-device-class", "say of which class OSDs are"))
     .argument("<class>", "as ssd")
     .argument("<osds...>", "as 3 or osd.3", osdOperands)
     .action((deviceClass: string, osds: readonly OsdId[], flags: ControllerFlags) =>
       ordered(flags, { type: "crushSetDeviceClass", osds, deviceClass }),
     );
-  takesController(subcommand(crush, "rm-device-class", "take the class of OSDs away"))
+  takesForce(subcommand(crush, "rm-device-class", "take the class of OSDs away"))
     .argument("<osds...>", "as 3 or osd.3", osdOperands)
     .action((osds: readonly OsdId[], flags: ControllerFlags) =>
       ordered(flags, { type: "crushRemoveDeviceClass", osds }),
@@ -203,7 +203,7 @@ function registerRules(crush: Command): void {
 }
 
 function registerTunables(crush: Command): void {
-  takesController(subcommand(crush, "tunables", "print or set how the cluster's map is walked"))
+  takesForce(subcommand(crush, "tunables", "print or set how the cluster's map is walked"))
     .argument("[profile]", [...TUNABLES_PROFILES.keys()].join(", "))
     .action((profile: string | undefined, flags: ControllerFlags) => {
       if (profile !== undefined) return ordered(flags, { type: "crushTunables", profile });
@@ -235,7 +235,7 @@ function registerWhole(crush: Command): void {
         else process.stdout.write(encodeBinary(map));
       }),
     );
-  takesController(subcommand(crush, "set-map", "put another map in place of the cluster's"))
+  takesForce(subcommand(crush, "set-map", "put another map in place of the cluster's"))
     .argument("<map>", "as text or binary; - for standard input")
     .action((file: string, flags: ControllerFlags) =>
       ordered(flags, { type: "crushSetMap", map: readFile(file) }),

@@ -3,7 +3,13 @@ import { randomUUID } from "node:crypto";
 import { Argument, type Command } from "commander";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { Command as ControllerCommand } from "../../cluster/message/command.ts";
-import { type ControllerFlags, ordered, takesController, withController } from "../controller.ts";
+import {
+  type ControllerFlags,
+  ordered,
+  takesController,
+  takesForce,
+  withController,
+} from "../controller.ts";
 import { type MapFlags, takesMap, withMap } from "../newest-map.ts";
 import { numberOperand, osdOperand, osdOperands } from "../operand.ts";
 import { osdDfLines } from "../osd/osd-df.ts";
@@ -104,8 +110,9 @@ function registerMarks(osd: Command): void {
     name: string,
     { summary, what }: { readonly summary: string; readonly what: string },
     order: (osd: OsdId, share: number) => ControllerCommand,
+    addFlags = takesController,
   ): Command =>
-    takesController(subcommand(osd, name, summary))
+    addFlags(subcommand(osd, name, summary))
       .argument("<osd>", OSD, osdOperand)
       .argument("<number>", what, numberOperand)
       .action((id: OsdId, share: number, flags: ControllerFlags) =>
@@ -125,6 +132,7 @@ function registerMarks(osd: Command): void {
     "crush-reweight",
     { summary: "change an OSD's weight in the CRUSH map", what: "usually its size in TiB" },
     (id, weight) => ({ type: "crushReweight", item: `osd.${id}`, weight }),
+    takesForce,
   );
 }
 

@@ -1,6 +1,12 @@
 /** `kelp pool`: makes pools, changes them, and shows what is in them. */
 import type { Command } from "commander";
-import { type ControllerFlags, ordered, takesController, withController } from "../controller.ts";
+import {
+  type ControllerFlags,
+  ordered,
+  takesController,
+  takesForce,
+  withController,
+} from "../controller.ts";
 import { EXIT_CODE } from "../exit-code.ts";
 import { CommandError } from "../failure.ts";
 import { type MapFlags, takesMap, withMap } from "../newest-map.ts";
@@ -86,16 +92,14 @@ function registerCreate(pool: Command): void {
 }
 
 function registerEnd(pool: Command): void {
-  takesConfirmation(
-    takesController(subcommand(pool, "delete", "delete a pool and all that is in it")),
-  )
+  takesConfirmation(takesForce(subcommand(pool, "delete", "delete a pool and all that is in it")))
     .argument("<pool>", POOL)
     .argument("[again]", "its name once more")
     .action((name: string, nameAgain = "", flags: ControllerFlags & Confirmed) => {
       const confirm = flags.yesIReallyMeanIt === true;
       return ordered(flags, { type: "poolDelete", name, nameAgain, confirm });
     });
-  takesController(subcommand(pool, "rename", "give a pool another name"))
+  takesForce(subcommand(pool, "rename", "give a pool another name"))
     .argument("<pool>", POOL)
     .argument("<name>", "the new one")
     .action((from: string, to: string, flags: ControllerFlags) =>
@@ -109,7 +113,7 @@ interface QuotaFlags extends ControllerFlags {
 }
 
 function registerSettings(pool: Command): void {
-  takesConfirmation(takesController(subcommand(pool, "set", "change a setting of a pool")))
+  takesConfirmation(takesForce(subcommand(pool, "set", "change a setting of a pool")))
     .argument("<pool>", POOL)
     .argument("<setting>", "as size")
     .argument("<value>", "what it is to be")

@@ -17,6 +17,9 @@ import type { PlacementPool } from "./pool.ts";
 
 export const poolIdCodec: Codec<PoolId> = checked(u53, poolId);
 
+/** The `application` setting of pools that S3 gateways use. */
+export const GATEWAY_APPLICATION = "s3";
+
 const POOL_TYPES = Object.keys(RULE_TYPE) as (keyof typeof RULE_TYPE)[];
 
 export const poolFacts = record({

@@ -155,7 +155,16 @@ export type CommandOf<Name extends CommandName> = Extract<Command, { readonly ty
 export const COMMAND_MESSAGES = {
   command: {
     id: 0x0340,
-    body: versioned(1, record({ requestId: shortText, author: shortText, command: commandCodec })),
+    body: versioned(
+      1,
+      record({
+        requestId: shortText,
+        author: shortText,
+        command: commandCodec,
+        /** Apply the command even if it endangers a pool. */
+        force: optional(bool),
+      }),
+    ),
   },
   commandDone: {
     id: 0x0341,

@@ -63,7 +63,7 @@ function command(
   }: { readonly from: PeerName; readonly message: MessageOf<"command">; readonly call: number },
   nowMs: number,
 ): void {
-  const { requestId, author, command: order } = message;
+  const { requestId, author, command: order, force = false } = message;
   const again = (epoch: number): ControllerMessage => ({
     type: "commandDone",
     epoch: epoch as MessageOf<"commandDone">["epoch"],
@@ -79,7 +79,7 @@ function command(
   proposeEdit(
     state,
     term,
-    (draft) => applyCommand(draft, order, contextOf(state, term, nowMs)),
+    (draft) => applyCommand(draft, order, { force, ...contextOf(state, term, nowMs) }),
     { author: author === "" ? from : author, request: requestId, call },
     nowMs,
     (epoch, { what, reply }) => ({
@@ -91,7 +91,11 @@ function command(
   );
 }
 
-function contextOf(state: ControllerState, term: Term, nowMs: number): CommandContext {
+function contextOf(
+  state: ControllerState,
+  term: Term,
+  nowMs: number,
+): Omit<CommandContext, "force"> {
   return {
     wallMs: Math.max(0, Math.floor(nowMs + state.wallOffsetMs)),
     stats: { reports: () => reportsOf(term, nowMs), movedAt: term.pgs.movedAt },

@@ -30,6 +30,7 @@ import { pgRecreate } from "./pg-recreate.ts";
 import { pgTempClear, upmapItemsRemove, upmapItemsSet, upmapRemove, upmapSet } from "./pg-rows.ts";
 import { poolCreate } from "./pool-create.ts";
 import { poolDelete } from "./pool-delete.ts";
+import { findPoolHazards } from "./pool-hazards.ts";
 import { poolRename, poolSet } from "./pool-settings.ts";
 import { withoutLongRows } from "./row-lengths.ts";
 import { hasSameRows } from "./same-rows.ts";
@@ -99,6 +100,11 @@ export function applyCommand(
   const map = withoutLongRows(result.map);
   const problems = newProblems(draft, map);
   if (problems.length > 0) return refused("INVALID", `it cannot be so: ${listed(problems)}`);
+  // A purge removes an OSD that is already down, and has its own confirmation.
+  const hazards = context.force || command.type === "osdPurge" ? [] : findPoolHazards(draft, map);
+  if (hazards.length > 0) {
+    return refused("UNSAFE", `${listed(hazards)}; nothing was changed, add --force to override`);
+  }
   return { ...result, map: hasSameRows(draft, map) ? draft : map };
 }
 

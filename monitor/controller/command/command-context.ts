@@ -34,6 +34,8 @@ export interface CommandSettings {
 
 export interface CommandContext {
   readonly wallMs: number;
+  /** Apply the command even if it endangers a pool. */
+  readonly force: boolean;
   readonly stats: PgReports;
   readonly settings: CommandSettings;
   /** What an epoch did to intent; undefined if its history is gone. */

@@ -96,6 +96,18 @@ describe("kelp crush, on the cluster's map", () => {
     expect(missing).toMatchObject({ exitCode: 1, err: expect.stringContaining("ENOENT") });
   });
 
+  test("set-map needs --force for a map that leaves a pool without OSDs", async () => {
+    await cluster.out("pool", "create", "photos", "4");
+    await crush("add-bucket", "spare", "root");
+    const file = join(folder, "emptied.txt");
+    const original = await crush("get-map", "--text");
+    await writeFile(file, original.replace("take default", "take spare"));
+    const refused = await cluster.run("crush", "set-map", file);
+    expect(refused).toMatchObject({ exitCode: 3, err: expect.stringContaining('pool "photos"') });
+    expect(await crush("get-map", "--text")).toBe(original);
+    expect(await crush("set-map", file, "--force")).toContain("replace the CRUSH map");
+  });
+
   test("is exported with the whole cluster map", async () => {
     const file = join(folder, "osdmap");
     const { epoch, bytes } = await cluster.json("crush", "export", "--osdmap", file);

@@ -29,14 +29,17 @@ describe("kelp pool", () => {
     expect(await cluster.json("pool", "application", "rbd")).toEqual({ application: "s3" });
     await cluster.report();
     expect(await cluster.out("pool", "df")).toMatch(/\nrbd +1 +8 +8\.0 MiB +8 +24 MiB /);
-    expect(await cluster.out("pool", "rename", "rbd", "images")).toContain('"rbd" to "images"');
+    expect((await cluster.run("pool", "rename", "rbd", "images")).err).toContain("holds S3 data");
+    expect(await cluster.out("pool", "rename", "rbd", "images", "--force")).toContain(
+      '"rbd" to "images"',
+    );
     const typo = await cluster.run("pool", "delete", "image", "image", "--yes-i-really-mean-it");
     expect(typo).toMatchObject({ exitCode: 3, out: "" });
     expect(typo.err).toContain("Did you mean images?");
     expect((await cluster.run("pool", "delete", "images")).err).toContain("give its name twice");
     const asked = await cluster.run("pool", "delete", "images", "images");
     expect(asked.err).toContain("add --yes-i-really-mean-it if that is meant");
-    await cluster.out("pool", "delete", "images", "images", "--yes-i-really-mean-it");
+    await cluster.out("pool", "delete", "images", "images", "--yes-i-really-mean-it", "--force");
     expect(await cluster.json("pool", "ls")).toEqual([]);
   });
 

@@ -122,6 +122,7 @@ export class Orders {
   #applied(map: OsdMap, command: Command): OsdMap | undefined {
     const result = applyCommand(map, command, {
       wallMs: 0,
+      force: false,
       stats: { reports: () => [], movedAt: map.epoch },
       settings: this.#settings,
       inverseOf: () => undefined,

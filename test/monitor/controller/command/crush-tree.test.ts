@@ -20,7 +20,7 @@ function contentOf({ crush }: OsdMap, name: string): Record<string, number> {
 }
 
 const run = (...commands: Command[]) =>
-  commands.reduce((map, command) => done(map, command).map, MAP);
+  commands.reduce((map, command) => done(map, command, { force: true }).map, MAP);
 
 const buckets = "buckets: host0, host1, host2, host3, rack0, rack1, default";
 

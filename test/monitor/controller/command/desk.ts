@@ -31,6 +31,7 @@ export const pg = (pool: number, seed: number) => ({ pool: poolId(pool), seed })
 export function contextOf(given: Partial<CommandContext> = {}): CommandContext {
   return {
     wallMs: 1_000_000,
+    force: false,
     stats: { reports: () => [], movedAt: epoch(0) },
     settings: { poolDefaultSize: 3, poolDeleteAllowed: false, pgsPerOsdMax: 250 },
     inverseOf: () => undefined,

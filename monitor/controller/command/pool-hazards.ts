@@ -1,0 +1,52 @@
+/**
+ * Detects map changes that would take a pool out of service. The checks compare the map before and
+ * after a command, so they cover every command that can have the effect, including undo.
+ */
+import type { PoolId } from "../../../cluster/base/ids.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { isOsd } from "../../../cluster/map/placement.ts";
+import { GATEWAY_APPLICATION } from "../../../cluster/map/pool-info.ts";
+
+/** PGs checked per pool. Placement is pseudo-random, so the first seeds are a fair sample. */
+const MAX_SAMPLED_PGS = 256;
+
+/** Returns one description per affected pool. */
+export function findPoolHazards(before: OsdMap, after: OsdMap): string[] {
+  return [...before.poolSettings.keys()].flatMap(
+    (pool) => checkGatewayPool(before, after, pool) ?? checkPlacement(before, after, pool) ?? [],
+  );
+}
+
+function checkGatewayPool(before: OsdMap, after: OsdMap, pool: PoolId): string | undefined {
+  const old = before.poolSettings.get(pool);
+  const name = after.poolSettings.get(pool)?.name;
+  if (old?.application !== GATEWAY_APPLICATION || name === old.name) return undefined;
+  const effect =
+    name === undefined
+      ? "deleting it destroys every bucket stored in it"
+      : "gateways that use it would keep using it under the new name";
+  return `pool "${old.name}" holds S3 data: ${effect}`;
+}
+
+/** A pool that is already short of OSDs may be edited as long as the shortage does not worsen. */
+function checkPlacement(before: OsdMap, after: OsdMap, pool: PoolId): string | undefined {
+  const settings = after.poolSettings.get(pool);
+  if (settings === undefined) return undefined;
+  if (after.crush === before.crush && settings === before.poolSettings.get(pool)) return undefined;
+  const { name, minSize } = settings;
+  const sampled = Math.min(after.pools.get(pool)?.pgNum ?? 0, MAX_SAMPLED_PGS);
+  for (let seed = 0; seed < sampled; seed++) {
+    const count = countOsds(after, { pool, seed });
+    if (count >= minSize || count >= countOsds(before, { pool, seed })) continue;
+    const osds = count === 1 ? "1 OSD" : `${count} OSDs`;
+    return `pool "${name}" would have PGs mapped to ${osds} (min_size is ${minSize})`;
+  }
+  return undefined;
+}
+
+/** Counts down OSDs too: a temporary failure must not change the result. */
+function countOsds(map: OsdMap, pg: PgId): number {
+  return placementOf(map).pgToRaw(pg).osds.filter(isOsd).length;
+}
