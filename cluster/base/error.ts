@@ -12,7 +12,11 @@ export const CLUSTER_ERRORS = {
     "the connection ended before the answer; the request may or may not have had an effect",
   HANDSHAKE_REFUSED: "the peer is no member of this cluster or speaks no common version",
   INTERRUPTED: "the process is shutting down; try another one or again later",
+  MAP_CORRUPT: "the coordinator holds an unreadable cluster map; OSD disks are not at fault",
+  MAP_ROLLED_BACK:
+    "the coordinator lost recent changes, for example by a restore from backup; do not wipe or replace OSD disks",
   OVERLOADED: "a bounded queue is full; try again later, with fewer requests at once",
+  POOL_MISSING: "a pool that this daemon needs no longer exists",
   PROGRAM_OUTDATED:
     "a newer version of the program wrote what this one cannot read; upgrade this one",
   REMOTE_FAILED: "the peer could not carry out the request; its message says why",

@@ -45,7 +45,7 @@ export interface Increment {
   readonly bytes: Uint8Array;
 }
 
-/** Throws CONFIG_INVALID where there is no cluster, STORE_CORRUPT if it cannot be read. */
+/** Throws CONFIG_INVALID where there is no cluster, MAP_CORRUPT if it cannot be read. */
 export async function readEpochNode(
   client: ZooKeeperClient,
   watch?: WatchListener,
@@ -62,7 +62,7 @@ export async function readEpochNode(
 }
 
 /**
- * Throws STORE_CORRUPT if what is there gives no map, also when it is read once more; and as requests do. Whoever reads it
+ * Throws MAP_CORRUPT if what is there gives no map, also when it is read once more; and as requests do. Whoever reads it
  * after an election was won reads all that was published before: no other leader can have written since.
  */
 export async function readNewestMap(client: ZooKeeperClient): Promise<NewestMap> {
@@ -130,7 +130,7 @@ export function incrementOf(body: Uint8Array): Increment {
   return { record: decode(epochRecord, bytes), bytes };
 }
 
-/** Epochs of this range that are still kept, from old to new. Throws STORE_CORRUPT. */
+/** Epochs of this range that are still kept, from old to new. Throws MAP_CORRUPT. */
 export async function* readHistory(
   client: ZooKeeperClient,
   { from, to }: { readonly from: Epoch; readonly to: Epoch },
@@ -149,7 +149,7 @@ export async function* readHistory(
   }
 }
 
-/** Undefined if the epoch's history is not kept any more, or was never published. Throws STORE_CORRUPT. */
+/** Undefined if the epoch's history is not kept any more, or was never published. Throws MAP_CORRUPT. */
 export function readUndo(client: ZooKeeperClient, of: Epoch): Promise<UndoRecord | undefined> {
   return understood(undoPath(of), async () => {
     const [body] = await persistently(client, () => readBodies(client, [undoPath(of)]));
@@ -187,7 +187,7 @@ export function isDamage(error: unknown): error is CodecError {
 
 export function corrupt(what: string, cause?: unknown): ClusterError {
   const hint = "it is damaged, or was written by a newer Kelp";
-  return new ClusterError("STORE_CORRUPT", `the map in the tree: ${what}; ${hint}`, { cause });
+  return new ClusterError("MAP_CORRUPT", `the map in the tree: ${what}; ${hint}`, { cause });
 }
 
 async function understood<T>(where: string, read: () => Promise<T>): Promise<T> {

@@ -6,6 +6,8 @@
  * Whatever comes is taken only if it is the next epoch of the map that is held by then, so a peer and the tree may bring the
  * same at the same time.
  */
+
+import { ClusterError } from "../base/error.ts";
 import type { Epoch } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import { applyRecord, type EpochRecord } from "../map/epoch-record.ts";
@@ -13,7 +15,6 @@ import type { OsdMap } from "../map/osd-map.ts";
 import type { ZooKeeperClient } from "../zookeeper/client.ts";
 import { Routine } from "../zookeeper/recipe/routine.ts";
 import {
-  corrupt,
   type Increment,
   incrementOf,
   isDamage,
@@ -130,7 +131,11 @@ export class MapSubscription {
     await client.sync(PATHS.mapEpoch);
     const node = await readEpochNode(client);
     if (node.epoch >= epoch) return;
-    throw corrupt(`it ends at epoch ${node.epoch}, and this process has seen ${epoch}`);
+    throw new ClusterError(
+      "MAP_ROLLED_BACK",
+      `the coordinator's map ends at epoch ${node.epoch}, but this process has seen epoch ${epoch}; ` +
+        "start the monitors from their most recent data directories",
+    );
   }
 
   /** Whatever was known is given up for what the tree has. */

@@ -262,7 +262,7 @@ test("where the tree is damaged the process ends", async () => {
   world.server.nodes.delete("/kelp/map/inc/2");
   const running = await begin(elected);
   await world.untilTrue(() => running.failures.length > 0);
-  expect(running.failures).toMatchObject([{ code: "STORE_CORRUPT" }]);
+  expect(running.failures).toMatchObject([{ code: "MAP_CORRUPT" }]);
 });
 
 test("reports a failing gateway job until a retry succeeds", async () => {

@@ -48,7 +48,7 @@ class Process {
   }
 }
 
-const DAMAGED = new ClusterError("STORE_CORRUPT", "the map is damaged");
+const DAMAGED = new ClusterError("MAP_CORRUPT", "the map is damaged");
 const MISSING = new ZooKeeperError("NONODE", { operation: "multi" });
 
 describe("what a controller in a monitor meets in the tree", () => {

@@ -65,7 +65,7 @@ describe("the newest map", () => {
     await world.publish(controller, 8);
     world.server.nodes.delete("/kelp/map/inc/5");
     await expect(world.until(readNewestMap(client))).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
+      code: "MAP_CORRUPT",
       message: expect.stringContaining("missing between the checkpoint of 1 and 8"),
     });
   });
@@ -80,7 +80,7 @@ describe("the newest map", () => {
     await world.publish(controller, 8);
     flip(path, place);
     await expect(world.until(readNewestMap(client))).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
+      code: "MAP_CORRUPT",
     });
   });
 
@@ -157,7 +157,7 @@ describe("history", () => {
     expect(await world.until(readUndo(client, epoch(3)))).toBeUndefined();
     flip("/kelp/map/undo/2", 0);
     await expect(world.until(readUndo(client, epoch(2)))).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
+      code: "MAP_CORRUPT",
     });
   });
 });

@@ -128,7 +128,7 @@ describe("a subscription", () => {
     world.server.nodes.delete("/kelp/map/inc/2");
     const subscriber = subscribe();
     await world.untilTrue(() => subscriber.failures.length > 0);
-    expect(subscriber.failures).toMatchObject([{ code: "STORE_CORRUPT" }]);
+    expect(subscriber.failures).toMatchObject([{ code: "MAP_CORRUPT" }]);
     expect(subscriber.told).toEqual([]);
   });
 
@@ -137,7 +137,7 @@ describe("a subscription", () => {
     const subscriber = subscribe({ known: map });
     await world.untilTrue(() => subscriber.failures.length > 0);
     expect(subscriber.failures).toMatchObject([
-      { code: "STORE_CORRUPT", message: expect.stringContaining("ends at epoch 0") },
+      { code: "MAP_ROLLED_BACK", message: expect.stringContaining("ends at epoch 0") },
     ]);
   });
 
