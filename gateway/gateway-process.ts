@@ -99,7 +99,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   // All are of one length, so that none is the beginning of another: the index finds the parts of an upload by that.
   const newId = (): string => `${name}.${(count++).toString(36).padStart(8, "0")}`;
   const pools = await askController({ place, tree }, (controller) =>
-    openPools(client, controller, newId),
+    openPools({ tree, client, controller, newId }),
   );
   const users = await openUsers(options, tree);
   const buckets = new Buckets({ client, clock: realClock, pool: pools.index, newId });

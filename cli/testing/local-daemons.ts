@@ -11,7 +11,7 @@ import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { tcpNetwork } from "../../cluster/runtime/tcp.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
 import { runGateway } from "../../gateway/gateway-process.ts";
-import { POOLS } from "../../gateway/store/pools.ts";
+import { POOLS, readRecordedPools } from "../../gateway/store/pools.ts";
 import type { UserKey } from "../../gateway/users/user.ts";
 import { runController } from "../../monitor/controller-process.ts";
 import { runMonitor } from "../../monitor/monitor-process.ts";
@@ -217,6 +217,7 @@ export class LocalDaemons {
     const { key } = this.#place;
     const client = this.#tree;
     assert(client !== undefined, "the tree is there");
+    if ((await readRecordedPools(client)) !== undefined) return;
     await withControllerClient({ client, key }, async (controller) => {
       const creating = Object.values(POOLS).map((name) =>
         controller.request({

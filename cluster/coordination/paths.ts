@@ -11,6 +11,8 @@
  *   /kelp/controller/...      candidates
  *   /kelp/janitor/...         gateways that stand for the work that one of them does
  *   /kelp/job/<gateway>       outcome of the background jobs that this gateway runs
+
+ *   /kelp/gateway-pools       ids of the pools that hold S3 data
  *   /kelp/config/<who>/<key>  central configuration
  *   /kelp/user/<name>         gateway users
  *   /kelp/event/<first>.<n>   the cluster log
@@ -45,6 +47,9 @@ export const PATHS = {
 export const JANITOR_PATH = `${KELP}/janitor`;
 /** Created on first use, like `JANITOR_PATH`. */
 export const JOB_REPORTS_PATH = `${KELP}/job`;
+
+/** Created by the first gateway that starts. */
+export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;
 
 /** Each after the one above it. */
 export const DIRECTORIES: readonly string[] = [

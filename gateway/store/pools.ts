@@ -1,60 +1,107 @@
-/** The two pools of the gateway: made by the first one that starts, with whatever size the cluster makes pools. */
+/**
+ * Finds the gateway's index and data pools.
+ *
+ * The first gateway creates them, or adopts pools with the default names, and records their ids in
+ * the tree. Later gateways use the ids, so a rename is harmless. A gateway never creates a
+ * replacement for a deleted pool: an empty index would release every bucket name to other users.
+ */
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { GATEWAY_POOLS_PATH } from "../../cluster/coordination/paths.ts";
+import { GATEWAY_APPLICATION, poolIdCodec } from "../../cluster/map/pool-info.ts";
+import type { CommandOf } from "../../cluster/message/command.ts";
+import { decode, encode, record, type TypeOf } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
+import { persistently, unless } from "../../cluster/zookeeper/recipe/retry.ts";
 
 export const POOLS = { index: "gateway.index", data: "gateway.data" } as const;
 
-export interface GatewayPools {
-  readonly index: PoolId;
-  readonly data: PoolId;
+const poolsRecord = versioned(1, record({ index: poolIdCodec, data: poolIdCodec }));
+export type GatewayPools = TypeOf<typeof poolsRecord>;
+
+export interface OpenPoolsOptions {
+  readonly tree: ZooKeeperClient;
+  readonly client: Pick<ClusterClient, "ready" | "nextMap">;
+  readonly controller: Pick<ControllerClient, "request">;
+  readonly newId: () => string;
 }
 
-export async function openPools(
-  client: ClusterClient,
-  controller: ControllerClient,
-  newId: () => string,
-): Promise<GatewayPools> {
-  await client.ready();
-  const [index, data] = [
-    await openPool(client, controller, { name: POOLS.index, requestId: newId() }),
-    await openPool(client, controller, { name: POOLS.data, requestId: newId() }),
-  ];
-  return { index, data };
-}
-
-async function openPool(
-  client: ClusterClient,
-  controller: ControllerClient,
-  { name, requestId }: { readonly name: string; readonly requestId: string },
-): Promise<PoolId> {
+/** Throws POOL_MISSING if a recorded pool was deleted and the operator has not replaced it. */
+export async function openPools(options: OpenPoolsOptions): Promise<GatewayPools> {
+  const { tree } = options;
   for (;;) {
-    const map = await client.ready();
-    const known = poolNamed(map, name);
-    if (known !== undefined) return known;
-    // It can come before the answer does.
-    const changed = client.nextMap();
-    // Who set the default to one copy has confirmed that already.
-    const command = { type: "poolCreate", name, application: "s3", confirm: true } as const;
-    const answer = await controller.request({
-      type: "command",
-      requestId,
-      author: "gateway",
-      command,
-    });
-    if (answer.type === "refused" && answer.code !== "EXISTS") {
+    const stored = await readRecordedPools(tree);
+    const index = await resolvePool(options, POOLS.index, stored?.index);
+    const data = await resolvePool(options, POOLS.data, stored?.data);
+    if (index === stored?.index && data === stored.data) return { index, data };
+    // If another gateway writes first, the next iteration uses its record.
+    const value = encode(poolsRecord, { index, data });
+    await persistently<unknown>(tree, () =>
+      stored === undefined
+        ? unless("NODEEXISTS", tree.create(GATEWAY_POOLS_PATH, value))
+        : unless("BADVERSION", tree.setData(GATEWAY_POOLS_PATH, value, stored.version)),
+    );
+  }
+}
+
+/** Returns undefined if no gateway has started in this cluster yet. */
+export async function readRecordedPools(
+  tree: ZooKeeperClient,
+): Promise<(GatewayPools & { readonly version: number }) | undefined> {
+  const node = await persistently(tree, async () => {
+    await tree.sync(GATEWAY_POOLS_PATH);
+    return await unless("NONODE", tree.getData(GATEWAY_POOLS_PATH));
+  });
+  return node && { version: node.stat.version, ...decode(poolsRecord, node.data) };
+}
+
+async function resolvePool(
+  options: OpenPoolsOptions,
+  name: string,
+  recorded: PoolId | undefined,
+): Promise<PoolId> {
+  const { client } = options;
+  // `confirm` accepts a default size of 1, which the operator has already chosen.
+  const settings = { name, application: GATEWAY_APPLICATION, confirm: true };
+  for (;;) {
+    const { poolSettings, poolIdMax } = await client.ready();
+    if (recorded !== undefined && poolSettings.has(recorded)) return recorded;
+    if (recorded !== undefined && recorded > poolIdMax) {
+      await client.nextMap(); // This map predates the pool.
+      continue;
+    }
+    for (const [id, pool] of poolSettings) {
+      if (pool.name !== name) continue;
+      // The application makes the controller guard the pool against renaming and deletion.
+      if (pool.application === "") await sendCommand(options, { type: "poolSet", ...settings });
+      return id;
+    }
+    if (recorded !== undefined) {
       throw new ClusterError(
-        "CONFIG_INVALID",
-        `the pool ${name} cannot be made: ${answer.message}`,
+        "POOL_MISSING",
+        `pool ${recorded} (${name}) was deleted; to serve S3 without the data it held, ` +
+          `run "kelp pool create ${name}" and restart all gateways`,
       );
     }
+    // The new map can arrive before the controller's response.
+    const changed = client.nextMap();
+    await sendCommand(options, { type: "poolCreate", ...settings });
     await changed;
   }
 }
 
-function poolNamed({ poolSettings }: OsdMap, name: string): PoolId | undefined {
-  for (const [id, settings] of poolSettings) if (settings.name === name) return id;
-  return undefined;
+async function sendCommand(
+  { controller, newId }: OpenPoolsOptions,
+  command: CommandOf<"poolCreate" | "poolSet">,
+): Promise<void> {
+  const request = { type: "command", requestId: newId(), author: "gateway", command } as const;
+  const response = await controller.request(request);
+  if (response.type !== "refused" || response.code === "EXISTS") return;
+  throw new ClusterError(
+    "CONFIG_INVALID",
+    `cannot set up pool ${command.name}: ${response.message}`,
+  );
 }

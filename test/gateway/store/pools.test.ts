@@ -1,57 +1,92 @@
 import { expect, test } from "vitest";
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import type { ControllerClient } from "../../../cluster/coordination/controller-client.ts";
-import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import { openPools, POOLS } from "../../../gateway/store/pools.ts";
+import { epoch, poolId } from "../../../cluster/base/ids.ts";
+import type { Command } from "../../../cluster/message/command.ts";
+import { type OpenPoolsOptions, openPools, POOLS } from "../../../gateway/store/pools.ts";
+import { applyCommand } from "../../../monitor/controller/command/apply-command.ts";
+import { MapWorld } from "../../cluster/coordination/map-world.ts";
+import { contextOf, MAP } from "../../monitor/controller/command/desk.ts";
 
-/** A controller whose pools are in the map that comes next. */
-function clusterWith(...names: readonly string[]) {
-  const poolSettings = new Map(names.map((name, index) => [index + 1, { name }]));
-  const made: string[] = [];
-  const publish = (): void => {
-    for (const name of made.splice(0)) poolSettings.set(poolSettings.size + 1, { name });
+/** A cluster with pools 1 and 2. Each new map arrives before the controller's response. */
+async function startCluster() {
+  const world = await MapWorld.start();
+  const settings = { ...contextOf().settings, poolDeleteAllowed: true };
+  const waiters: (() => void)[] = [];
+  let map = MAP;
+  const run = (command: Command) => {
+    const result = applyCommand(map, command, contextOf({ settings, force: true }));
+    if (result.type === "refused") return result;
+    map = result.map;
+    for (const wake of waiters.splice(0)) wake();
+    return { type: "commandDone", epoch: epoch(1), text: "" } as const;
   };
-  const client = {
-    ready: async () => ({ poolSettings: new Map(poolSettings) }),
-    // Whoever waits for it has asked for a pool by then.
-    nextMap: () => new Promise<void>((resolve) => setImmediate(() => resolve(publish()))),
-  };
-  const controller = {
-    async request(message: ControllerMessage): Promise<ControllerMessage> {
-      if (message.type !== "command" || message.command.type !== "poolCreate") throw new Error("?");
-      made.push(message.command.name);
-      return { type: "refused", code: "EXISTS", message: "somebody else was faster" } as never;
+  const options: OpenPoolsOptions = {
+    tree: world.tree(),
+    client: { ready: async () => map, nextMap: () => new Promise((wake) => waiters.push(wake)) },
+    controller: {
+      async request(message) {
+        if (message.type !== "command") throw new Error(`unexpected ${message.type}`);
+        await Promise.resolve();
+        return run(message.command);
+      },
     },
+    newId: () => "id",
   };
-  const fake = [client, controller] as unknown as [ClusterClient, ControllerClient];
-  return { open: () => openPools(...fake, () => "id"), client, controller, publish };
+  const open = (overrides: Partial<OpenPoolsOptions> = {}) =>
+    world.until(openPools({ ...options, ...overrides }));
+  return { world, options, settings, run, open, map: () => map };
 }
 
-test("pools that are there are used, and others are made, whoever makes them", async () => {
-  expect(await clusterWith(POOLS.data, "other", POOLS.index).open()).toEqual({ index: 3, data: 1 });
-  expect(await clusterWith("other").open()).toEqual({ index: 2, data: 3 });
+const create = (name: string): Command => ({
+  type: "poolCreate",
+  name,
+  application: "",
+  confirm: false,
+});
+const CREATED = { index: 3, data: 4 };
+
+test("gateways that start together create the pools once", async () => {
+  const { world, options } = await startCluster();
+  const both = Promise.all([openPools(options), openPools(options)]);
+  expect(await world.until(both)).toEqual([CREATED, CREATED]);
 });
 
-test("a refusal ends the start, with its reason", async () => {
-  const { open, controller } = clusterWith();
-  controller.request = async () =>
-    ({ type: "refused", code: "INVALID", message: "no OSDs" }) as never;
-  await expect(open()).rejects.toThrow("no OSDs");
+test("adopts a pool that the operator created and marks it as S3 data", async () => {
+  const { run, open, map } = await startCluster();
+  run(create(POOLS.data));
+  expect(await open()).toEqual({ index: 4, data: 3 });
+  expect(map().poolSettings.get(poolId(3))?.application).toBe("s3");
 });
 
-test("a map that comes before the controller's answer is not waited for again", async () => {
-  const world = clusterWith();
-  const { request } = world.controller;
-  let come: (() => void) | undefined;
-  world.client.nextMap = () =>
-    new Promise((resolve) => {
-      come = resolve;
-    });
-  world.controller.request = async (message) => {
-    const answer = await request(message);
-    world.publish();
-    come?.();
-    return answer;
+test("keeps using a renamed pool, even if another pool takes its name", async () => {
+  const { run, open } = await startCluster();
+  await open();
+  run({ type: "poolRename", from: POOLS.index, to: "x" });
+  expect(await open()).toEqual(CREATED);
+  expect(run(create(POOLS.index)).type).toBe("commandDone");
+  expect(await open()).toEqual(CREATED);
+});
+
+test("refuses to start after a pool is deleted, until the operator replaces it", async () => {
+  const { run, open } = await startCluster();
+  await open();
+  run({ type: "poolDelete", name: POOLS.index, nameAgain: POOLS.index, confirm: true });
+  await expect(open()).rejects.toMatchObject({ code: "POOL_MISSING" });
+  run(create(POOLS.index));
+  expect(await open()).toEqual({ index: 5, data: 4 });
+});
+
+test("does not mistake a stale map for a deleted pool", async () => {
+  const { open, map } = await startCluster();
+  await open();
+  let seen = MAP;
+  const nextMap = async (): Promise<void> => {
+    seen = map();
   };
-  expect(await world.open()).toEqual({ index: 1, data: 2 });
+  expect(await open({ client: { ready: async () => seen, nextMap } })).toEqual(CREATED);
+});
+
+test("reports why the controller refused to create a pool", async () => {
+  const { open, settings } = await startCluster();
+  settings.pgsPerOsdMax = 1;
+  await expect(open()).rejects.toThrow(/gateway.index: .*PGs on each OSD/);
 });
