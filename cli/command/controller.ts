@@ -8,6 +8,7 @@ import { type CoordinatorFlags, placeOf, takesCoordinator } from "../coordinator
 import { EXIT_CODE } from "../exit-code.ts";
 import { CommandError } from "../failure.ts";
 import { runInForeground } from "../foreground.ts";
+import { refuseLoopback } from "../loopback.ts";
 import { parseDuration, parseLevel } from "../option.ts";
 
 interface Flags extends CoordinatorFlags {
@@ -52,6 +53,8 @@ async function run(flags: Flags): Promise<void> {
     );
   }
   const place = placeOf(flags);
+  if (advertise === undefined)
+    await refuseLoopback({ ...place, flag: "--listen", address: listen });
   const key = await readClusterKey(place.keyFile);
   const about = { name: `controller.${name}`, what: "the controller", level: logLevel };
   await runInForeground(about, async (foreground) => {

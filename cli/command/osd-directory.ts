@@ -74,9 +74,11 @@ async function make(flags: MakeFlags): Promise<void> {
     if (identity.osd !== undefined) refuseOther(identity, flags);
     const osd = identity.osd ?? (await joined(asking, identity, { ...flags, isEmpty }));
     const what = identity.osd === undefined ? "is made" : "is there already";
+    const host = (await asking.map()).osds.get(osd)?.host;
+    const run = `kelp osd run --dir ${dir}${host ? ` --host ${host}` : ""} --listen ADDRESS:PORT`;
     await print(flags, {
       value: () => ({ osd, uuid: identity.uuid, dir }),
-      lines: () => [`osd.${osd} ${what}; run it with kelp osd run --dir ${dir}\n`],
+      lines: () => [`osd.${osd} ${what}; run it with ${run}\n`],
     });
   });
 }

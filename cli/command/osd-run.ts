@@ -22,6 +22,7 @@ import {
 } from "../coordinator.ts";
 import { asWrongUsage } from "../failure.ts";
 import { runInForeground } from "../foreground.ts";
+import { refuseLoopback } from "../loopback.ts";
 import { osdOperand, sizeOperand } from "../operand.ts";
 import { parseDuration, parseLevel } from "../option.ts";
 import { DIRECTORY_VARIABLE } from "../up/data-directory.ts";
@@ -87,6 +88,11 @@ async function runWith(flags: Flags, version: string): Promise<void> {
   const { dir, listen, advertise, http, host, sessionTimeout, logLevel } = flags;
   const place = placeOf({ ...flags, dir: undefined });
   const config = settingsOf(flags);
+  const heartbeatListen = flags.heartbeatListen ?? formatAddress(parseAddress(listen).host, 0);
+  if (advertise === undefined) {
+    await refuseLoopback({ ...place, flag: "--listen", address: listen });
+    await refuseLoopback({ ...place, flag: "--heartbeat-listen", address: heartbeatListen });
+  }
   const key = await readClusterKey(place.keyFile);
   await runInForeground({ name: "osd", what: "the OSD", level: logLevel }, async (foreground) => {
     for (const warning of config.warnings) foreground.log.warn(warning);
@@ -98,7 +104,7 @@ async function runWith(flags: Flags, version: string): Promise<void> {
       coordinator: place.coordinator,
       key,
       listen,
-      heartbeatListen: flags.heartbeatListen ?? formatAddress(parseAddress(listen).host, 0),
+      heartbeatListen,
       advertise,
       http,
       host,

@@ -11,7 +11,7 @@ import { nextEpoch } from "../../cluster/map/osd-map-delta.ts";
 import type { OSD_REPORTS } from "../../cluster/message/osd-report.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
 import { WEIGHT_ONE } from "../../crush/weight.ts";
-import { isPlaced, settle } from "./crush-home.ts";
+import { isBelow, isPlaced, settle } from "./crush-home.ts";
 import { type EditResult, edit, type Refusal, refused } from "./edit.ts";
 import { pauseEnd } from "./flapping.ts";
 import { lengthenGrace } from "./grace.ts";
@@ -119,6 +119,16 @@ function withPlace(
   if (!updateOnStart) return { type: "placed", map: draft };
   const { osd, host, deviceClass, bytes } = boot;
   const isHostNew = info.host !== "" && info.host !== host;
+  const wouldMove = isHostNew && isPlaced(draft.crush, osd) && !isBelow(draft.crush, osd, host);
+  // A forgotten --host looks the same as a disk in another machine, and guessing wrong either way
+  // can put two replicas on one machine.
+  if (wouldMove && isFirstBoot(boot, info)) {
+    return refused(
+      "MISMATCH",
+      `osd.${osd} replaces a disk of host "${info.host}" but was started as host "${host}"; ` +
+        `start it with --host ${info.host}, or run "kelp crush remove osd.${osd}" first to move it`,
+    );
+  }
   const home = settle(draft.crush, { osd, host, deviceClass, bytes, isHostNew });
   if (home.type === "placed") {
     return {
@@ -128,6 +138,11 @@ function withPlace(
   }
   if (isPlaced(draft.crush, osd)) return { type: "placed", map: draft };
   return refused("INVALID", `osd.${osd} cannot be placed in CRUSH: ${home.why}`);
+}
+
+/** Whether this store has never booted under this OSD id. */
+function isFirstBoot({ uuid }: BootMessage, info: OsdInfo): boolean {
+  return info.uuid !== uuid || info.born === 0;
 }
 
 /** It was alive all the time that it counted as down. */
@@ -147,7 +162,7 @@ function noteWrongVerdict(
 function bootEdit(draft: OsdMap, boot: BootMessage, info: OsdInfo): EditResult {
   const { osd, uuid, nonce, address, heartbeatAddress, host, version } = boot;
   const next = nextEpoch(draft);
-  const isFirstOfStore = info.uuid !== uuid || info.born === 0;
+  const isFirstOfStore = isFirstBoot(boot, info);
   const weight = present(draft.shares.get(osd), `weight of osd.${osd}`).weight;
   const isIn = weight > 0;
   const isToComeIn = !isIn && (isFirstOfStore || info.isNew || info.weightBeforeOut !== undefined);

@@ -90,7 +90,7 @@ function placed(crush: CrushMap, home: Home): CrushMap {
   });
 }
 
-function isBelow(crush: CrushMap, osd: OsdId, host: string): boolean {
+export function isBelow(crush: CrushMap, osd: OsdId, host: string): boolean {
   return parentsOf(crush, osd).some((id) => crush.itemNames.get(id) === host);
 }
 

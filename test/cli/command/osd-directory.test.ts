@@ -36,8 +36,12 @@ describe("an OSD's directory", () => {
 
   test("is made with the next id, once", async () => {
     const [first, again] = [await mkfs("a"), await mkfs("a")];
-    expect(first.out).toBe(`osd.0 is made; run it with kelp osd run --dir ${at("a")}\n`);
-    expect(again.out).toBe(`osd.0 is there already; run it with kelp osd run --dir ${at("a")}\n`);
+    expect(first.out).toBe(
+      `osd.0 is made; run it with kelp osd run --dir ${at("a")} --listen ADDRESS:PORT\n`,
+    );
+    expect(again.out).toBe(
+      `osd.0 is there already; run it with kelp osd run --dir ${at("a")} --listen ADDRESS:PORT\n`,
+    );
     expect((await readdir(at("a"))).toSorted()).toEqual(["osd.json", "store"]);
     const { osd, uuid } = await cluster.json("osd", "mkfs", "--dir", at("a"));
     expect(cluster.map.osds.get(osd)?.uuid).toBe(uuid);

@@ -161,6 +161,16 @@ describe("where it stands in CRUSH", () => {
     expect(run.info(0).host).toBe("host5");
   });
 
+  test("a replacement disk keeps the CRUSH location and is refused under another host", () => {
+    const run = runWith({ ...DOWN, uuid: UUID, born: epoch(0) });
+    expect(run.boot(0, { uuid: UUID, host: "machine" })).toMatchObject({
+      code: "MISMATCH",
+      message: expect.stringContaining("--host host0"),
+    });
+    expect(run.boot(0, { uuid: UUID, host: "host0" }).type).toBe("edit");
+    expect(hostOf(run)).toBe("host0");
+  });
+
   test("it does not if that is turned off", () => {
     const run = runWith(DOWN);
     run.state.options = { ...run.state.options, crushUpdateOnStart: false };
