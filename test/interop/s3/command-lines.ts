@@ -104,6 +104,34 @@ function rclone(cluster: () => S3Cluster): void {
     const left = ["copy", ...tree.map((name) => `tree/${name}`)];
     expect(out.trimEnd().split("\n").toSorted()).toEqual(left);
   });
+
+  test("the backup procedure in docs/operations.md keeps object metadata", async () => {
+    const manual = await readFile("docs/operations.md", "utf8");
+    const [backUp, check, restore] = (manual.match(/^rclone .*kelp:photos.*$/gm) ?? []).map(
+      (line) => line.replace("/backup/", "backup/").replace("kelp:photos", "kelp:backed-up"),
+    );
+    const metadata = {
+      "content-type": "image/png",
+      "cache-control": "max-age=60",
+      "content-disposition": "attachment",
+      "content-encoding": "gzip",
+      "content-language": "de",
+      camera: "pinhole",
+    };
+    const flags = Object.entries(metadata).map(([key, value]) => `--metadata-set ${key}=${value}`);
+    const out = await cluster().shell(
+      "rclone",
+      `gzip < tree/greeting.txt > pic
+      rclone copy --metadata ${flags.join(" ")} pic kelp:backed-up
+      ${backUp}
+      ${check}
+      rclone purge kelp:backed-up
+      ${restore}
+      rclone cat kelp:backed-up/pic | cmp - pic
+      rclone lsjson --metadata kelp:backed-up`,
+    );
+    expect(JSON.parse(out)).toMatchObject([{ Path: "pic", Metadata: metadata }]);
+  });
 }
 
 function restic(cluster: () => S3Cluster): void {
