@@ -183,6 +183,7 @@ function measure(scale: Scale, progress: (step: string) => void): Measurement[] 
     const input = {
       map,
       nowMs: nowMs + 120_000,
+      wallOffsetMs: 0,
       pgBoard: board,
       pgs: summary,
       osdBoard: osds,

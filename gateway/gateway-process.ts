@@ -126,14 +126,9 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     dayMs: options.dayMs,
     observe: addGatewayMetrics(metrics),
   };
-  const janitor = new Janitor({
-    tree,
-    clock: realClock,
-    log,
-    name,
-    fail,
-    jobs: jobsOf(gateway, client, pools.index),
-  });
+  const health = () => askController({ place, tree }, askHealth);
+  const jobs = jobsOf(gateway, client, pools.index, health);
+  const janitor = new Janitor({ tree, clock: realClock, log, name, fail, jobs });
   shutdown.register({ name: "janitor", phase: "stop accepting", close: () => janitor.stop() });
   const server = new S3Server({ gateway, listen: options.listen });
   const address = await server.listen();
@@ -144,7 +139,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     metrics,
     store: new UserStore({ client: tree, seal: new UserSeal(key), randomBytes }),
     listing: { client, pool: pools.index },
-    health: () => askController({ place, tree }, askHealth),
+    health,
   });
   const registration = registerDaemon({
     client: tree,
@@ -187,7 +182,14 @@ async function openUsers(
   return users;
 }
 
-function jobsOf(gateway: Gateway, client: ClusterClient, pool: PoolId): readonly Job[] {
+function jobsOf(
+  gateway: Gateway,
+  client: ClusterClient,
+  pool: PoolId,
+  health: () => Promise<HealthReport>,
+): readonly Job[] {
+  const hasClockSkew = async () =>
+    (await health()).checks.some(({ code }) => code === "CLOCK_SKEW");
   const { clock, dayMs, stripes } = gateway;
   return [
     {
@@ -200,7 +202,8 @@ function jobsOf(gateway: Gateway, client: ClusterClient, pool: PoolId): readonly
       name: "the lifecycle run",
       everyMs: Math.min(dayMs / RUNS_PER_DAY, LIFECYCLE_EVERY_MS),
       failureCode: "LIFECYCLE_FAILED",
-      run: (signal) => runLifecycle({ gateway, client, pool }, signal),
+      run: (signal, alerts) =>
+        runLifecycle({ gateway, client, pool, alerts, hasClockSkew }, signal),
     },
   ];
 }

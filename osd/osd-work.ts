@@ -74,7 +74,7 @@ export class OsdWork {
   }
 
   /** What was done since the last call, and what is slow now. */
-  report(): Omit<OsdStat, "totalBytes" | "usedBytes"> {
+  report(): Omit<OsdStat, "totalBytes" | "usedBytes" | "wallMs"> {
     const { counts } = this;
     const before = this.#reported;
     this.#reported = { ...counts };

@@ -284,7 +284,7 @@ export class Osd {
   }
 
   async #report(): Promise<void> {
-    const { osd, nonce, store } = this.#options;
+    const { osd, nonce, store, clock } = this.#options;
     const { map } = this.#maps;
     const isFull = this.#reportCount % FULL_REPORT_EVERY === 0;
     this.#reportCount += 1;
@@ -292,7 +292,7 @@ export class Osd {
     const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
     if (untilFullBytes > 0)
       this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);
-    const stat = { ...this.work.report(), ...space };
+    const stat = { ...this.work.report(), ...space, wallMs: clock.wallMs() };
     const pgs = this.#pgStats(isFull);
     try {
       await this.member.controller.request(

@@ -19,3 +19,6 @@ export interface Clock {
 export interface Timer {
   cancel(): void;
 }
+
+/** The largest difference between the wall clocks of two daemons that the cluster tolerates. */
+export const MAX_CLOCK_SKEW_MS = 60_000;

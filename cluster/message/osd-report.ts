@@ -67,6 +67,8 @@ export const osdStat = record({
   recoveredObjects: u53,
   recoveredBytes: u53,
   commitMs: f64,
+  /** The OSD's wall clock when it sent the report. */
+  wallMs: f64,
 });
 export type OsdStat = TypeOf<typeof osdStat>;
 

@@ -43,6 +43,11 @@ export function authorize(question: AccessQuestion): void {
   if (!isAllowed(question)) throw accessDenied(question);
 }
 
+/** For an action that another, authorized action implies: only an explicit Deny forbids it. */
+export function checkNotDenied(question: AccessQuestion): void {
+  if (decide(question) === "denied by policy") throw accessDenied(question);
+}
+
 export function isAllowed(question: AccessQuestion): boolean {
   return decide(question).startsWith("allowed");
 }

@@ -122,6 +122,8 @@ export class AdminServer {
     const about = present(this.#bodies.get(request), "a request that was let in");
     const { clock } = this.#gateway;
     const bytes = await readDocument(payload, { ...about, sizeMax: BODY_MAX, clock });
+    // The key or the admin flag may have been revoked while the body was arriving.
+    this.#authenticate(request);
     try {
       return JSON.parse(Buffer.from(bytes).toString());
     } catch (cause) {

@@ -9,7 +9,7 @@ import { ownershipRecord } from "../access/ownership.ts";
 import { parseBucketPolicy } from "../access/policy.ts";
 import { publicAccessBlockRecord } from "../access/public-access-block.ts";
 import { type CorsRule, corsRules } from "../s3/cors.ts";
-import { lifecycleRules } from "../s3/lifecycle.ts";
+import { type LifecycleRule, lifecycleRules } from "../s3/lifecycle.ts";
 import { expirationHeader, type LifecycleObject } from "../s3/lifecycle-action.ts";
 import { tagList } from "../s3/tagging.ts";
 import type { BucketSetting } from "../store/bucket-record.ts";
@@ -34,12 +34,13 @@ export function setting<T>(
 
 /** When the bucket's rules will delete the object, for clients that want to know. */
 export function expirationOf(bucket: Bucket, object: LifecycleObject): Headers {
-  const rules = setting(bucket, "lifecycle", storedLifecycle);
-  const expiration = rules && expirationHeader(rules, object);
+  if (!bucket.settings.has("lifecycle")) return {};
+  const expiration = expirationHeader(lifecycleOf(bucket), object);
   return expiration === undefined ? {} : { "x-amz-expiration": expiration };
 }
 
 const FACTS = new WeakMap<Bucket, BucketFacts>();
+const LIFECYCLE = new WeakMap<Bucket, readonly LifecycleRule[]>();
 const CORS = new WeakMap<Bucket, readonly CorsRule[]>();
 
 export function factsOf(bucket: Bucket): BucketFacts {
@@ -65,5 +66,13 @@ export function corsOf(bucket: Bucket): readonly CorsRule[] {
   if (known !== undefined) return known;
   const rules = setting(bucket, "cors", storedCors) ?? [];
   CORS.set(bucket, rules);
+  return rules;
+}
+
+export function lifecycleOf(bucket: Bucket): readonly LifecycleRule[] {
+  const cached = LIFECYCLE.get(bucket);
+  if (cached !== undefined) return cached;
+  const rules = setting(bucket, "lifecycle", storedLifecycle) ?? [];
+  LIFECYCLE.set(bucket, rules);
   return rules;
 }

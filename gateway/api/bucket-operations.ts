@@ -43,6 +43,7 @@ export async function createBucket(call: Call): Promise<Answer> {
   checkBucketName(name);
   if (tenant !== requester.tenant) throw new S3Error("AccessDenied");
   const { location, tags } = readBucketConfiguration(await call.document());
+  call.checkAccessKey();
   checkLocation(location, [gateway.region, "default", ""]);
   const ownership = ownershipHeader(headers["x-amz-object-ownership"]);
   const { id: owner } = requester;
@@ -89,7 +90,8 @@ export async function getUsage(call: Call): Promise<Answer> {
 }
 
 export async function deleteBucket(call: Call): Promise<Answer> {
-  await call.gateway.buckets.remove(await call.allowedBucket());
+  await call.allowedBucket();
+  await call.commit((bucket) => call.gateway.buckets.remove(bucket));
   return NOTHING;
 }
 
@@ -105,9 +107,9 @@ export async function getBucketVersioning(call: Call): Promise<Answer> {
 }
 
 export async function putBucketVersioning(call: Call): Promise<Answer> {
-  const bucket = await call.allowedBucket();
+  await call.allowedBucket();
   const versioning = readVersioning(await call.document());
   const wanted = versioning === "Enabled" ? "enabled" : "suspended";
-  await call.gateway.buckets.setVersioning(bucket, wanted);
+  await call.commit((bucket) => call.gateway.buckets.setVersioning(bucket, wanted));
   return DONE;
 }

@@ -50,17 +50,27 @@ function operations<T>({ name, codec, read, write, none }: Setting<T>) {
       return document(write(value));
     },
     async put(call: Call): Promise<Answer> {
-      const bucket = await call.allowedBucket();
-      const value = read(await call.document(), bucket);
-      await call.gateway.buckets.set(bucket, name, encode(codec, value));
+      await call.allowedBucket();
+      const body = await call.document();
+      await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket)));
       return DONE;
     },
     remove: (call: Call) => removeSetting(call, name),
   };
 }
 
+/** `getValue` validates the new value against the bucket's other settings at commit time. */
+function commitSetting(
+  call: Call,
+  name: BucketSetting,
+  getValue: (bucket: Bucket) => Uint8Array | undefined,
+): Promise<void> {
+  return call.commit((bucket) => call.gateway.buckets.set(bucket, name, getValue(bucket)));
+}
+
 async function removeSetting(call: Call, name: BucketSetting): Promise<Answer> {
-  await call.gateway.buckets.set(await call.allowedBucket(), name, undefined);
+  await call.allowedBucket();
+  await commitSetting(call, name, () => undefined);
   return NOTHING;
 }
 
@@ -119,8 +129,11 @@ export const bucketPolicy = {
     const bucket = await call.allowedBucket();
     refuseUnsupportedHeaders(call.options.request);
     const body = await call.document(POLICY_SIZE_MAX);
-    checkPolicyNotBlocked(parseBucketPolicy(textOf(body), bucket), factsOf(bucket));
-    await call.gateway.buckets.set(bucket, "policy", body);
+    const policy = parseBucketPolicy(textOf(body), bucket);
+    await commitSetting(call, "policy", (current) => {
+      checkPolicyNotBlocked(policy, factsOf(current));
+      return body;
+    });
     return NOTHING;
   },
   remove: (call: Call) => removeSetting(call, "policy"),
@@ -137,15 +150,15 @@ export async function getBucketAcl(call: Call): Promise<Answer> {
 }
 
 export async function putBucketAcl(call: Call): Promise<Answer> {
-  const bucket = await call.allowedBucket();
-  const facts = factsOf(bucket);
-  const acl = changedAcl({
+  await call.allowedBucket();
+  const request = {
     headers: call.headers,
     accounts: call.gateway.users,
-    bucket: facts,
-    current: facts.acl,
     body: await call.document(),
+  };
+  await commitSetting(call, "acl", (bucket) => {
+    const facts = factsOf(bucket);
+    return encode(storedAcl, changedAcl({ bucket: facts, current: facts.acl, ...request }));
   });
-  await call.gateway.buckets.set(bucket, "acl", encode(storedAcl, acl));
   return DONE;
 }

@@ -1,4 +1,5 @@
 /** One request on its way through an operation: who asks, about what, and whether they may. */
+
 import type { Readable } from "node:stream";
 import { assert } from "../../cluster/base/assert.ts";
 import { type AuthorizedOperation, actionOf, type S3Action } from "../access/actions.ts";
@@ -7,6 +8,7 @@ import {
   authorize,
   authorizeMissing,
   checkExpectedOwner,
+  checkNotDenied,
 } from "../access/authorize.ts";
 import type { RequestFacts } from "../access/condition-keys.ts";
 import type { Identity } from "../auth/authenticator.ts";
@@ -18,7 +20,9 @@ import { S3Error } from "../s3/s3-error.ts";
 import { encodeUri } from "../s3/uri.ts";
 import { XML_SIZE_MAX } from "../s3/xml-reader.ts";
 import type { Bucket } from "../store/buckets.ts";
+import { retryOnConflict } from "../store/conflict.ts";
 import type { User } from "../users/user.ts";
+import type { KeyHolder } from "../users/user-index.ts";
 import { factsOf } from "./bucket-facts.ts";
 import type { Gateway } from "./gateway.ts";
 
@@ -27,7 +31,7 @@ export interface CallOptions {
   /** With the headers that the authenticator found. */
   readonly request: HttpRequest;
   readonly route: Route;
-  readonly identity: Pick<Identity, "body"> & RequestFacts["signature"];
+  readonly identity: Pick<Identity, "accessKey" | "body"> & RequestFacts["signature"];
   /** Undefined for anonymous requests. */
   readonly user: User | undefined;
   readonly body: Readable;
@@ -40,9 +44,16 @@ type Asked = Pick<AccessQuestion, "key" | "objectAcl" | "objectTags" | "uploader
 
 export class Call {
   readonly options: CallOptions;
+  /** The user and secret key that the signature was verified with. */
+  readonly #signer: KeyHolder | undefined;
+  /** The first result of `bucket`. The request is bound to this incarnation of the bucket. */
+  #bucket: Bucket | undefined;
+  /** The last check that `allowedBucket` passed, for `commit` to repeat. */
+  #allowed: { readonly bucket: Bucket; readonly asked: Asked } | undefined;
 
   constructor(options: CallOptions) {
     this.options = options;
+    this.#signer = this.#lookUpSigner();
   }
 
   get gateway(): Gateway {
@@ -76,10 +87,12 @@ export class Call {
 
   /** That of the request. */
   async bucket(): Promise<Bucket> {
+    if (this.#bucket !== undefined) return await this.gateway.buckets.refresh(this.#bucket);
     const { bucket, tenant } = this.options.route;
     assert(bucket !== undefined, "an operation on a bucket has its name");
     const found = await this.bucketNamed({ bucket, tenant });
     checkExpectedOwner(factsOf(found), this.headers["x-amz-expected-bucket-owner"]);
+    this.#bucket = found;
     return found;
   }
 
@@ -92,7 +105,41 @@ export class Call {
   async allowedBucket(asked: Asked = {}): Promise<Bucket> {
     const bucket = await this.bucket();
     this.authorize(bucket, this.action, asked);
+    this.#allowed = { bucket, asked };
     return bucket;
+  }
+
+  /**
+   * Commits a mutation of the bucket or one of its keys.
+   *
+   * A request can wait arbitrarily long after it was authorized, so this checks the access key
+   * again and repeats the check of `allowedBucket` against the current settings. `apply` must make
+   * any other permission checks itself, and pass the bucket it is given to `Buckets`. If those
+   * settings change before the mutation is applied, it is refused and the whole step is retried.
+   */
+  commit<T>(apply: (bucket: Bucket) => Promise<T>): Promise<T> {
+    return retryOnConflict(async () => {
+      const bucket = await this.bucket();
+      this.checkAccessKey();
+      const allowed = this.#allowed;
+      if (allowed !== undefined && allowed.bucket !== bucket) {
+        this.authorize(bucket, this.action, allowed.asked);
+      }
+      return await apply(bucket);
+    });
+  }
+
+  /** Throws if the access key was revoked, or its user suspended, since the request arrived. */
+  checkAccessKey(): void {
+    const [before, now] = [this.#signer, this.#lookUpSigner()];
+    const isSame =
+      now?.user.id === before?.user.id && now?.secretKey.reveal() === before?.secretKey.reveal();
+    if (!isSame) throw new S3Error("InvalidAccessKeyId");
+  }
+
+  #lookUpSigner(): KeyHolder | undefined {
+    const { accessKey } = this.options.identity;
+    return accessKey === undefined ? undefined : this.gateway.users.byAccessKey(accessKey);
   }
 
   get action(): S3Action {
@@ -101,6 +148,10 @@ export class Call {
 
   authorize(bucket: Bucket, action: S3Action, asked: Asked = {}): void {
     authorize(this.#question(bucket, action, asked));
+  }
+
+  checkNotDenied(bucket: Bucket, action: S3Action, asked: Asked = {}): void {
+    checkNotDenied(this.#question(bucket, action, asked));
   }
 
   /** Before the client is told that there is no such key or version. */

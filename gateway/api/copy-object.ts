@@ -1,4 +1,5 @@
 /** CopyObject. Bytes are copied, never shared: each version has stripes of its own. */
+
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { checkExpectedOwner } from "../access/authorize.ts";
 import type { ObjectChecksum } from "../body/checksum-headers.ts";
@@ -8,6 +9,7 @@ import { isReplacing, readCopySource } from "../s3/copy-source.ts";
 import { copiedXml } from "../s3/multipart.ts";
 import { checkCopyConditions } from "../s3/read-condition.ts";
 import { S3Error } from "../s3/s3-error.ts";
+import { readTaggingHeader, type Tags, tagMap } from "../s3/tagging.ts";
 import { refuseUnsupportedHeaders } from "../s3/unsupported-header.ts";
 import { readWriteCondition } from "../s3/write-condition.ts";
 import { type ByteRange, readStripes } from "../store/stripes.ts";
@@ -15,18 +17,22 @@ import { type Answer, document } from "./answer.ts";
 import { factsOf } from "./bucket-facts.ts";
 import type { Call } from "./call.ts";
 import { type FoundObject, findObject, madeVersionHeader } from "./found-object.ts";
-import { commit, UPLOAD_BYTES_MAX, wantedObject } from "./put-object.ts";
+import { UPLOAD_BYTES_MAX, wantedObject, writeObject } from "./put-object.ts";
 import { type ByteSource, storeBody } from "./stored-body.ts";
 import { versionIdOf } from "./version-id.ts";
 
 export async function copyObject(call: Call): Promise<Answer> {
   refuseUnsupportedHeaders(call.options.request);
   const { headers, key, gateway } = call;
-  const bucket = await call.allowedBucket();
+  await call.bucket();
   const source = await copySource(call);
   const replacesHeaders = isReplacing(headers["x-amz-metadata-directive"]);
   const replacesTags = isReplacing(headers["x-amz-tagging-directive"]);
-  const wanted = wantedObject(call, bucket);
+  const tags = replacesTags
+    ? readTaggingHeader(headers["x-amz-tagging"])
+    : copiedTags(call, source);
+  const bucket = await call.allowedBucket({ tags: tagMap(tags) });
+  const wanted = wantedObject(call, bucket, tags);
   const isSelf = source.bucket.id === bucket.id && source.key === key;
   const changes = replacesHeaders || replacesTags || headers["x-amz-storage-class"] !== undefined;
   if (isSelf && source.isCurrent && !changes) throw illegalCopy();
@@ -39,25 +45,37 @@ export async function copyObject(call: Call): Promise<Answer> {
   // The tag of an upload in parts is made of theirs. A copy is whole, and clients take its tag for the MD5 of its bytes.
   const md5 = shown.etag.includes("-") ? startHash("MD5") : undefined;
   if (md5 !== undefined) bytes.alsoHash(md5);
-  const place = { gateway, bucket, key };
-  const data = await gateway.readers.during(storeBody(place, bytes, shown.size));
-  const checksum = bytes.checksum() ?? source.about.checksum;
-  const etag = md5?.digest().toString("hex") ?? shown.etag;
-  const made = await commit(place, {
-    acl: wanted.acl,
-    storageClass: wanted.storageClass,
-    tags: replacesTags ? wanted.tags : source.tags,
-    about: { headers: replacesHeaders ? wanted.headers : source.about.headers, checksum },
-    size: shown.size,
-    etag,
-    data,
-    condition: readWriteCondition(call.options.request),
+  const { made, version } = await writeObject(call, bucket, async (place) => {
+    const data = await gateway.readers.during(storeBody(place, bytes, shown.size));
+    const checksum = bytes.checksum() ?? source.about.checksum;
+    const etag = md5?.digest().toString("hex") ?? shown.etag;
+    return {
+      acl: wanted.acl,
+      storageClass: wanted.storageClass,
+      tags,
+      about: { headers: replacesHeaders ? wanted.headers : source.about.headers, checksum },
+      size: shown.size,
+      etag,
+      data,
+      condition: readWriteCondition(call.options.request),
+    };
   });
-  const copied = { etag, modifiedMs: made.modifiedMs, checksum };
+  const copied = {
+    etag: version.etag,
+    modifiedMs: made.modifiedMs,
+    checksum: version.about.checksum,
+  };
   return document(copiedXml("CopyObjectResult", copied), {
     ...madeVersionHeader(made.version),
     ...sourceVersion(source),
   });
+}
+
+/** The requester can read the tags of the copy, so inheriting them counts as reading them. */
+function copiedTags(call: Call, { bucket, key, versionId, tags }: FoundObject): Tags {
+  const action = versionId === undefined ? "s3:GetObjectTagging" : "s3:GetObjectVersionTagging";
+  if (tags.length > 0) call.checkNotDenied(bucket, action, { key, objectTags: () => tagMap(tags) });
+  return tags;
 }
 
 /** What is named in x-amz-copy-source, if the requester may read it and its conditions hold. */

@@ -24,34 +24,38 @@ const AT_ONCE = 32;
 
 export async function deleteObject(call: Call): Promise<Answer> {
   const { key, versionId } = call;
-  const bucket = await call.allowedBucket();
+  await call.allowedBucket();
   const condition = readDeleteCondition(call.options.request);
-  const removed = await remove(call, bucket, { key, which: whichVersion(versionId), condition });
-  if (removed === undefined || bucket.versioning === "off") return NOTHING;
-  const marker = removed.isDeleteMarker ? { "x-amz-delete-marker": "true" } : {};
-  return { status: 204, headers: { "x-amz-version-id": versionIdOf(removed), ...marker } };
+  return await call.commit(async (bucket) => {
+    const removed = await remove(call, bucket, { key, which: whichVersion(versionId), condition });
+    if (removed === undefined || bucket.versioning === "off") return NOTHING;
+    const marker = removed.isDeleteMarker ? { "x-amz-delete-marker": "true" } : {};
+    return { status: 204, headers: { "x-amz-version-id": versionIdOf(removed), ...marker } };
+  });
 }
 
 export async function deleteObjects(call: Call): Promise<Answer> {
-  const bucket = await call.bucket();
+  await call.bucket();
   const { objects, isQuiet } = readDelete(await call.document());
   const deletions: Deletion[] = [];
   for (let start = 0; start < objects.length; start += AT_ONCE) {
     const some = objects.slice(start, start + AT_ONCE);
-    deletions.push(...(await Promise.all(some.map((object) => deletion(call, bucket, object)))));
+    deletions.push(...(await Promise.all(some.map((object) => deletion(call, object)))));
   }
   return document(deletedXml(deletions, isQuiet));
 }
 
-async function deletion(call: Call, bucket: Bucket, object: ObjectToDelete): Promise<Deletion> {
+async function deletion(call: Call, object: ObjectToDelete): Promise<Deletion> {
   const { key, versionId, condition } = object;
   try {
     checkKey(key);
     const action = versionId === undefined ? "s3:DeleteObject" : "s3:DeleteObjectVersion";
-    call.authorize(bucket, action, { key });
-    const which = readVersionId(versionId);
-    if (which === undefined) throw new S3Error("NoSuchVersion");
-    const removed = await remove(call, bucket, { key, which, condition });
+    const removed = await call.commit((bucket) => {
+      call.authorize(bucket, action, { key });
+      const which = readVersionId(versionId);
+      if (which === undefined) throw new S3Error("NoSuchVersion");
+      return remove(call, bucket, { key, which, condition });
+    });
     const deleteMarker = removed?.isDeleteMarker ? versionIdOf(removed) : undefined;
     return { key, versionId, outcome: deleteMarker === undefined ? {} : { deleteMarker } };
   } catch (error) {
@@ -72,8 +76,8 @@ async function remove(call: Call, bucket: Bucket, { key, which, condition }: Rem
     condition: asIndexCondition(condition),
     owner: call.options.user?.id ?? bucket.owner,
   };
-  const { version } = await bucket.index
-    .atKey(indexClass.remove, key, input)
+  const { version } = await call.gateway.buckets
+    .mutate(bucket, indexClass.remove, key, input)
     .catch((error: unknown) => {
       throw writeRefusal(error, key);
     });

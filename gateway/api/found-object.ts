@@ -3,12 +3,13 @@ import { indexClass } from "../../cluster/client/class/bucket-index/index-class.
 import type {
   IndexedVersion,
   ObjectData,
+  VersionDetails,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import type { Acl } from "../access/acl.ts";
 import type { S3Action } from "../access/actions.ts";
 import { S3Error } from "../s3/s3-error.ts";
-import type { Tags } from "../s3/tagging.ts";
+import { type Tags, tagMap } from "../s3/tagging.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { isRefused } from "../store/operation.ts";
 import { storedAcl, storedTags } from "./bucket-facts.ts";
@@ -29,6 +30,8 @@ export interface FoundObject extends ObjectPlace {
   readonly acl: Acl;
   readonly tags: Tags;
   readonly data: ObjectData;
+  /** `about`, `acl` and `tags` as the index stores them. */
+  readonly details: VersionDetails;
 }
 
 /** Throws what S3 answers if there is none, or if the requester may not do that to it. */
@@ -58,8 +61,9 @@ export async function findObject(
     acl: decode(storedAcl, acl),
     tags: decode(storedTags, tags),
     data: stored.data,
+    details: stored.details,
   };
-  const objectTags = () => new Map(object.tags.map((tag) => [tag.key, tag.value]));
+  const objectTags = () => tagMap(object.tags);
   call.authorize(bucket, action, { key, objectAcl: object.acl, objectTags });
   return object;
 }
@@ -68,7 +72,7 @@ function lookUp({ bucket, key, versionId }: ObjectPlace) {
   return bucket.index.atKey(indexClass.get, key, { which: whichVersion(versionId) });
 }
 
-export function missing({ key, versionId }: ObjectPlace): S3Error {
+function missing({ key, versionId }: ObjectPlace): S3Error {
   const headers = { "x-amz-delete-marker": "false" };
   if (versionId === undefined) {
     return new S3Error("NoSuchKey", undefined, { details: { Key: key }, headers });

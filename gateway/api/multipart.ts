@@ -55,7 +55,7 @@ import {
   UPLOAD_BYTES_MAX,
   wantedObject,
 } from "./put-object.ts";
-import { storeStripes } from "./stored-body.ts";
+import { type StoredPlace, storeStripes, withQuota } from "./stored-body.ts";
 import { whichVersion } from "./version-id.ts";
 import { writeRefusal } from "./write-refusal.ts";
 
@@ -73,17 +73,19 @@ export async function createMultipartUpload(call: Call): Promise<Answer> {
   refuseUnsupportedHeaders(call.options.request);
   const bucket = await call.allowedBucket();
   const { key, gateway } = call;
-  const { headers, acl, tags, storageClass } = wantedObject(call, bucket);
   const checksum = uploadChecksum(call.headers);
-  const initiator = call.options.user?.id ?? acl.owner;
   const upload = gateway.newId();
-  const details = {
-    about: encode(uploadAbout, { headers, checksum, initiator }),
-    acl: encode(storedAcl, acl),
-    tags: encode(storedTags, tags),
-  };
-  const input = { upload, owner: acl.owner, storageClass, details };
-  await bucket.index.atKey(indexClass.beginUpload, key, input);
+  await call.commit((current) => {
+    const { headers, acl, tags, storageClass } = wantedObject(call, current);
+    const initiator = call.options.user?.id ?? acl.owner;
+    const details = {
+      about: encode(uploadAbout, { headers, checksum, initiator }),
+      acl: encode(storedAcl, acl),
+      tags: encode(storedTags, tags),
+    };
+    const input = { upload, owner: acl.owner, storageClass, details };
+    return gateway.buckets.mutate(current, indexClass.beginUpload, key, input);
+  });
   const about = { bucket: bucket.name, key, uploadId: upload };
   return document(initiatedXml(about), {
     ...(checksum && {
@@ -100,18 +102,11 @@ async function findUpload(call: Call): Promise<FoundUpload> {
     .atKey(indexClass.getUpload, call.key, { upload: id })
     .catch((error: unknown) => {
       call.authorize(bucket, call.action);
-      throw uploadRefusal(error, call.key);
+      throw writeRefusal(error, call.key);
     });
   const about = decode(uploadAbout, started.details.about);
-  call.authorize(bucket, call.action, { uploaderId: about.initiator });
+  await call.allowedBucket({ uploaderId: about.initiator });
   return { bucket, id, started, about };
-}
-
-function uploadRefusal(error: unknown, key: string): unknown {
-  if (isRefused(error, "NO_UPLOAD"))
-    return new S3Error("NoSuchUpload", undefined, { cause: error });
-  if (isRefused(error, "NO_PART")) return new S3Error("InvalidPart", undefined, { cause: error });
-  return writeRefusal(error, key);
 }
 
 export async function uploadPart(call: Call): Promise<Answer> {
@@ -128,26 +123,24 @@ export async function uploadPart(call: Call): Promise<Answer> {
     sizeMax: UPLOAD_BYTES_MAX,
     clock: gateway.clock,
   });
-  const place = { gateway, bucket: upload.bucket, key };
-  const { id: stripes, size } = await storeStripes(place, body, { size: length });
-  const { md5: etag, checksum } = await body.finish();
-  const stored = encode(partChecksum, checksum);
-  await putPart(call, upload, number, { size, etag, checksum: stored, stripes });
-  return { status: 200, headers: { etag: quoted(etag), ...checksumHeaders(checksum) } };
+  return await withQuota({ gateway, bucket: upload.bucket, key }, 0, async (place) => {
+    const { id: stripes, size } = await storeStripes(place, body, { size: length });
+    const { md5: etag, checksum } = await body.finish();
+    const part = { size, etag, checksum: encode(partChecksum, checksum), stripes };
+    await putPart(call, place, { upload: upload.id, number, part });
+    return { status: 200, headers: { etag: quoted(etag), ...checksumHeaders(checksum) } };
+  });
 }
 
 async function putPart(
-  { key }: Call,
-  { bucket, id }: FoundUpload,
-  number: number,
-  part: UploadedPart["part"],
+  call: Call,
+  { gateway, key, reserve }: StoredPlace,
+  input: StoredPart & { readonly upload: string },
 ): Promise<number> {
-  const input = { upload: id, number, part };
-  const { modifiedMs } = await bucket.index
-    .atKey(indexClass.putPart, key, input)
-    .catch((error: unknown) => {
-      throw uploadRefusal(error, key);
-    });
+  await reserve(input.part.size);
+  const { modifiedMs } = await call.commit((bucket) =>
+    gateway.buckets.mutate(bucket, indexClass.putPart, key, input),
+  );
   return modifiedMs;
 }
 
@@ -174,14 +167,15 @@ export async function uploadPartCopy(call: Call): Promise<Answer> {
   const md5 = startHash("MD5");
   bytes.alsoHash(md5);
   bytes.compute(upload.about.checksum?.algorithm);
-  const place = { gateway, bucket: upload.bucket, key };
-  const storing = storeStripes(place, bytes, { size: range.length });
-  const { id: stripes, size } = await gateway.readers.during(storing);
-  const [etag, checksum] = [md5.digest().toString("hex"), bytes.checksum()];
-  const stored = encode(partChecksum, checksum);
-  const modifiedMs = await putPart(call, upload, number, { size, etag, checksum: stored, stripes });
-  const copied = { etag, modifiedMs, checksum };
-  return document(copiedXml("CopyPartResult", copied), sourceVersion(source));
+  return await withQuota({ gateway, bucket: upload.bucket, key }, 0, async (place) => {
+    const storing = storeStripes(place, bytes, { size: range.length });
+    const { id: stripes, size } = await gateway.readers.during(storing);
+    const [etag, checksum] = [md5.digest().toString("hex"), bytes.checksum()];
+    const part = { size, etag, checksum: encode(partChecksum, checksum), stripes };
+    const modifiedMs = await putPart(call, place, { upload: upload.id, number, part });
+    const copied = { etag, modifiedMs, checksum };
+    return document(copiedXml("CopyPartResult", copied), sourceVersion(source));
+  });
 }
 
 export async function listParts(call: Call): Promise<Answer> {
@@ -250,12 +244,11 @@ function positionAfter(cursor: UploadCursor | undefined) {
 }
 
 export async function abortMultipartUpload(call: Call): Promise<Answer> {
-  const { bucket, id } = await findUpload(call);
-  await bucket.index
-    .atKey(indexClass.abortUpload, call.key, { upload: id })
-    .catch((error: unknown) => {
-      throw uploadRefusal(error, call.key);
-    });
+  const { gateway, key } = call;
+  const { id: upload } = await findUpload(call);
+  await call.commit((bucket) =>
+    gateway.buckets.mutate(bucket, indexClass.abortUpload, key, { upload }),
+  );
   return NOTHING;
 }
 
@@ -289,17 +282,21 @@ export async function completeMultipartUpload(call: Call): Promise<Answer> {
     etag,
   });
   const condition = asIndexCondition(readWriteCondition(call.options.request));
-  const made = await bucket.index
-    .atKey(indexClass.completeUpload, call.key, {
-      upload: id,
-      parts: parts.map(({ number, part }) => ({ number, stripes: part.stripes })),
-      shown,
-      details,
-      condition,
-    })
-    .catch((error: unknown) => {
-      throw uploadRefusal(error, call.key);
-    });
+  const input = {
+    upload: id,
+    parts: parts.map(({ number, part }) => ({ number, stripes: part.stripes })),
+    shown,
+    details,
+    condition,
+  };
+  const { gateway, key } = call;
+  const made = await withQuota({ gateway, bucket, key }, 1, async ({ reserve }) => {
+    // The parts already count towards the byte quota.
+    await reserve(0);
+    return await call.commit((current) =>
+      gateway.buckets.mutate(current, indexClass.completeUpload, key, input),
+    );
+  });
   if (made.isLarge) splitSoon(call.gateway, bucket, call.key);
   return completed(call, bucket, { etag, checksum }, made.version);
 }
@@ -350,11 +347,7 @@ async function allParts(call: Call, { bucket, id }: FoundUpload): Promise<readon
   for (;;) {
     const after = stored.at(-1)?.number ?? 0;
     const input = { upload: id, after, limit: 1_000 };
-    const page = await bucket.index
-      .atKey(indexClass.listParts, call.key, input)
-      .catch((error: unknown) => {
-        throw uploadRefusal(error, call.key);
-      });
+    const page = await bucket.index.atKey(indexClass.listParts, call.key, input);
     stored.push(...page.parts.map(({ number, uploaded: { part } }) => ({ number, part })));
     if (page.isComplete) return stored;
   }

@@ -4,12 +4,11 @@ import { encode } from "../../cluster/wire/codec.ts";
 import { aclXml } from "../access/acl-xml.ts";
 import { effectiveAcl } from "../access/authorize.ts";
 import { changedAcl } from "../access/requested-acl.ts";
-import { OBJECT_TAGS_MAX, readTagging, type Tags, taggingXml } from "../s3/tagging.ts";
-import { isRefused } from "../store/operation.ts";
+import { OBJECT_TAGS_MAX, readTagging, taggingXml, tagMap } from "../s3/tagging.ts";
 import { type Answer, document } from "./answer.ts";
 import { factsOf, storedAcl, storedTags } from "./bucket-facts.ts";
 import type { Call } from "./call.ts";
-import { type FoundObject, findObject, missing, versionHeader } from "./found-object.ts";
+import { type FoundObject, findObject, versionHeader } from "./found-object.ts";
 
 async function found(call: Call): Promise<FoundObject> {
   const { key, versionId, action } = call;
@@ -23,15 +22,16 @@ export async function getObjectAcl(call: Call): Promise<Answer> {
 }
 
 export async function putObjectAcl(call: Call): Promise<Answer> {
-  const object = await found(call);
-  const acl = changedAcl({
+  await found(call);
+  const request = {
     headers: call.headers,
     accounts: call.gateway.users,
-    bucket: factsOf(object.bucket),
-    current: object.acl,
     body: await call.document(),
-  });
-  return { status: 200, headers: await amend(object, { acl: encode(storedAcl, acl) }) };
+  };
+  const headers = await amend(call, ({ bucket, acl }) => ({
+    acl: encode(storedAcl, changedAcl({ bucket: factsOf(bucket), current: acl, ...request })),
+  }));
+  return { status: 200, headers };
 }
 
 export async function getObjectTagging(call: Call): Promise<Answer> {
@@ -40,38 +40,35 @@ export async function getObjectTagging(call: Call): Promise<Answer> {
 }
 
 export async function putObjectTagging(call: Call): Promise<Answer> {
-  const object = await found(call);
+  await found(call);
   const tags = readTagging(await call.document(), OBJECT_TAGS_MAX);
-  // A policy may allow some tags only.
-  const asked = new Map(tags.map(({ key, value }) => [key, value]));
-  const existing = new Map(object.tags.map(({ key, value }) => [key, value]));
-  call.authorize(object.bucket, call.action, {
-    objectAcl: object.acl,
-    objectTags: () => existing,
-    tags: asked,
+  const headers = await amend(call, (object) => {
+    // A policy may allow some tags only.
+    call.authorize(object.bucket, call.action, {
+      objectAcl: object.acl,
+      objectTags: () => tagMap(object.tags),
+      tags: tagMap(tags),
+    });
+    return { tags: encode(storedTags, tags) };
   });
-  return { status: 200, headers: await setTags(object, tags) };
+  return { status: 200, headers };
 }
 
 export async function deleteObjectTagging(call: Call): Promise<Answer> {
-  return { status: 204, headers: await setTags(await found(call), []) };
+  return { status: 204, headers: await amend(call, () => ({ tags: encode(storedTags, []) })) };
 }
 
-function setTags(object: FoundObject, tags: Tags) {
-  return amend(object, { tags: encode(storedTags, tags) });
-}
-
-/** Of the version that was found, whatever is current by now. */
-async function amend(
-  object: FoundObject,
-  changes: { readonly acl?: Uint8Array; readonly tags?: Uint8Array },
+/** Authorizes against a version's ACL and tags, and commits only if all three are unchanged. */
+function amend(
+  call: Call,
+  getChanges: (object: FoundObject) => { readonly acl?: Uint8Array; readonly tags?: Uint8Array },
 ) {
-  const { bucket, key, version } = object;
-  const { isNull, sequence } = version;
-  const which = isNull ? ({ type: "null" } as const) : ({ type: "sequence", sequence } as const);
-  await bucket.index.atKey(indexClass.amend, key, { which, ...changes }).catch((error: unknown) => {
-    // Somebody has removed it since.
-    throw isRefused(error, "NO_VERSION") ? missing(object) : error;
+  const { key, versionId, action, gateway } = call;
+  return call.commit(async (bucket) => {
+    const object = await findObject(call, { bucket, key, versionId }, action);
+    const { version, details } = object;
+    const input = { sequence: version.sequence, expected: details, ...getChanges(object) };
+    await gateway.buckets.mutate(bucket, indexClass.amend, key, input);
+    return versionHeader(bucket, version);
   });
-  return versionHeader(bucket, version);
 }

@@ -9,14 +9,14 @@ import { postedXml } from "../s3/multipart.ts";
 import { asHeaderValue } from "../s3/object-headers.ts";
 import { checkKey } from "../s3/object-key.ts";
 import { S3Error } from "../s3/s3-error.ts";
-import { OBJECT_TAGS_MAX, readTagging } from "../s3/tagging.ts";
+import { OBJECT_TAGS_MAX, readTagging, tagMap } from "../s3/tagging.ts";
 import { refuseUnsupportedHeaders } from "../s3/unsupported-header.ts";
 import { encodeUri } from "../s3/uri.ts";
 import type { Answer, Headers } from "./answer.ts";
 import { document } from "./answer.ts";
 import { Call } from "./call.ts";
 import { madeVersionHeader } from "./found-object.ts";
-import { commit, UPLOAD_BYTES_MAX, wantedObject } from "./put-object.ts";
+import { UPLOAD_BYTES_MAX, wantedObject, writeObject } from "./put-object.ts";
 import { storeBody } from "./stored-body.ts";
 
 /** Where a field's value has it, the name of the file stands. */
@@ -32,15 +32,15 @@ export async function postObject(arrived: Call): Promise<Answer> {
   const identity = gateway.authenticator.authenticateForm({
     fields,
     bucket: options.route.bucket ?? "",
-    nowMs: options.nowMs,
+    // The client controls how long the fields take to arrive; the policy may have expired since.
+    nowMs: gateway.clock.wallMs(),
   });
   const call = asCall(arrived, identity, { fields, key });
   refuseUnsupportedHeaders(call.options.request);
   const tagging = fields.get("tagging");
   const tags = tagging === undefined ? [] : readTagging(tagging, OBJECT_TAGS_MAX);
-  const asked = new Map(tags.map((tag) => [tag.key, tag.value]));
-  const bucket = await call.allowedBucket({ tags: asked });
-  const wanted = wantedObject(call, bucket);
+  const bucket = await call.allowedBucket({ tags: tagMap(tags) });
+  const wanted = wantedObject(call, bucket, tags);
   const { sizes } = identity;
   const body = new UploadBody(form.file, {
     form: UNSIGNED,
@@ -49,25 +49,17 @@ export async function postObject(arrived: Call): Promise<Answer> {
     sizeMax: Math.min(sizes.max, UPLOAD_BYTES_MAX),
     clock: gateway.clock,
   });
-  const data = await storeBody({ gateway, bucket, key }, body, undefined);
-  const { size, md5: etag, checksum } = await body.finish();
-  checkFileSize(size, sizes);
-  const about = { headers: wanted.headers, checksum };
-  const made = await commit(
-    { gateway, bucket, key },
-    {
-      ...wanted,
-      tags,
-      about,
-      size,
-      etag,
-      data,
-      condition: undefined,
-    },
-  );
+  const { made, version } = await writeObject(call, bucket, async (place) => {
+    const data = await storeBody(place, body, undefined);
+    const { size, md5: etag, checksum } = await body.finish();
+    checkFileSize(size, sizes);
+    const about = { headers: wanted.headers, checksum };
+    return { about, size, etag, data, condition: undefined, ...wanted };
+  });
+  const { etag, about } = version;
   const headers = {
     etag: quoted(etag),
-    ...checksumHeaders(checksum),
+    ...checksumHeaders(about.checksum),
     ...madeVersionHeader(made.version),
   };
   return posted(call, fields, { bucket: bucket.name, key, etag }, headers);
@@ -102,7 +94,7 @@ function asCall(
     ...options,
     request: { ...options.request, headers: { ...headers, ...own } },
     route: { ...options.route, key },
-    identity: { scheme, via, signedMs, body: UNSIGNED },
+    identity: { accessKey, scheme, via, signedMs, body: UNSIGNED },
     user,
   });
 }

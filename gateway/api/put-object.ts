@@ -11,7 +11,7 @@ import { announcedDigests, checksumHeaders } from "../body/checksum-headers.ts";
 import { UploadBody, uploadLength } from "../body/upload-body.ts";
 import { quoted } from "../s3/etag.ts";
 import { keptHeaders, readStorageClass } from "../s3/object-headers.ts";
-import { readTaggingHeader, type Tags } from "../s3/tagging.ts";
+import { readTaggingHeader, type Tags, tagMap } from "../s3/tagging.ts";
 import { refuseUnsupportedHeaders } from "../s3/unsupported-header.ts";
 import { readWriteCondition, type WriteCondition } from "../s3/write-condition.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -21,8 +21,7 @@ import type { Call } from "./call.ts";
 import { madeVersionHeader } from "./found-object.ts";
 import type { Gateway } from "./gateway.ts";
 import { type ObjectAbout, objectAbout } from "./object-about.ts";
-import { type StoredPlace, storeBody } from "./stored-body.ts";
-import { writeRefusal } from "./write-refusal.ts";
+import { type StoredPlace, storeBody, withQuota } from "./stored-body.ts";
 
 /** Of one PutObject or part. */
 export const UPLOAD_BYTES_MAX = 5 * 2 ** 30;
@@ -42,18 +41,18 @@ export async function putObject(call: Call): Promise<Answer> {
     sizeMax: UPLOAD_BYTES_MAX,
     clock: gateway.clock,
   });
-  const data = await storeBody({ gateway, bucket, key }, body, length);
-  const { size, md5: etag, checksum } = await body.finish();
-  const about = { headers: wanted.headers, checksum };
-  const made = await commit(
-    { gateway, bucket, key },
-    { about, size, etag, data, condition, ...wanted },
-  );
+  const { made, version } = await writeObject(call, bucket, async (place) => {
+    const data = await storeBody(place, body, length);
+    const { size, md5: etag, checksum } = await body.finish();
+    const about = { headers: wanted.headers, checksum };
+    return { about, size, etag, data, condition, ...wanted };
+  });
+  const { size, etag, about } = version;
   return {
     status: 200,
     headers: {
       etag: quoted(etag),
-      ...checksumHeaders(checksum),
+      ...checksumHeaders(about.checksum),
       ...madeVersionHeader(made.version),
       ...expirationOf(bucket, { key, size, tags: wanted.tags, modifiedMs: made.modifiedMs }),
     },
@@ -68,16 +67,29 @@ export interface WantedObject {
 }
 
 /** What the headers of a PutObject, a copy or an upload in parts say that the object shall have. */
-export function wantedObject({ headers, gateway, options }: Call, bucket: Bucket): WantedObject {
+export function wantedObject(
+  call: Call,
+  bucket: Bucket,
+  tags = readTaggingHeader(call.headers["x-amz-tagging"]),
+): WantedObject {
+  const { headers, gateway, options } = call;
+  const acl = newObjectAcl({
+    headers,
+    accounts: gateway.users,
+    bucket: factsOf(bucket),
+    writerId: options.user?.id,
+  });
+  // Many clients send "private" or "bucket-owner-full-control" with every upload.
+  const isShared = acl.grants.some(
+    ({ grantee }) =>
+      grantee.type !== "user" || (grantee.id !== acl.owner && grantee.id !== bucket.owner),
+  );
+  if (isShared) call.checkNotDenied(bucket, "s3:PutObjectAcl", { tags: tagMap(tags) });
+  if (tags.length > 0) call.checkNotDenied(bucket, "s3:PutObjectTagging", { tags: tagMap(tags) });
   return {
     headers: new Map(Object.entries(keptHeaders(headers))),
-    acl: newObjectAcl({
-      headers,
-      accounts: gateway.users,
-      bucket: factsOf(bucket),
-      writerId: options.user?.id,
-    }),
-    tags: readTaggingHeader(headers["x-amz-tagging"]),
+    acl,
+    tags,
     storageClass: readStorageClass(headers),
   };
 }
@@ -90,15 +102,27 @@ export interface NewVersion extends Pick<WantedObject, "acl" | "tags" | "storage
   readonly condition: WriteCondition | undefined;
 }
 
-/** Makes it the current version. */
-export async function commit({ gateway, bucket, key }: StoredPlace, version: NewVersion) {
-  const { data, condition } = version;
-  const input = { data, condition: asIndexCondition(condition), ...storedVersion(version) };
-  const made = await bucket.index.atKey(indexClass.put, key, input).catch((error: unknown) => {
-    throw writeRefusal(error, key);
+/** Reserves quota, lets `store` write the data, and commits the result as the current version. */
+export function writeObject(
+  call: Call,
+  bucket: Bucket,
+  store: (place: StoredPlace) => Promise<NewVersion>,
+) {
+  const { gateway, key } = call;
+  return withQuota({ gateway, bucket, key }, 1, async (place) => {
+    const version = await store(place);
+    const { data, condition, size, tags } = version;
+    await place.reserve(size);
+    const made = await call.commit((current) => {
+      // The ACL depends on the bucket's policy, ownership controls and public access block.
+      const checked =
+        current === bucket ? version : { ...version, acl: wantedObject(call, current, tags).acl };
+      const input = { data, condition: asIndexCondition(condition), ...storedVersion(checked) };
+      return gateway.buckets.mutate(current, indexClass.put, key, input);
+    });
+    if (made.isLarge) splitSoon(gateway, bucket, key);
+    return { made, version };
   });
-  if (made.isLarge) splitSoon(gateway, bucket, key);
-  return made;
 }
 
 /** Nobody waits for it, and a split that fails is tried again with the next write. */

@@ -10,7 +10,7 @@ import {
   stripeCount,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { Bucket } from "../store/buckets.ts";
-import type { StoredAs } from "../store/quotas.ts";
+import type { ReserveQuota } from "../store/quotas.ts";
 import { writeStripe } from "../store/stripes.ts";
 import type { Gateway } from "./gateway.ts";
 
@@ -28,6 +28,20 @@ export interface StoredPlace {
   readonly gateway: Gateway;
   readonly bucket: Bucket;
   readonly key: string;
+  readonly reserve: ReserveQuota;
+}
+
+/** Runs a write that adds `objects` objects, charged to the quota of the bucket's owner. */
+export function withQuota<T>(
+  { gateway, bucket, key }: Omit<StoredPlace, "reserve">,
+  objects: number,
+  write: (place: StoredPlace) => Promise<T>,
+): Promise<T> {
+  return gateway.quotas.withReservation(
+    () => gateway.users.byId(bucket.owner),
+    objects,
+    (reserve) => write({ gateway, bucket, key, reserve }),
+  );
 }
 
 interface Striped {
@@ -41,10 +55,9 @@ export async function storeBody(
   source: ByteSource,
   size: number | undefined,
 ): Promise<ObjectData> {
-  await checkQuota(place, size, "object");
+  await place.reserve(size ?? 0);
   const first = await source.next(INLINE_BYTES_MAX + 1);
   if (sizeOf(first) <= INLINE_BYTES_MAX) {
-    if (size === undefined) await checkQuota(place, sizeOf(first), "rest");
     return { type: "inline", bytes: concatBytes(...first) };
   }
   const { id, size: stored } = await storeStripes(place, source, { first, size });
@@ -62,15 +75,12 @@ export async function storeStripes(
   source: ByteSource,
   begun: Begun,
 ): Promise<Striped> {
-  if (begun.first === undefined) await checkQuota(place, begun.size, "part");
-  const striped = await place.gateway.uploads.during(() => writeStripes(place, source, begun));
-  // What is refused now is deleted as if this gateway had died: nobody refers to it.
-  if (begun.size === undefined) await checkQuota(place, striped.size, "rest");
-  return striped;
+  if (begun.first === undefined) await place.reserve(begun.size ?? 0);
+  return await place.gateway.uploads.during(() => writeStripes(place, source, begun));
 }
 
 async function writeStripes(
-  { gateway, bucket, key }: StoredPlace,
+  { gateway, bucket, key, reserve }: StoredPlace,
   source: ByteSource,
   { first = [], size }: Begun,
 ): Promise<Striped> {
@@ -99,16 +109,11 @@ async function writeStripes(
       saidMs = clock.nowMs();
     }
     stored += sizeOf(data);
+    if (size === undefined) await reserve(stored);
     writing = writeStripe(stripes, { id, index, offset }, data);
     // It is awaited in the next round; until then its failure is nobody's.
     writing.catch(() => {});
   }
-}
-
-/** Of the bucket's owner, whoever writes. A body whose size nobody knows is checked again when it is there. */
-async function checkQuota({ gateway, bucket }: StoredPlace, size = 0, as: StoredAs): Promise<void> {
-  const owner = gateway.users.byId(bucket.owner);
-  if (owner !== undefined) await gateway.quotas.check(owner, size, as);
 }
 
 function sizeOf(pieces: readonly Uint8Array[]): number {

@@ -9,6 +9,10 @@ export function writeRefusal(error: unknown, key: string): unknown {
   if (isRefused(error, "PRECONDITION")) {
     return new S3Error("PreconditionFailed", undefined, { cause: error });
   }
+  if (isRefused(error, "NO_UPLOAD")) {
+    return new S3Error("NoSuchUpload", undefined, { cause: error });
+  }
+  if (isRefused(error, "NO_PART")) return new S3Error("InvalidPart", undefined, { cause: error });
   if (isRefused(error, "CLOSING", "GONE"))
     return new S3Error("NoSuchBucket", undefined, { cause: error });
   // It stood still for so long that its stripes were taken for left behind.

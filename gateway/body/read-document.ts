@@ -8,6 +8,9 @@ import { S3Error } from "../s3/s3-error.ts";
 import { announcedDigests } from "./checksum-headers.ts";
 import { UploadBody } from "./upload-body.ts";
 
+/** Time limit for a whole document. The stall timeout alone lets a client trickle it for days. */
+export const DOCUMENT_TIMEOUT_MS = 60_000;
+
 export interface DocumentOptions {
   readonly headers: HttpRequest["headers"];
   readonly form: BodyForm;
@@ -27,7 +30,8 @@ export async function readDocument(
     sizeMax: Number.POSITIVE_INFINITY,
     clock,
   });
-  const pieces = await body.next(sizeMax + 1);
+  const timer = clock.after(DOCUMENT_TIMEOUT_MS, () => body.abandon(new S3Error("RequestTimeout")));
+  const pieces = await body.next(sizeMax + 1).finally(() => timer.cancel());
   const document = concatBytes(...pieces);
   if (document.byteLength > sizeMax) {
     body.abandon();

@@ -75,8 +75,8 @@ export class UploadBody {
   }
 
   /** For a caller that does not want the rest. The source is left paused, and whoever answers the request drains or closes it. */
-  abandon(): void {
-    if (this.#state === "open") this.#fail(new Error("The body was abandoned."));
+  abandon(reason = new Error("The body was abandoned.")): void {
+    if (this.#state === "open") this.#fail(reason);
   }
 
   async #gathered(size: number): Promise<void> {

@@ -1,181 +1,241 @@
-/** Goes through all buckets that have lifecycle rules, and does what they say. */
+/**
+ * Applies the lifecycle rules of every bucket.
+ *
+ * Clients change objects and rules during a run, so each deletion names the facts it depends on,
+ * including the generation of the rules, and the index shard verifies them (invariant G6).
+ */
+import { compareBytes } from "../../cluster/base/bytes.ts";
 import {
   indexClass,
-  type WhichVersion,
+  type VersionRole,
 } from "../../cluster/client/class/bucket-index/index-class.ts";
-import {
-  type IndexPosition,
-  positionOfPrefix,
-} from "../../cluster/client/class/bucket-index/index-keys.ts";
-import type { IndexedVersion } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { decode, type TypeOf } from "../../cluster/wire/codec.ts";
-import { setting, storedLifecycle, storedTags } from "../api/bucket-facts.ts";
+import type { IndexPosition } from "../../cluster/client/class/bucket-index/index-keys.ts";
+import type {
+  IndexedVersion,
+  ShardHeader,
+} from "../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
+import { decode } from "../../cluster/wire/codec.ts";
+import { lifecycleOf, storedTags } from "../api/bucket-facts.ts";
 import type { Gateway } from "../api/gateway.ts";
 import type { LifecycleRule } from "../s3/lifecycle.ts";
-import {
-  isUploadExpired,
-  type LifecycleClock,
-  type LifecycleVersion,
-  lifecycleAction,
-} from "../s3/lifecycle-action.ts";
+import { isUploadExpired, type LifecycleClock, lifecycleAction } from "../s3/lifecycle-action.ts";
 import { S3Error } from "../s3/s3-error.ts";
-import type { Tags } from "../s3/tagging.ts";
 import { allBuckets, type BucketListing } from "../store/all-buckets.ts";
+import type { BucketName } from "../store/bucket-record.ts";
 import type { Bucket } from "../store/buckets.ts";
+import { retryOnConflict } from "../store/conflict.ts";
+import type { JobAlerts } from "../store/job-alerts.ts";
+import type { PageQuery, ShardPage } from "../store/listing.ts";
 import { isRefused } from "../store/operation.ts";
 
 const PAGE = 1_000;
+const SKEW_CHECK_INTERVAL_MS = 10_000;
 
 export interface LifecycleOptions extends BucketListing {
   readonly gateway: Gateway;
+  readonly alerts: JobAlerts;
+  /**
+   * Whether the cluster reports clock skew. The shard's own comparison with the gateway's clock is
+   * not enough, because both may run on the same host.
+   */
+  readonly hasClockSkew: () => Promise<boolean>;
 }
 
-export async function runLifecycle(options: LifecycleOptions, signal: AbortSignal): Promise<void> {
-  const { gateway } = options;
-  for await (const name of allBuckets(options)) {
-    if (signal.aborted) return;
-    const bucket = await gateway.buckets.get(name).catch((error: unknown) => {
-      if (error instanceof S3Error && error.code === "NoSuchBucket") return undefined;
-      throw error;
-    });
-    if (bucket === undefined) continue;
-    const rules = setting(bucket, "lifecycle", storedLifecycle);
-    if (rules !== undefined) await ignoring(new BucketRun(gateway, bucket, rules).run(signal));
-  }
-}
-
-interface SeenVersion {
+interface ScannedVersion {
   readonly key: string;
   readonly version: IndexedVersion;
   readonly isCurrent: boolean;
 }
 
-class BucketRun {
-  readonly #bucket: Bucket;
-  readonly #rules: readonly LifecycleRule[];
-  readonly #clock: LifecycleClock;
+/** The versions of the same key that surround a scanned version. */
+interface Neighbors {
+  /** The next newer version that this run has not removed. */
+  readonly successor: IndexedVersion | undefined;
+  /** Number of newer noncurrent versions that this run has not removed. */
+  readonly newerCount: number;
+  readonly isOldest: boolean;
+}
 
-  constructor({ clock, dayMs }: Gateway, bucket: Bucket, rules: readonly LifecycleRule[]) {
-    this.#bucket = bucket;
-    this.#rules = rules;
-    this.#clock = { nowMs: clock.wallMs(), dayMs };
+export async function runLifecycle(options: LifecycleOptions, signal: AbortSignal): Promise<void> {
+  await new LifecycleRun(options, signal).run();
+}
+
+class LifecycleRun {
+  readonly #options: LifecycleOptions;
+  readonly #signal: AbortSignal;
+  #nextSkewCheckMs = Number.NEGATIVE_INFINITY;
+  #isPaused = false;
+
+  constructor(options: LifecycleOptions, signal: AbortSignal) {
+    this.#options = options;
+    this.#signal = signal;
   }
 
-  async run(signal: AbortSignal): Promise<void> {
-    let seen: SeenVersion | undefined;
-    let place: LifecycleVersion["noncurrent"];
-    for await (const next of this.#versions()) {
-      if (signal.aborted) return;
-      if (seen !== undefined) await this.#judge(seen, place, next.isCurrent);
-      place =
-        next.isCurrent || seen === undefined
-          ? undefined
-          : { sinceMs: seen.version.modifiedMs, newerCount: place ? place.newerCount + 1 : 0 };
-      seen = next;
+  async run(): Promise<void> {
+    for await (const name of allBuckets(this.#options)) {
+      if (this.#isStopped) return;
+      await this.#isolate(`bucket ${name.name}`, () => this.#processBucket(name));
     }
-    if (seen !== undefined) await this.#judge(seen, place, true);
-    await this.#abortUploads();
   }
 
-  /** `isLast`: the key has no older one. */
-  async #judge(
-    { key, version, isCurrent }: SeenVersion,
-    noncurrent: LifecycleVersion["noncurrent"],
-    isLast: boolean,
-  ): Promise<void> {
+  get #isStopped(): boolean {
+    return this.#signal.aborted || this.#isPaused;
+  }
+
+  #isolate(subject: string, work: () => Promise<void>): Promise<void> {
+    return this.#options.alerts.isolate("LIFECYCLE_FAILED", subject, () =>
+      work().catch(ignoreDeletedBucket),
+    );
+  }
+
+  async #processBucket(name: BucketName): Promise<void> {
+    const bucket = await this.#options.gateway.buckets.get(name);
+    const rules = lifecycleOf(bucket);
+    if (rules.length === 0) return;
+    const abortsUploads = rules.some(({ abortDays }) => abortDays !== undefined);
+    for await (const { object, header } of bucket.index.shards()) {
+      if (this.#isStopped) return;
+      await this.#isolate(`bucket ${name.name}, shard ${object}`, async () => {
+        await this.#expireVersions(bucket, header);
+        if (abortsUploads) await this.#expireUploads(bucket, header);
+      });
+    }
+  }
+
+  async #expireVersions(bucket: Bucket, shard: ShardHeader): Promise<void> {
+    let successor: IndexedVersion | undefined;
+    let newerCount = 0;
+    const visit = async (scanned: ScannedVersion, isOldest: boolean): Promise<void> => {
+      const neighbors = { successor, newerCount, isOldest };
+      const isExpired = await this.#withCurrentRules(bucket, (current) =>
+        this.#expireVersion(current, scanned, neighbors),
+      );
+      if (isOldest) [successor, newerCount] = [undefined, 0];
+      else if (scanned.isCurrent) [successor, newerCount] = [scanned.version, 0];
+      else if (!isExpired) [successor, newerCount] = [scanned.version, newerCount + 1];
+    };
+    let previous: ScannedVersion | undefined;
+    for await (const item of scan(bucket, shard, indexClass.listVersions)) {
+      if (this.#isStopped) return;
+      if (item.type !== "version") continue;
+      if (previous !== undefined) await visit(previous, item.key !== previous.key);
+      previous = item;
+    }
+    if (previous !== undefined) await visit(previous, true);
+  }
+
+  /** Returns whether the version was expired. */
+  async #expireVersion(
+    bucket: Bucket,
+    scanned: ScannedVersion,
+    neighbors: Neighbors,
+  ): Promise<boolean> {
+    const { key, version, isCurrent } = scanned;
     const { isDeleteMarker, modifiedMs, shown, sequence } = version;
-    const about = {
+    const { successor, newerCount, isOldest } = neighbors;
+    const rules = lifecycleOf(bucket).filter(({ filter }) => key.startsWith(filter.prefix ?? ""));
+    const role = roleOf(scanned, neighbors, rules);
+    if (role === undefined) return false;
+    const needsTags = !isDeleteMarker && rules.some(({ filter }) => filter.tags.length > 0);
+    const tags = needsTags ? await readTags(bucket, scanned) : undefined;
+    const facts = {
       key,
       size: shown.size,
       modifiedMs,
       isDeleteMarker,
-      isOnly: isCurrent && isLast,
+      isOnly: isCurrent && isOldest,
+      tags: tags === undefined ? [] : decode(storedTags, tags),
+      ...(!isCurrent && successor && { noncurrent: { sinceMs: successor.modifiedMs, newerCount } }),
     };
-    const facts = {
-      ...about,
-      tags: await this.#tagsOf(key, version),
-      ...(noncurrent && { noncurrent }),
-    };
-    const action = lifecycleAction(this.#rules, facts, this.#clock);
-    if (action === undefined) return;
-    const ofVersion: WhichVersion = version.isNull
-      ? { type: "null" }
-      : { type: "sequence", sequence };
-    const which: WhichVersion = action === "delete" ? { type: "current" } : ofVersion;
-    // Only what was judged: a client may have written anew since (G6).
-    const condition = isDeleteMarker
-      ? { modifiedMs }
-      : { ifMatch: { etags: [shown.etag] }, modifiedMs };
-    const { index, owner } = this.#bucket;
-    await ignoring(index.atKey(indexClass.remove, key, { which, condition, owner }));
+    const isDue = await this.#isDue((clock) => lifecycleAction(rules, facts, clock) !== undefined);
+    if (!isDue) return false;
+    const input = { sequence, role, tags, owner: bucket.owner };
+    await this.#options.gateway.buckets.mutate(bucket, indexClass.expireVersion, key, input);
+    return true;
   }
 
-  /** Asked for only where a rule wants to know. */
-  async #tagsOf(key: string, { isNull, isDeleteMarker, sequence }: IndexedVersion): Promise<Tags> {
-    const matters = this.#rules.some(
-      ({ filter }) => filter.tags.length > 0 && key.startsWith(filter.prefix ?? ""),
-    );
-    if (!matters || isDeleteMarker) return [];
-    const which: WhichVersion = isNull ? { type: "null" } : { type: "sequence", sequence };
-    const found = await ignoring(this.#bucket.index.atKey(indexClass.get, key, { which }));
-    return found?.stored === undefined ? [] : decode(storedTags, found.stored.details.tags);
-  }
-
-  async *#versions(): AsyncGenerator<SeenVersion> {
-    const { id: bucket, index } = this.#bucket;
-    const asked = { bucket, prefix: "", delimiter: "", limit: PAGE };
-    let from: IndexPosition | undefined = positionOfPrefix("");
-    while (from !== undefined) {
-      const page: PageOf<"listVersions"> = await index.at(indexClass.listVersions, from, {
-        ...asked,
-        from,
+  async #expireUploads(bucket: Bucket, shard: ShardHeader): Promise<void> {
+    const { buckets } = this.#options.gateway;
+    for await (const item of scan(bucket, shard, indexClass.listUploads)) {
+      if (this.#isStopped) return;
+      if (item.type !== "upload") continue;
+      const { key, upload, started } = item;
+      const facts = { key, initiatedMs: started.createdMs };
+      await this.#withCurrentRules(bucket, async (current) => {
+        const rules = lifecycleOf(current);
+        if (!(await this.#isDue((clock) => isUploadExpired(rules, facts, clock)))) return;
+        await buckets.mutate(current, indexClass.expireUpload, key, { upload });
       });
-      for (const item of page.items) if (item.type === "version") yield item;
-      from = page.end ?? page.to;
     }
   }
 
-  async #abortUploads(): Promise<void> {
-    if (this.#rules.every(({ abortDays }) => abortDays === undefined)) return;
-    const { id: bucket, index } = this.#bucket;
-    const asked = { bucket, prefix: "", delimiter: "", limit: PAGE };
-    let from: IndexPosition | undefined = positionOfPrefix("");
-    while (from !== undefined) {
-      const page: PageOf<"listUploads"> = await index.at(indexClass.listUploads, from, {
-        ...asked,
-        from,
-      });
-      for (const item of page.items) {
-        if (item.type !== "upload") continue;
-        const { key, upload, started } = item;
-        const about = { key, initiatedMs: started.createdMs };
-        if (!isUploadExpired(this.#rules, about, this.#clock)) continue;
-        await ignoring(index.atKey(indexClass.abortUpload, key, { upload }));
-      }
-      from = page.end ?? page.to;
+  /** Returns undefined if a client changed the target first. The next run evaluates it again. */
+  async #withCurrentRules<T>(
+    bucket: Bucket,
+    expire: (current: Bucket) => Promise<T>,
+  ): Promise<T | undefined> {
+    const { buckets } = this.#options.gateway;
+    try {
+      return await retryOnConflict(async () => await expire(await buckets.refresh(bucket)));
+    } catch (error) {
+      if (!isRefused(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD")) throw error;
+      return undefined;
     }
+  }
+
+  /** Evaluates a rule at the current time. Nothing is due while the cluster reports clock skew. */
+  async #isDue(evaluate: (clock: LifecycleClock) => boolean): Promise<boolean> {
+    const { gateway, hasClockSkew, alerts } = this.#options;
+    const { clock, dayMs } = gateway;
+    if (this.#isPaused || !evaluate({ nowMs: clock.wallMs(), dayMs })) return false;
+    if (clock.nowMs() < this.#nextSkewCheckMs) return true;
+    this.#isPaused = await hasClockSkew();
+    if (this.#isPaused) alerts.raise("LIFECYCLE_FAILED", "paused until CLOCK_SKEW is resolved");
+    this.#nextSkewCheckMs = clock.nowMs() + SKEW_CHECK_INTERVAL_MS;
+    // The clock may have been corrected during the check.
+    return await this.#isDue(evaluate);
   }
 }
 
-type PageOf<Method extends "listVersions" | "listUploads"> = TypeOf<
-  (typeof indexClass)[Method]["output"]
->;
+/** Undefined for a noncurrent version whose successor the scan did not see. */
+function roleOf(
+  { version, isCurrent }: ScannedVersion,
+  { successor, newerCount }: Neighbors,
+  rules: readonly LifecycleRule[],
+): VersionRole | undefined {
+  if (isCurrent) return { type: version.isDeleteMarker ? "loneMarker" : "current" };
+  if (successor === undefined) return undefined;
+  // The shard does not need to count more versions than any rule retains.
+  const retained = Math.max(0, ...rules.map(({ noncurrentKept = 0 }) => noncurrentKept));
+  return {
+    type: "noncurrent",
+    successor: successor.sequence,
+    newerCount: Math.min(newerCount, retained),
+  };
+}
 
-/** Undefined if a client was faster: then nothing is left to do. */
-async function ignoring<T>(call: Promise<T>): Promise<T | undefined> {
-  try {
-    return await call;
-  } catch (error) {
-    const isLate = isRefused(
-      error,
-      "PRECONDITION",
-      "NO_KEY",
-      "NO_VERSION",
-      "NO_UPLOAD",
-      "CLOSING",
-      "GONE",
-    );
-    if (!isLate) throw error;
-    return undefined;
+async function readTags({ index }: Bucket, { key, version }: ScannedVersion) {
+  const which = { type: "sequence", sequence: version.sequence } as const;
+  return (await index.atKey(indexClass.get, key, { which })).stored?.details.tags;
+}
+
+/** Lists a shard's key range, including any part that a concurrent split moves to another shard. */
+async function* scan<Item>(
+  { id: bucket, index }: Bucket,
+  { from: start, to }: ShardHeader,
+  method: ClassMethod<PageQuery, ShardPage<Item>>,
+): AsyncGenerator<Item> {
+  let from: IndexPosition | undefined = start;
+  while (from !== undefined && (to === undefined || compareBytes(from, to) < 0)) {
+    const query: PageQuery = { bucket, from, prefix: "", delimiter: "", limit: PAGE };
+    const page: ShardPage<Item> = await index.at(method, from, query);
+    yield* page.items;
+    from = page.end ?? page.to;
   }
+}
+
+function ignoreDeletedBucket(error: unknown): void {
+  const isDeleted = error instanceof S3Error && error.code === "NoSuchBucket";
+  if (!isDeleted && !isRefused(error, "CLOSING", "GONE")) throw error;
 }

@@ -81,3 +81,7 @@ export function tagXml({ key, value }: Tag): XmlNode {
     ],
   ];
 }
+
+export function tagMap(tags: Tags): ReadonlyMap<string, string> {
+  return new Map(tags.map(({ key, value }) => [key, value]));
+}

@@ -20,7 +20,7 @@ export const bucketRecord = versioned(
     owner: str,
     createdMs: u53,
     versioning: oneOf(...VERSIONING),
-    /** How often its shards were told something: of two things the later one counts. */
+    /** Incremented by every change of the record or a setting. Shards keep the highest they saw. */
     generation: u32,
     /** Somebody is deleting it, since then. */
     closing: optional(record({ sinceMs: u53 })),

@@ -2,14 +2,20 @@
  * Buckets: made, found, changed and deleted. Each step can be the last one of a gateway that dies, so what a user has is written down
  * as unsure before it is made or deleted, and as it is behind that.
  */
+
 import { present } from "../../cluster/base/assert.ts";
-import { EMPTY_BYTES, textOf, utf8 } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, equalBytes, textOf, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import {
+  indexClass,
+  type KeyMutation,
+} from "../../cluster/client/class/bucket-index/index-class.ts";
+import { positionOfKey } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import {
   type IndexVersioning,
   NO_COUNTS,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
@@ -25,6 +31,7 @@ import {
   type OwnedBucket,
   RECORD_ATTRIBUTE,
 } from "./bucket-record.ts";
+import { ConflictError } from "./conflict.ts";
 import { markGone } from "./gone-bucket.ts";
 import {
   attributesIn,
@@ -44,6 +51,8 @@ const KNOWN_MAX = 10_000;
 const CLOSING_MS_MAX = 30_000;
 /** In place of the time when somebody began to delete it: it is being opened again, and whoever asks for it helps. */
 const GIVEN_UP = 0;
+/** No object mutation depends on these settings, so shards need not learn of a change. */
+const UNFENCED_SETTINGS: readonly BucketSetting[] = ["cors", "tags"];
 
 export interface BucketsOptions extends IndexPool {
   readonly clock: Clock;
@@ -97,6 +106,34 @@ export class Buckets {
     return await bucket;
   }
 
+  /** Like `get`, but also throws NoSuchBucket if the bucket was deleted and created again. */
+  async refresh(bucket: Bucket): Promise<Bucket> {
+    const current = await this.get(bucket);
+    if (current.id !== bucket.id) throw noSuchBucket(bucket);
+    return current;
+  }
+
+  /** Mutates a key. Throws ConflictError if the settings in `bucket` are out of date. */
+  async mutate<Input extends KeyMutation, Output>(
+    bucket: Bucket,
+    method: ClassMethod<Input, Output>,
+    key: string,
+    rest: Omit<Input, keyof KeyMutation>,
+  ): Promise<Output> {
+    const { id, generation, index } = bucket;
+    const gatewayMs = Math.floor(this.#options.clock.wallMs());
+    const input = { bucket: id, key, generation, gatewayMs, ...rest } as unknown as Input;
+    try {
+      return await index.at(method, positionOfKey(key), input);
+    } catch (error) {
+      if (!isRefused(error, "CONFLICT")) throw error;
+      this.#forget(bucket);
+      throw new ConflictError("The bucket or object was modified concurrently. Try again.", {
+        cause: error,
+      });
+    }
+  }
+
   async create({ tenant, name, owner, settings, bucketsMax }: NewBucket): Promise<void> {
     const { client, clock, pool, newId } = this.#options;
     let count = 1;
@@ -126,19 +163,26 @@ export class Buckets {
     await this.#settleOwned(owner, { tenant, name, id });
   }
 
-  /** Undefined takes the setting away. */
+  /**
+   * Replaces a setting, or removes it if `value` is undefined. Once this returns, no mutation that
+   * depends on the previous value can commit (invariant G1).
+   */
   async set(bucket: Bucket, setting: BucketSetting, value: Uint8Array | undefined): Promise<void> {
     const key = utf8(setting);
     const step: ObjectStep =
       value === undefined
         ? { type: "removeRows", keys: [key] }
         : { type: "setRows", rows: [{ key, value }] };
-    await this.#change(bucket, bucket, [step]);
+    const isSame = equalBytes(bucket.settings.get(setting) ?? EMPTY_BYTES, value ?? EMPTY_BYTES);
+    const next = nextGeneration(bucket, isSame);
+    await this.#change(bucket, next, [step]);
+    // Even an unchanged value goes to the shards: an earlier attempt may have failed halfway.
+    if (!UNFENCED_SETTINGS.includes(setting)) await this.#atShards(next, indexClass.configure);
   }
 
   /** Every shard goes by it when this returns (G1). */
   async setVersioning(bucket: Bucket, versioning: IndexVersioning): Promise<void> {
-    const next = { ...bucket, versioning, generation: bucket.generation + 1 };
+    const next = { ...nextGeneration(bucket, versioning === bucket.versioning), versioning };
     await this.#change(bucket, next);
     await this.#atShards(next, indexClass.configure);
     this.#forget(bucket);
@@ -269,7 +313,9 @@ export class Buckets {
     const result = await client.operate(at, [isSame, ...steps]);
     this.#forget(bucket);
     if (result.type === "done") return;
-    if (result.failure.code === "MISMATCH") throw new S3Error("OperationAborted");
+    if (result.failure.code === "MISMATCH") {
+      throw new ConflictError("The bucket was modified concurrently. Try again.");
+    }
     throw failed(result.failure, at);
   }
 
@@ -300,6 +346,13 @@ const NEW_SHARD = {
   sequence: 0,
   counts: NO_COUNTS,
 } as const;
+
+/** Rewriting the same value keeps the generation, so identical requests do not conflict. */
+function nextGeneration(bucket: Bucket, isSame: boolean): Bucket {
+  // Sending a new generation to the shards would reopen those that DeleteBucket has closed.
+  if (bucket.closing !== undefined) throw new S3Error("OperationAborted");
+  return isSame ? bucket : { ...bucket, generation: bucket.generation + 1 };
+}
 
 function noSuchBucket({ name: BucketName }: BucketName): S3Error {
   return new S3Error("NoSuchBucket", undefined, { details: { BucketName } });

@@ -6,7 +6,7 @@ import {
 } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import type { Bucket } from "./buckets.ts";
 
-interface PageQuery {
+export interface PageQuery {
   readonly bucket: string;
   readonly from: IndexPosition;
   readonly prefix: string;
@@ -14,7 +14,7 @@ interface PageQuery {
   readonly limit: number;
 }
 
-interface ShardPage<Item> {
+export interface ShardPage<Item> {
   readonly items: readonly Item[];
   readonly end?: IndexPosition | undefined;
   readonly to?: IndexPosition | undefined;

@@ -1,60 +1,110 @@
 /**
- * How much a user may keep, by what all buckets of the user hold together. The sum is a few seconds old, and what was written here since
- * is added to it: with many gateways a quota can be exceeded by what they take in that time.
+ * Per-user quotas over all of a user's buckets.
+ *
+ * A write is admitted if the stored usage (summed from the shards and cached), the writes this
+ * gateway finished since, and its writes in flight all fit. Gateways do not see each other's
+ * reservations; docs/gateway.md states the resulting bound.
  */
 import type { Clock } from "../../cluster/base/clock.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import type { User } from "../users/user.ts";
 import type { BucketName } from "./bucket-record.ts";
 import type { Buckets, Usage } from "./buckets.ts";
-import { isRefused } from "./operation.ts";
+import { IndexRefused, isRefused } from "./operation.ts";
 
-const KNOWN_MS = 5_000;
-const KNOWN_MAX = 10_000;
+const USAGE_CACHE_MS = 5_000;
+const MAX_IDLE_ACCOUNTS = 10_000;
+const NO_USAGE: Usage = { objects: 0, bytes: 0 };
 
-/** All parts of an upload are one object. `rest`: of an object or a part that was let in before its size was known. */
-export type StoredAs = "object" | "part" | "rest";
+/** Sets a write's reservation to `bytes` in total and checks the quota. Throws QuotaExceeded. */
+export type ReserveQuota = (bytes: number) => Promise<void>;
 
-interface KnownUsage {
-  readonly untilMs: number;
-  readonly usage: Promise<{ objects: number; bytes: number }>;
+interface Account {
+  /** Number of writes in flight. An account in use is never evicted. */
+  writers: number;
+  /** Held by the writes in flight. */
+  reserved: Usage;
+  /** Running total of this gateway's finished writes. */
+  written: Usage;
+  /** Stored usage minus the value of `written` when the summation started. */
+  baseline?: { readonly untilMs: number; readonly usage: Promise<Usage> } | undefined;
 }
 
 export class Quotas {
   readonly #buckets: Pick<Buckets, "ownedBy" | "get" | "usage">;
   readonly #clock: Clock;
-  readonly #known = new Map<string, KnownUsage>();
+  readonly #accounts = new Map<string, Account>();
 
   constructor(buckets: Pick<Buckets, "ownedBy" | "get" | "usage">, clock: Clock) {
     this.#buckets = buckets;
     this.#clock = clock;
   }
 
-  /** Before so many bytes are stored, or count for something. Throws QuotaExceeded. */
-  async check(
-    { id, quota }: Pick<User, "id" | "quota">,
-    bytes: number,
-    as: StoredAs = "object",
-  ): Promise<void> {
-    const { bytesMax = Infinity, objectsMax = Infinity } = quota;
-    if (bytesMax === Infinity && objectsMax === Infinity) return;
-    const usage = await this.#usageOf(id);
-    const objects = as === "rest" ? 0 : 1;
-    if (usage.bytes + bytes > bytesMax || usage.objects + objects > objectsMax) {
-      throw new S3Error("QuotaExceeded");
+  /**
+   * Runs a write that adds `objects` objects, and holds what it reserves until it has finished.
+   * `getOwner` is called for each check, so a changed quota also applies to writes in flight.
+   */
+  async withReservation<T>(
+    getOwner: () => Pick<User, "id" | "quota"> | undefined,
+    objects: number,
+    write: (reserve: ReserveQuota) => Promise<T>,
+  ): Promise<T> {
+    let account: Account | undefined;
+    let held = NO_USAGE;
+    let isRejected = false;
+    try {
+      return await write(async (bytes) => {
+        const owner = getOwner();
+        const { bytesMax = Infinity, objectsMax = Infinity } = owner?.quota ?? {};
+        if (owner === undefined || (bytesMax === Infinity && objectsMax === Infinity)) return;
+        account ??= this.#acquireAccount(owner.id);
+        const baseline = await this.#baselineOf(owner.id, account);
+        const reserved = add(subtract(account.reserved, held), { objects, bytes });
+        const total = add(add(baseline, account.written), reserved);
+        if ((bytes > 0 && total.bytes > bytesMax) || total.objects > objectsMax) {
+          throw new S3Error("QuotaExceeded");
+        }
+        account.reserved = reserved;
+        held = { objects, bytes };
+      });
+    } catch (error) {
+      // After any other error, such as a timeout, the write may have committed.
+      isRejected =
+        error instanceof IndexRefused || (error instanceof S3Error && error.status < 500);
+      throw error;
+    } finally {
+      if (account !== undefined) {
+        account.writers -= 1;
+        account.reserved = subtract(account.reserved, held);
+        if (!isRejected) account.written = add(account.written, held);
+      }
     }
-    usage.bytes += bytes;
-    if (as === "object") usage.objects += 1;
   }
 
-  #usageOf(owner: string): KnownUsage["usage"] {
+  #acquireAccount(owner: string): Account {
+    let account = this.#accounts.get(owner);
+    if (account === undefined) {
+      if (this.#accounts.size >= MAX_IDLE_ACCOUNTS) {
+        for (const [id, { writers }] of this.#accounts)
+          if (writers === 0) this.#accounts.delete(id);
+      }
+      account = { writers: 0, reserved: NO_USAGE, written: NO_USAGE };
+      this.#accounts.set(owner, account);
+    }
+    account.writers += 1;
+    return account;
+  }
+
+  /** A write that commits during the summation may be counted twice, but is never missed. */
+  #baselineOf(owner: string, account: Account): Promise<Usage> {
     const nowMs = this.#clock.nowMs();
-    const known = this.#known.get(owner);
-    if (known !== undefined && nowMs < known.untilMs) return known.usage;
-    if (this.#known.size >= KNOWN_MAX) this.#known.clear();
-    const usage = this.sumOf(owner).then((sum) => ({ ...sum }));
-    this.#known.set(owner, { untilMs: nowMs + KNOWN_MS, usage });
-    usage.catch(() => this.#known.delete(owner));
+    const { baseline, written } = account;
+    if (baseline !== undefined && nowMs < baseline.untilMs) return baseline.usage;
+    const usage = this.sumOf(owner).then((stored) => subtract(stored, written));
+    account.baseline = { untilMs: nowMs + USAGE_CACHE_MS, usage };
+    usage.catch(() => {
+      account.baseline = undefined;
+    });
     return usage;
   }
 
@@ -78,4 +128,12 @@ export class Quotas {
       return { objects: 0, bytes: 0 };
     }
   }
+}
+
+function add(left: Usage, right: Usage): Usage {
+  return { objects: left.objects + right.objects, bytes: left.bytes + right.bytes };
+}
+
+function subtract(left: Usage, right: Usage): Usage {
+  return { objects: left.objects - right.objects, bytes: left.bytes - right.bytes };
 }

@@ -101,6 +101,12 @@ export const HEALTH_CODES = {
       "Operations wait for longer than they should: a slow disk, a lost peer or too much load.",
     command: "kelp osd df",
   },
+  CLOCK_SKEW: {
+    severity: WARN,
+    explanation:
+      "Wall clocks differ by more than a minute. Lifecycle rules are paused until they agree.",
+    command: "kelp health --detail",
+  },
   TOO_FEW_OSDS: {
     severity: WARN,
     explanation:

@@ -12,6 +12,8 @@ import type { PgBoard, PgSummary } from "./pg-board.ts";
 export interface HealthInput {
   readonly map: OsdMap;
   readonly nowMs: number;
+  /** The controller's wall clock minus `nowMs`. */
+  readonly wallOffsetMs: number;
   readonly pgBoard: PgBoard;
   readonly pgs: PgSummary;
   readonly osdBoard: OsdBoard;

@@ -1,4 +1,5 @@
 /** Checks of OSDs. */
+import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { Fullness } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -21,6 +22,7 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
   yield* fullChecks(input);
   yield* membershipChecks(input);
   yield* slowChecks(input);
+  yield* clockChecks(input);
   const silent = silentOsds(input.pgBoard);
   if (silent.length > 0) {
     const summary = `${silent.length} osds report no statistics`;
@@ -156,6 +158,20 @@ function* slowChecks({ map, osdBoard, pgBoard }: HealthInput): Generator<HealthC
       (one) => `osd.${one.osd}: ${one.ops} slow ops, oldest ${seconds(one.oldestMs)} sec`,
     ),
   });
+}
+
+function* clockChecks({ map, osdBoard, wallOffsetMs }: HealthInput): Generator<HealthCheck> {
+  const details: string[] = [];
+  for (const [osd, { stat, heardMs }] of osdBoard.entries) {
+    const skewMs = stat.wallMs - (heardMs + wallOffsetMs);
+    if (Math.abs(skewMs) <= MAX_CLOCK_SKEW_MS || map.osds.get(osd)?.up !== true) continue;
+    const direction = skewMs > 0 ? "ahead of" : "behind";
+    details.push(`osd.${osd} is ${seconds(Math.abs(skewMs))} s ${direction} the controller`);
+  }
+  const count = details.length;
+  if (count === 0) return;
+  const summary = `clock skew detected on ${count} ${plural("osd", count)}`;
+  yield healthCheck("CLOCK_SKEW", { summary, count, details });
 }
 
 const SLOW_NAMES_MAX = 10;

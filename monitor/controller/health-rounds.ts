@@ -54,7 +54,7 @@ function firstLine({ name }: ControllerState, { status, checks }: HealthReport):
 }
 
 function inputOf(
-  { settings, monitors }: ControllerState,
+  { settings, wallOffsetMs, monitors }: ControllerState,
   term: Term,
   pgs: PgSummary,
   nowMs: number,
@@ -63,6 +63,7 @@ function inputOf(
   return {
     map,
     nowMs,
+    wallOffsetMs,
     pgBoard: term.pgs,
     pgs,
     osdBoard: term.osds,

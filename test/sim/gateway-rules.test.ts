@@ -7,12 +7,12 @@ import { describe, expect, test } from "vitest";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { runLifecycle } from "../../gateway/jobs/lifecycle-run.ts";
 import { BucketIndex, firstShard } from "../../gateway/store/bucket-index.ts";
 import { callIndex, type Operating } from "../../gateway/store/operation.ts";
 import { DAY_MS, type GatewayWorld, startWorld, VERSIONED } from "../gateway/api/gateway-world.ts";
-import { DATA_POOL, INDEX_POOL } from "../gateway/store/toy-cluster.ts";
+import { DATA_POOL } from "../gateway/store/toy-cluster.ts";
 import {
+  AUTHORIZED,
   CURRENT,
   HEADER,
   inline,
@@ -176,6 +176,7 @@ describe("G5: what is asked again is not done again, wherever its key is by then
     const index = indexBy(other);
     const put = (key: string, text: string) =>
       index.atKey(indexClass.put, key, {
+        ...AUTHORIZED,
         shown: shown(text),
         details: NO_DETAILS,
         data: inline(text),
@@ -190,7 +191,7 @@ describe("G5: what is asked again is not done again, wherever its key is by then
         header: HEADER,
       });
       for (const key of [...KEYS, "e"]) await put(key, "old");
-      const removal = { which: CURRENT, condition: undefined, owner: "alice" };
+      const removal = { ...AUTHORIZED, which: CURRENT, condition: undefined, owner: "alice" };
       await indexBy(removing).atKey(indexClass.remove, "d", removal);
       const found = await index.atKey(indexClass.get, "d", { which: CURRENT });
       return found.version.shown.etag;
@@ -221,9 +222,8 @@ describe("G6: who cleans up deletes only what it has judged", () => {
     await alice.put("/bucket?lifecycle", EXPIRY);
     world.clock.pass(3 * DAY_MS);
     const gateway = world.startGateway();
-    gateway.client.before("remove", () => alice.put("/bucket/key", "key"));
-    const { client } = gateway;
-    await runLifecycle({ gateway, client, pool: INDEX_POOL }, new AbortController().signal);
+    gateway.client.before("expireVersion", () => alice.put("/bucket/key", "key"));
+    await world.runLifecycle(gateway);
     return (await alice.get("/bucket/key")).outcome;
   }
 

@@ -4,7 +4,10 @@
  */
 import { present } from "../../../cluster/base/assert.ts";
 import { prefixEnd } from "../../../cluster/base/bytes.ts";
-import type { WhichVersion } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type {
+  KeyMutation,
+  WhichVersion,
+} from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   olderSuffix,
   sequenceSuffix,
@@ -50,6 +53,18 @@ export class KeyVersions {
     return this.#entry?.version;
   }
 
+  get hasNoncurrent(): boolean {
+    return (this.#entry?.olderCount ?? 0) > 0;
+  }
+
+  /** Whether at least `count` noncurrent versions are newer than the given version. */
+  async hasNewerNoncurrent({ sequence }: IndexedVersion, count: number): Promise<boolean> {
+    if (count === 0) return true;
+    const until = this.#rows.rowKey("v", olderSuffix(sequence));
+    const range = { from: this.#rows.rowKey("v"), until, limit: count };
+    return (await this.#rows.shard.context.getRange(range)).rows.length === count;
+  }
+
   async find(which: WhichVersion): Promise<IndexedVersion | undefined> {
     const { current } = this;
     if (which.type === "current") return current;
@@ -65,7 +80,11 @@ export class KeyVersions {
   }
 
   /** A new current version; without details it is a delete marker. Where no versions are kept it replaces what it finds. */
-  async add(shown: ShownVersion, stored: StoredDetails | undefined): Promise<IndexedVersion> {
+  async add(
+    shown: ShownVersion,
+    stored: StoredDetails | undefined,
+    mutation: KeyMutation,
+  ): Promise<IndexedVersion> {
     const { shard } = this.#rows;
     const isNull = shard.header.versioning !== "enabled";
     const replaced = isNull ? await this.find({ type: "null" }) : undefined;
@@ -74,7 +93,7 @@ export class KeyVersions {
     const version: IndexedVersion = {
       shown,
       sequence,
-      modifiedMs: shard.wallMs,
+      modifiedMs: shard.timestampOf(mutation),
       isNull,
       isDeleteMarker: stored === undefined,
       isStriped: stored?.data.type === "striped",

@@ -120,7 +120,7 @@ async function* objects(shard: Shard, range: KeyRange): Found<EncodedObject> {
 
 async function* versions(shard: Shard, range: KeyRange): Found<VersionItem> {
   const begun = keyAround(range.from);
-  if (begun !== undefined) {
+  if (begun !== undefined && isListed(begun, range)) {
     yield await currentBehind(shard, begun, range.from);
     yield* olderVersions(shard, begun, range.from);
   }
@@ -148,6 +148,11 @@ async function* versions(shard: Shard, range: KeyRange): Found<VersionItem> {
     }
     yield items;
   }
+}
+
+/** The client chooses the marker, while a policy may restrict it to a prefix and a delimiter. */
+function isListed(key: string, { prefix, delimiter }: KeyRange): boolean {
+  return key.startsWith(prefix) && (delimiter === "" || !key.includes(delimiter, prefix.length));
 }
 
 /** Whoever removes what a page showed before asking for the next one makes a version current that stands behind that page. */

@@ -1,6 +1,6 @@
 /** Objects: what a client does with one key. */
 
-import { utf8 } from "../../../cluster/base/bytes.ts";
+import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   type IndexedVersion,
@@ -11,7 +11,7 @@ import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
 import { checkRemoval, checkWrite } from "./condition.ts";
 import { KeyVersions, markerBy } from "./key-versions.ts";
-import { type KeyRows, openForKey, refuse, type Shard } from "./shard.ts";
+import { type KeyRows, openForKey, openForMutation, refuse, type Shard } from "./shard.ts";
 
 export const intentRow = versioned(1, intent);
 
@@ -25,17 +25,17 @@ export const objectMethods = {
   },
 
   async put(context, { shown, details, data, condition, ...place }) {
-    const rows = openForKey(context, place);
+    const rows = openForMutation(context, place);
     const versions = await KeyVersions.read(rows);
     checkWrite(context, condition, versions.current);
     await endIntents(rows, data);
-    const version = await versions.add(shown, { details, data });
+    const version = await versions.add(shown, { details, data }, place);
     rows.shard.save();
     return madeOf(rows.shard, version);
   },
 
   async remove(context, { which, condition, owner, ...place }) {
-    const rows = openForKey(context, place);
+    const rows = openForMutation(context, place);
     const versions = await KeyVersions.read(rows);
     const target = await versions.find(which);
     checkRemoval(context, condition, target);
@@ -43,19 +43,22 @@ export const objectMethods = {
     // A condition speaks of an object: without one, there is nothing to hide either.
     if (target === undefined && (!makesMarker || condition !== undefined)) return {};
     let version = target;
-    if (makesMarker) version = await versions.add(markerBy(owner), undefined);
+    if (makesMarker) version = await versions.add(markerBy(owner), undefined, place);
     else if (target !== undefined) await versions.remove(target);
     rows.shard.save();
     return { version: version && nameOf(version) };
   },
 
-  async amend(context, { which, acl, tags, ...place }) {
-    const rows = openForKey(context, place);
+  async amend(context, { sequence, expected, acl, tags, ...place }) {
+    const rows = openForMutation(context, place);
     const versions = await KeyVersions.read(rows);
-    const version = await versions.find(which);
+    const version = await versions.find({ type: "sequence", sequence });
     const stored = version && (await versions.details(version));
-    if (version === undefined || stored === undefined) return refuse(context, missing(which));
+    if (version === undefined || stored === undefined) return refuse(context, "CONFLICT");
     const { details } = stored;
+    const isUnchanged =
+      equalBytes(details.acl, expected.acl) && equalBytes(details.tags, expected.tags);
+    if (!isUnchanged) refuse(context, "CONFLICT");
     versions.amend(version, {
       ...stored,
       details: { ...details, acl: acl ?? details.acl, tags: tags ?? details.tags },

@@ -7,6 +7,7 @@ import { compareBytes, concatBytes, prefixEnd } from "../../../cluster/base/byte
 import {
   INDEX_REFUSALS,
   type IndexRefusal,
+  type KeyMutation,
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   CHANGED_ROWS,
@@ -50,6 +51,11 @@ export class Shard {
 
   get wallMs(): number {
     return this.context.wallMs;
+  }
+
+  /** The later of two clocks, so that one slow clock cannot make lifecycle expire new data. */
+  timestampOf({ gatewayMs }: KeyMutation): number {
+    return Math.max(this.wallMs, gatewayMs);
   }
 
   /** Rows behind the end are another shard's, and not counted here any more. */
@@ -149,6 +155,13 @@ export interface ToKey {
 export function openForKey(context: MethodContext, { bucket, key }: ToKey): KeyRows {
   const position = positionOfKey(key);
   return new KeyRows(openAt(context, bucket, position), position);
+}
+
+/** Refuses a mutation that was authorized against outdated bucket settings (invariant G1). */
+export function openForMutation(context: MethodContext, mutation: KeyMutation): KeyRows {
+  const rows = openForKey(context, mutation);
+  if (mutation.generation < rows.shard.header.generation) refuse(context, "CONFLICT");
+  return rows;
 }
 
 /** The rows of one key. */

@@ -29,7 +29,7 @@ import { checkWrite } from "./condition.ts";
 import { deferDelete, KeyVersions, stripesOf } from "./key-versions.ts";
 import { uploadRow } from "./listings.ts";
 import { endIntent, madeOf } from "./objects.ts";
-import { KeyRows, openForKey, openShard, refuse, type Shard } from "./shard.ts";
+import { KeyRows, openForKey, openForMutation, openShard, refuse, type Shard } from "./shard.ts";
 
 export const partRow = versioned(2, storedPart, {
   previous: versioned(1, uploadedPart),
@@ -47,8 +47,8 @@ interface PartRow {
 
 export const uploadMethods = {
   beginUpload(context, { upload, owner, storageClass, details, ...place }) {
-    const rows = openForKey(context, place);
-    const createdMs = context.wallMs;
+    const rows = openForMutation(context, place);
+    const createdMs = rows.shard.timestampOf(place);
     const value = encode(uploadRow, { owner, storageClass, details, createdMs });
     rows.shard.setRow(rows.rowKey("m", utf8(upload)), value, 0);
     rows.shard.save();
@@ -61,7 +61,7 @@ export const uploadMethods = {
   },
 
   async putPart(context, { upload, number, part, ...place }) {
-    const rows = openForKey(context, place);
+    const rows = openForMutation(context, place);
     await storedUpload(rows, upload);
     await endIntent(rows, part.stripes);
     const key = rows.rowKey("p", partSuffix(upload, number));
@@ -71,7 +71,7 @@ export const uploadMethods = {
       countPart(rows.shard, replaced, -1);
       deferDelete(rows, [stripesOf(replaced.part)]);
     }
-    const modifiedMs = context.wallMs;
+    const modifiedMs = rows.shard.timestampOf(place);
     const stored = { part, modifiedMs, isCounted: true };
     countPart(rows.shard, stored, 1);
     rows.shard.setRow(key, encode(partRow, stored), before?.byteLength ?? 0);
@@ -91,7 +91,7 @@ export const uploadMethods = {
   },
 
   async completeUpload(context, { upload, parts: named, shown, details, condition, ...place }) {
-    const rows = openForKey(context, place);
+    const rows = openForMutation(context, place);
     const versions = await KeyVersions.read(rows);
     checkWrite(context, condition, versions.current);
     const parts = await takeUpload(rows, upload);
@@ -105,13 +105,13 @@ export const uploadMethods = {
     discard(rows, [...left.values()].map(stripesOf));
     const size = segments.reduce((sum, segment) => sum + segment.size, 0);
     const data = { type: "striped", segments } as const;
-    const version = await versions.add({ ...shown, size }, { details, data });
+    const version = await versions.add({ ...shown, size }, { details, data }, place);
     rows.shard.save();
     return madeOf(rows.shard, version);
   },
 
   async abortUpload(context, { upload, ...place }) {
-    const rows = openForKey(context, place);
+    const rows = openForMutation(context, place);
     const parts = await takeUpload(rows, upload);
     discard(
       rows,

@@ -1,4 +1,5 @@
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { DOCUMENT_TIMEOUT_MS } from "../../../gateway/body/read-document.ts";
 import { AdminWorld, said } from "./admin-world.ts";
 
 let world: AdminWorld;
@@ -34,6 +35,23 @@ test("a body that is no JSON, or too long, is refused", async () => {
   expect(said(await world.caller().post("/v1/users", "{"))).toEqual([400, "InvalidRequest"]);
   const long = await world.caller().post("/v1/users", " ".repeat(100_000));
   expect(said(long)).toEqual([400, "MaxMessageLengthExceeded"]);
+});
+
+test("a key that is revoked while the body arrives changes nothing", async () => {
+  const { clock, users } = world.gateway;
+  const lookUp = vi.spyOn(users, "byAccessKey");
+  const after = clock.after.bind(clock);
+  // The server starts the document's timer after it has authenticated the headers.
+  const timers = vi.spyOn(clock, "after").mockImplementation((delayMs, ...rest) => {
+    if (delayMs === DOCUMENT_TIMEOUT_MS) lookUp.mockReturnValue(undefined);
+    return after(delayMs, ...rest);
+  });
+  const answer = await world.ask("POST", "/v1/users", { name: "mallory" }).finally(() => {
+    timers.mockRestore();
+    lookUp.mockRestore();
+  });
+  expect(said(answer)).toEqual([403, "InvalidAccessKeyId"]);
+  expect((await world.ask("GET", "/v1/users/mallory")).status).toBe(404);
 });
 
 test("docs/admin-api.yaml says what there is", async () => {

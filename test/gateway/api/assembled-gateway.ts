@@ -79,6 +79,22 @@ export function callerTo(gateway: Gateway, name: string): S3Caller {
   });
 }
 
+/** A client that withholds each request body until `wait`, called at the first read, resolves. */
+export function slowCallerTo(
+  gateway: Gateway,
+  name: string,
+  wait: () => Promise<unknown>,
+): S3Caller {
+  return callerBy(gateway, name, async (request, bytes) => {
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      await wait();
+      yield bytes;
+    }
+    const body = Readable.from(chunks(), { objectMode: false });
+    return await replyOf(await respond(gateway, { ...ARRIVED, request, body }));
+  });
+}
+
 export function callerBy({ clock }: Pick<Gateway, "clock">, name: string, send: Send): S3Caller {
   const credentials = name === "" ? undefined : { accessKey: name, secretKey: name };
   return new S3Caller({ host: HOST, credentials, wallMs: () => clock.wallMs(), send });

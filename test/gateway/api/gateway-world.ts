@@ -1,4 +1,5 @@
 /** Gateways over a cluster in memory, and clients that send them signed requests without a socket between them. */
+
 import { Readable } from "node:stream";
 import { present } from "../../../cluster/base/assert.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
@@ -7,7 +8,9 @@ import { indexClass } from "../../../cluster/client/class/bucket-index/index-cla
 import { positionOfKey } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import type { Gateway } from "../../../gateway/api/gateway.ts";
 import { respond } from "../../../gateway/api/respond.ts";
+import { runLifecycle } from "../../../gateway/jobs/lifecycle-run.ts";
 import { collect } from "../../../gateway/store/collector.ts";
+import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
 import type { User } from "../../../gateway/users/user.ts";
 import { DATA_POOL, INDEX_POOL, ToyClient, ToyClock, ToyCluster } from "../store/toy-cluster.ts";
@@ -49,10 +52,10 @@ export class GatewayWorld<Time extends Clock = ToyClock> {
   }
 
   /** One more, which knows nothing of the others. */
-  startGateway(): ToyGateway {
+  startGateway(clock: Clock = this.clock): ToyGateway {
     return assembleGateway({
       client: new ToyClient(this.cluster),
-      clock: this.clock,
+      clock,
       log: this.#log,
       pools: { index: INDEX_POOL, data: DATA_POOL },
       name: `gateway${this.#gatewayCount++}`,
@@ -63,6 +66,11 @@ export class GatewayWorld<Time extends Clock = ToyClock> {
   /** "" sends unsigned requests. */
   caller(name: keyof typeof USERS | "" = "alice", gateway: Gateway = this.gateway): S3Caller {
     return callerTo(gateway, name);
+  }
+
+  changeUser(name: keyof typeof USERS, changes: Partial<User>): void {
+    const user = present(this.#users.byId(name), `user ${name}`);
+    this.#users.update(new Map([[name, { ...user, ...changes }]]));
   }
 
   /** The pieces of an object, as slowly as they are asked for. */
@@ -81,6 +89,17 @@ export class GatewayWorld<Time extends Clock = ToyClock> {
   async collect(signal: AbortSignal = new AbortController().signal): Promise<void> {
     const { client, stripes, clock } = this.gateway;
     await collect({ client, stripes, clock, pool: INDEX_POOL }, signal);
+  }
+
+  /** Runs the lifecycle job once and returns the details of its alerts. */
+  async runLifecycle(
+    gateway = this.startGateway(),
+    hasClockSkew = async () => false,
+  ): Promise<readonly string[]> {
+    const alerts = new JobAlerts();
+    const options = { gateway, client: gateway.client, pool: INDEX_POOL, alerts, hasClockSkew };
+    await runLifecycle(options, new AbortController().signal);
+    return alerts.all.flatMap(({ details }) => details);
   }
 
   readonly #log: Log = {

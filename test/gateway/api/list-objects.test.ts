@@ -111,3 +111,21 @@ test("a group of which everything is deleted is not listed", async () => {
   await alice.put("/bucket/folder/other", "text");
   expect(await listed(alice, "delimiter=%2F")).toEqual(["folder/"]);
 });
+
+test.each(["a", "in/folder/key", "z"])(
+  "the marker %s does not reveal a key that the prefix and delimiter exclude",
+  async (key) => {
+    const alice = (await startBucket(key)).caller();
+    await alice.post(`/bucket/${key}?uploads`);
+    const marker = encodeURIComponent(key);
+    for (const query of [
+      "versions&version-id-marker=000fffffffffffff",
+      "uploads&upload-id-marker=0",
+    ]) {
+      const listed = await alice.get(
+        `/bucket?${query}&prefix=in%2F&delimiter=%2F&key-marker=${marker}`,
+      );
+      expect([listed.outcome, listed.all("Key")]).toEqual(["200", []]);
+    }
+  },
+);

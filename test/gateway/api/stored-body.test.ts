@@ -7,7 +7,12 @@ import {
 import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
-import { type ByteSource, storeBody, storeStripes } from "../../../gateway/api/stored-body.ts";
+import {
+  type ByteSource,
+  storeBody,
+  storeStripes,
+  withQuota,
+} from "../../../gateway/api/stored-body.ts";
 import { readStripes } from "../../../gateway/store/stripes.ts";
 import { DATA_POOL } from "../store/toy-cluster.ts";
 import { limitUsers, startBucket } from "./gateway-world.ts";
@@ -36,7 +41,7 @@ async function start() {
     return operate(at, steps, options);
   };
   const bucket = await gateway.buckets.get({ tenant: "", name: "bucket" });
-  return { world, asked, place: { gateway, bucket, key: "key" } };
+  return { world, asked, place: { gateway, bucket, key: "key", reserve: async () => {} } };
 }
 
 /** For how many stripes. */
@@ -52,19 +57,17 @@ test("few bytes stay in the index", async () => {
   expect((await storeBody(place, zeros(INLINE_BYTES_MAX + 1), undefined)).type).toBe("striped");
 });
 
-test("a body has to fit into the quota also if nobody knew how large it would be", async () => {
+test("a body of unknown length is cut off as soon as it exceeds the quota", async () => {
   const { place, world } = await start();
-  const bytesMax = 100_000;
-  limitUsers(world, { bytesMax, objectsMax: 1 });
+  limitUsers(world, { bytesMax: STRIPE_BYTES + 10 });
   const refused = { code: "QuotaExceeded" };
-  await expect(storeBody(place, zeros(bytesMax + 1), undefined)).rejects.toMatchObject(refused);
-  world.clock.pass(5_000);
-  const part = { size: undefined };
-  await expect(storeStripes(place, zeros(bytesMax + 1), part)).rejects.toMatchObject(refused);
-  expect(await storeStripes(place, zeros(bytesMax - 10), part)).toMatchObject({ size: 99_990 });
-  await expect(storeBody(place, zeros(11), undefined)).rejects.toMatchObject(refused);
-  world.clock.pass(5_000);
-  expect(await storeBody(place, zeros(bytesMax), undefined)).toMatchObject({ type: "striped" });
+  const object = withQuota(place, 1, (to) => storeBody(to, zeros(3 * STRIPE_BYTES), undefined));
+  await expect(object).rejects.toMatchObject(refused);
+  expect(world.cluster.namesIn(DATA_POOL)).toHaveLength(1);
+  const part = (size: number) =>
+    withQuota(place, 0, (to) => storeStripes(to, zeros(size), { size: undefined }));
+  expect(await part(STRIPE_BYTES)).toMatchObject({ size: STRIPE_BYTES });
+  await expect(part(11)).rejects.toMatchObject(refused);
 });
 
 test("no stripe is written that no intent speaks of", async () => {

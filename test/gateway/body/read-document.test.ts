@@ -1,8 +1,9 @@
-import { Readable } from "node:stream";
+import { PassThrough, Readable } from "node:stream";
 import { expect, test } from "vitest";
 import { textOf, utf8 } from "../../../cluster/base/bytes.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { readDocument } from "../../../gateway/body/read-document.ts";
+import { DOCUMENT_TIMEOUT_MS, readDocument } from "../../../gateway/body/read-document.ts";
+import { ToyClock } from "../store/toy-cluster.ts";
 
 function read(pieces: string[], headers: Record<string, string> = {}): Promise<Uint8Array> {
   const source = Readable.from(pieces.map(utf8));
@@ -20,4 +21,17 @@ test.each([
   ["BadDigest", ["<Tagging/>"], { "content-md5": "rL0Y20xC+Fzt72VPzMSk2A==" }],
 ])("%s", async (code, pieces, headers) => {
   await expect(read(pieces, headers)).rejects.toMatchObject({ code });
+});
+
+test("a document that trickles in times out although it never stalls", async () => {
+  const [source, clock] = [new PassThrough(), new ToyClock()];
+  const form = { type: "unsigned" } as const;
+  const document = readDocument(source, { headers: {}, form, sizeMax: 100, clock });
+  while (clock.nowMs() < DOCUMENT_TIMEOUT_MS) {
+    source.write(" ");
+    await new Promise(setImmediate);
+    clock.pass(10_000);
+  }
+  source.end();
+  await expect(document).rejects.toMatchObject({ code: "RequestTimeout" });
 });

@@ -115,6 +115,7 @@ test("what somebody writes to a bucket that another gateway is deleting very slo
     outcomes.add(answers.map(({ outcome }) => outcome).join(", "));
   }
   expect([...outcomes].sort()).toEqual([
+    "200, 409 BucketNotEmpty, 200",
     "200, 409 OperationAborted, 200",
     "404 NoSuchBucket, 204, 404 NoSuchBucket",
   ]);

@@ -86,7 +86,7 @@ test("of a deleted bucket nothing is left, whoever deletes it once more much lat
   expect((await world.caller().delete("/bucket")).outcome).toBe("204");
   await world.collect();
   void late.client.dieAfter(Number.POSITIVE_INFINITY);
-  expect((await deleted).outcome).toBe("409 OperationAborted");
+  expect((await deleted).outcome).toBe("404 NoSuchBucket");
   await world.collect();
   expect(world.cluster.namesIn(INDEX_POOL)).toEqual(["buckets.alice"]);
 });

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { Quotas } from "../../../gateway/store/quotas.ts";
+import type { User } from "../../../gateway/users/user.ts";
 import { startBucket } from "../api/gateway-world.ts";
 
 const REFUSED = { code: "QuotaExceeded" };
@@ -8,15 +9,21 @@ test("what was stored since the sum was made counts, and what was deleted does w
   const world = await startBucket("four");
   const quotas = new Quotas(world.gateway.buckets, world.clock);
   const alice = { id: "alice", quota: { bytesMax: 10, objectsMax: 3 } };
+  const write = (user: Pick<User, "id" | "quota">, bytes: number) =>
+    quotas.withReservation(
+      () => user,
+      1,
+      (reserve) => reserve(bytes),
+    );
   expect(await quotas.sumOf("alice")).toEqual({ objects: 1, bytes: 4 });
-  await expect(quotas.check(alice, 7)).rejects.toMatchObject(REFUSED);
-  await quotas.check(alice, 6);
-  await expect(quotas.check(alice, 1)).rejects.toMatchObject(REFUSED);
-  await quotas.check(alice, 0);
-  await expect(quotas.check(alice, 0)).rejects.toMatchObject(REFUSED);
+  await expect(write(alice, 7)).rejects.toMatchObject(REFUSED);
+  await write(alice, 6);
+  await expect(write(alice, 1)).rejects.toMatchObject(REFUSED);
+  await write(alice, 0);
+  await expect(write(alice, 0)).rejects.toMatchObject(REFUSED);
   world.clock.pass(5_000);
-  await quotas.check(alice, 6);
-  await quotas.check({ ...alice, quota: {} }, Number.MAX_SAFE_INTEGER);
+  await write(alice, 6);
+  await write({ ...alice, quota: {} }, Number.MAX_SAFE_INTEGER);
 });
 
 test("a bucket that is deleted while its owner's are summed up counts for nothing", async () => {

@@ -160,6 +160,7 @@ export function osdStat(given: Partial<OsdStat> = {}): OsdStat {
   return {
     totalBytes: 1000,
     usedBytes: 0,
+    wallMs: 0,
     slowOps: 0,
     oldestSlowMs: 0,
     readOps: 0,

@@ -148,3 +148,17 @@ test("what membership knows is told with its reasons", () => {
     "osd.4 is down and in: too few would be left in",
   ]);
 });
+
+test("CLOCK_SKEW names the up OSDs whose clock was over a minute off when they reported", () => {
+  const osdStats = {
+    1: { wallMs: -90_000 },
+    2: { wallMs: 90_000 },
+    3: { wallMs: 61_000 },
+    4: { wallMs: 90_000 },
+  };
+  const given = { osdStats, wallOffsetMs: 1_000, nowMs: 5_000, map: withDown(MAP, 4) };
+  expect(checkOf(given, "CLOCK_SKEW")?.details).toEqual([
+    "osd.1 is 91 s behind the controller",
+    "osd.2 is 89 s ahead of the controller",
+  ]);
+});

@@ -50,6 +50,7 @@ export function healthInput(given: GivenHealth = {}): HealthInput {
   return {
     map,
     nowMs,
+    wallOffsetMs: 0,
     pgBoard,
     pgs: pgSummary(pgBoard, map),
     osdBoard,

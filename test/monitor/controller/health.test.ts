@@ -37,6 +37,7 @@ const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
   OSD_NO_STATS: { silent: [3], nowMs: 60_000 },
   OSD_SCRUB_ERRORS: { pgStat: () => ({ scrubErrors: 1 }) },
   OSDMAP_FLAGS: { map: { ...MAP, flags: new Set(["noout"]) } },
+  CLOCK_SKEW: { osdStats: { 2: { wallMs: 61_000 } } },
   SLOW_OPS: { osdStats: { 2: { slowOps: 1 } } },
   TOO_FEW_OSDS: { poolSizeDefault: 9 },
   TOO_MANY_PGS: {

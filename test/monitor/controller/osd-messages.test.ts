@@ -358,6 +358,7 @@ describe("statistics", () => {
     return {
       totalBytes: 100,
       usedBytes,
+      wallMs: 0,
       slowOps: 0,
       oldestSlowMs: 0,
       readOps: 0,

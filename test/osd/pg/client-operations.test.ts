@@ -8,6 +8,7 @@ import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { removalAt } from "../../../osd/pg/copy-writer.ts";
 import {
+  AUTHORIZED,
   BUCKET,
   CURRENT,
   HEADER,
@@ -119,7 +120,7 @@ test("a full OSD takes only what frees space", async () => {
 
 test("a full OSD lets entries of a bucket go, which is written down first", async () => {
   const world = await PgWorld.start({ osds: 3 });
-  const at = { bucket: BUCKET, key: "a" };
+  const at = { ...AUTHORIZED, bucket: BUCKET, key: "a" };
   const operate = (step: ObjectStep) => world.result(world.operate("index", [step]));
   const data = inline("1");
   const put = { ...at, shown: shown("e", 1), details: NO_DETAILS, data, condition: undefined };

@@ -133,7 +133,7 @@ class Reports {
         osd,
         nonce,
         epoch: map.epoch,
-        stat: NOTHING_DONE,
+        stat: { ...NOTHING_DONE, wallMs: this.#env.clock.wallMs() },
         pgs: led.map((pg) => this.#statOf(map, pg)),
       },
       { timeoutMs: REQUEST_MS },

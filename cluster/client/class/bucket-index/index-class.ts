@@ -56,6 +56,9 @@ export const INDEX_REFUSALS = {
   /** The collector was faster: what was written is gone. */
   NO_INTENT: "the stripes were given up",
   PRECONDITION: "a condition does not hold",
+  /** Nothing was changed: reload, authorize again and retry. */
+  CONFLICT: "the bucket settings or the object changed after the request was authorized",
+  CLOCK_SKEW: "the clocks of the gateway and the OSD differ",
   NOT_EMPTY: "there are versions",
   TOO_SMALL: "a shard of one key cannot be split",
 } as const;
@@ -66,6 +69,17 @@ const key = shortText(KEY_SIZE_MAX);
 const position = bytes;
 
 const toKey = { bucket: id, key } as const;
+
+/** Fields of every mutation that is visible to S3 clients. */
+const mutationFields = {
+  ...toKey,
+  /** Generation of the bucket settings that the mutation was authorized against (invariant G1). */
+  generation: u32,
+  /** The gateway's wall clock when it sent the mutation. */
+  gatewayMs: u53,
+} as const;
+const keyMutation = record(mutationFields);
+export type KeyMutation = TypeOf<typeof keyMutation>;
 
 /** Undefined: any. */
 const etagCondition = record({ etags: optional(list(str, { max: 100 })) });
@@ -85,6 +99,16 @@ const whichVersion = union({
   sequence: { id: 2, body: record({ sequence: u53 }) },
 });
 export type WhichVersion = TypeOf<typeof whichVersion>;
+
+/** The position among its key's versions that makes a version eligible for expiration. */
+const versionRole = union({
+  current: { id: 0, body: record({}) },
+  /** A delete marker that is the only version of its key. */
+  loneMarker: { id: 1, body: record({}) },
+  /** Replaced by the version `successor`, with at least `newerCount` newer noncurrent versions. */
+  noncurrent: { id: 2, body: record({ successor: u53, newerCount: u32 }) },
+});
+export type VersionRole = TypeOf<typeof versionRole>;
 
 /** The id of a version as clients see it, or what there is of one. */
 const namedVersion = record({ sequence: u53, isNull: bool, isDeleteMarker: bool });
@@ -155,7 +179,7 @@ export const indexClass = declareClass("bucket-index", {
     input: versioned(
       1,
       record({
-        ...toKey,
+        ...mutationFields,
         shown: shownVersion,
         details: versionDetails,
         data: objectData,
@@ -171,7 +195,7 @@ export const indexClass = declareClass("bucket-index", {
     input: versioned(
       1,
       record({
-        ...toKey,
+        ...mutationFields,
         which: whichVersion,
         condition: optional(condition),
         /** Of the delete marker, if there will be one. */
@@ -185,7 +209,14 @@ export const indexClass = declareClass("bucket-index", {
     isMutation: true,
     input: versioned(
       1,
-      record({ ...toKey, which: whichVersion, acl: optional(bytes), tags: optional(bytes) }),
+      record({
+        ...mutationFields,
+        sequence: u53,
+        /** The ACL and tags that the change was authorized against. */
+        expected: record({ acl: bytes, tags: bytes }),
+        acl: optional(bytes),
+        tags: optional(bytes),
+      }),
     ),
     output: versioned(1, record({ version: namedVersion })),
   },
@@ -230,7 +261,7 @@ export const indexClass = declareClass("bucket-index", {
   },
   beginUpload: {
     isMutation: true,
-    input: versioned(1, record({ ...toKey, upload: id, ...uploadFields })),
+    input: versioned(1, record({ ...mutationFields, upload: id, ...uploadFields })),
     output: versioned(1, record({ createdMs: u53 })),
   },
   getUpload: {
@@ -241,7 +272,7 @@ export const indexClass = declareClass("bucket-index", {
   /** Ends the intent of its stripes, and replaces the part of that number. */
   putPart: {
     isMutation: true,
-    input: versioned(1, record({ ...toKey, upload: id, number: u16, part: newPart })),
+    input: versioned(1, record({ ...mutationFields, upload: id, number: u16, part: newPart })),
     output: versioned(1, record({ modifiedMs: u53 })),
   },
   listParts: {
@@ -278,7 +309,7 @@ export const indexClass = declareClass("bucket-index", {
     input: versioned(
       1,
       record({
-        ...toKey,
+        ...mutationFields,
         upload: id,
         parts: list(record({ number: u16, stripes: str }), { max: PARTS_MAX }),
         shown: shownVersion,
@@ -291,7 +322,33 @@ export const indexClass = declareClass("bucket-index", {
   abortUpload: {
     isMutation: true,
     isFreeing: true,
-    input: versioned(1, record({ ...toKey, upload: id })),
+    input: versioned(1, record({ ...mutationFields, upload: id })),
+    output: nothing,
+  },
+
+  /** Lifecycle expiration. In a versioned bucket, a current version gets a delete marker. */
+  expireVersion: {
+    isMutation: true,
+    isFreeing: true,
+    input: versioned(
+      1,
+      record({
+        ...mutationFields,
+        sequence: u53,
+        role: versionRole,
+        /** The tags that the rules were evaluated with, if any rule filters by tag. */
+        tags: optional(bytes),
+        /** Owner of the new delete marker. */
+        owner: str,
+      }),
+    ),
+    output: nothing,
+  },
+  /** Like `abortUpload`, but refused if the clocks of the gateway and the OSD differ. */
+  expireUpload: {
+    isMutation: true,
+    isFreeing: true,
+    input: versioned(1, record({ ...mutationFields, upload: id })),
     output: nothing,
   },
 

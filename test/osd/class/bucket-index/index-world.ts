@@ -18,6 +18,8 @@ import type { TypeOf } from "../../../../cluster/wire/codec.ts";
 import { ClassWorld } from "../class-world.ts";
 
 export const BUCKET = "b1";
+/** Fields for a mutation that is never out of date and leaves timestamps to the OSD. */
+export const AUTHORIZED = { generation: 2 ** 32 - 1, gatewayMs: 0 };
 export const CURRENT: WhichVersion = { type: "current" };
 export const NO_DETAILS = { about: EMPTY_BYTES, acl: EMPTY_BYTES, tags: EMPTY_BYTES };
 
@@ -64,6 +66,7 @@ export class IndexWorld extends ClassWorld {
     { data = inline(etag), size = etag.length, condition }: PutOptions = {},
   ): Promise<NamedVersion | string> {
     const made = await this.call(indexClass.put, {
+      ...AUTHORIZED,
       bucket: BUCKET,
       key,
       shown: shown(etag, size),
@@ -75,7 +78,7 @@ export class IndexWorld extends ClassWorld {
   }
 
   async remove(key: string, which = CURRENT, condition?: IndexCondition) {
-    const input = { bucket: BUCKET, key, which, condition, owner: "alice" };
+    const input = { ...AUTHORIZED, bucket: BUCKET, key, which, condition, owner: "alice" };
     const removed = await this.call(indexClass.remove, input);
     return typeof removed === "string" ? removed : removed.version;
   }
@@ -93,7 +96,7 @@ export class IndexWorld extends ClassWorld {
 
   /** A part of a new upload, which nobody completes. */
   async uploadPart(key: string, upload: string, size: number): Promise<void> {
-    const place = { bucket: BUCKET, key, upload };
+    const place = { ...AUTHORIZED, bucket: BUCKET, key, upload };
     const about = { owner: "alice", storageClass: "STANDARD", details: NO_DETAILS };
     await this.call(indexClass.beginUpload, { ...place, ...about });
     await this.intend(key, upload);

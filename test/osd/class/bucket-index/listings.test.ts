@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../../cluster/base/bytes.ts";
 import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
 import type { TypeOf } from "../../../../cluster/wire/codec.ts";
-import { BUCKET, IndexWorld, listObjects, NO_DETAILS } from "./index-world.ts";
+import { AUTHORIZED, BUCKET, IndexWorld, listObjects, NO_DETAILS } from "./index-world.ts";
 
 /** "a/" is a group, "a@2" the second version of a key, "a+u" an upload. */
 type Listed = readonly string[];
@@ -111,7 +111,13 @@ test("uploads of a key come by their ids", async () => {
     ["c/d", "3"],
   ] as const) {
     const input = { owner: "alice", storageClass: "", details: NO_DETAILS };
-    await world.call(indexClass.beginUpload, { bucket: BUCKET, key, upload, ...input });
+    await world.call(indexClass.beginUpload, {
+      ...AUTHORIZED,
+      bucket: BUCKET,
+      key,
+      upload,
+      ...input,
+    });
   }
   for (const limit of [1, 2, 10]) {
     const listed = await listAll(world, "listUploads", { delimiter: "/", limit });

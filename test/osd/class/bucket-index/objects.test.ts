@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import { BUCKET, CURRENT, HEADER, IndexWorld } from "./index-world.ts";
+import { AUTHORIZED, BUCKET, HEADER, IndexWorld, NO_DETAILS } from "./index-world.ts";
 
 let world: IndexWorld;
 beforeEach(async () => {
@@ -25,9 +25,19 @@ test("tags and the access list are replaced each by itself", async () => {
   await world.version("enabled");
   await world.put("a", "one");
   await world.put("a", "two");
-  for (const which of [CURRENT, sequence(1)]) {
-    await world.call(indexClass.amend, { bucket: BUCKET, key: "a", which, tags: utf8("tags") });
-    await world.call(indexClass.amend, { bucket: BUCKET, key: "a", which, acl: utf8("acl") });
+  for (const number of [2, 1]) {
+    const which = sequence(number);
+    const target = {
+      ...AUTHORIZED,
+      bucket: BUCKET,
+      key: "a",
+      sequence: number,
+      expected: NO_DETAILS,
+    };
+    const [acl, tags] = [utf8("acl"), utf8("tags")];
+    await world.call(indexClass.amend, { ...target, tags });
+    expect(await world.call(indexClass.amend, { ...target, acl })).toBe("CONFLICT");
+    await world.call(indexClass.amend, { ...target, expected: { ...NO_DETAILS, tags }, acl });
     const found = await world.call(indexClass.get, { bucket: BUCKET, key: "a", which });
     expect(found).toMatchObject({ stored: { details: { acl: utf8("acl"), tags: utf8("tags") } } });
   }

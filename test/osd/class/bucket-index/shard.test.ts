@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import { BUCKET, IndexWorld, shown } from "./index-world.ts";
+import { AUTHORIZED, BUCKET, IndexWorld, shown } from "./index-world.ts";
 
 let world: IndexWorld;
 beforeEach(async () => {
@@ -11,6 +11,7 @@ beforeEach(async () => {
 test("who has the wrong shard, changes nothing", async () => {
   const put = (changes: object, key = "m") =>
     world.call(indexClass.put, {
+      ...AUTHORIZED,
       bucket: BUCKET,
       ...changes,
       key,

@@ -8,14 +8,13 @@ import {
 } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
 import { versioned } from "../../../../cluster/wire/versioned.ts";
-import { BUCKET, CURRENT, IndexWorld, NO_DETAILS, shown } from "./index-world.ts";
+import { AUTHORIZED, BUCKET, CURRENT, IndexWorld, NO_DETAILS, shown } from "./index-world.ts";
 
 let world: IndexWorld;
-let place: { readonly bucket: string; readonly key: string; readonly upload: string };
+const place = { ...AUTHORIZED, bucket: BUCKET, key: "a", upload: "u1" };
 
 beforeEach(async () => {
   world = await IndexWorld.start();
-  place = { bucket: BUCKET, key: "a", upload: "u1" };
   const about = { owner: "alice", storageClass: "STANDARD", details: NO_DETAILS };
   await world.call(indexClass.beginUpload, { ...place, ...about });
 });

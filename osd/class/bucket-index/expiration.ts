@@ -1,0 +1,71 @@
+/**
+ * Lifecycle deletions. The gateway evaluates the rules; the shard verifies, in the deleting
+ * transaction, that every input of that evaluation still holds (invariant G6).
+ */
+import { equalBytes } from "../../../cluster/base/bytes.ts";
+import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
+import type {
+  indexClass,
+  VersionRole,
+} from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type { IndexedVersion } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import type { MethodContext, MethodsOf } from "../object-class.ts";
+import { KeyVersions, markerBy } from "./key-versions.ts";
+import { openForMutation, refuse } from "./shard.ts";
+import { uploadMethods } from "./uploads.ts";
+
+export const expirationMethods = {
+  async expireVersion(context, { sequence, role, tags, owner, ...place }) {
+    checkClocks(context, place.gatewayMs);
+    const rows = openForMutation(context, place);
+    const versions = await KeyVersions.read(rows);
+    const version = await versions.find({ type: "sequence", sequence });
+    if (version === undefined) return refuse(context, "NO_VERSION");
+    if (!(await hasRole(versions, version, role))) refuse(context, "PRECONDITION");
+    if (tags !== undefined) {
+      const stored = await versions.details(version);
+      const hasSameTags = stored !== undefined && equalBytes(stored.details.tags, tags);
+      if (!hasSameTags) refuse(context, "PRECONDITION");
+    }
+    if (role.type === "current" && rows.shard.header.versioning !== "off") {
+      await versions.add(markerBy(owner), undefined, place);
+    } else {
+      await versions.remove(version);
+    }
+    rows.shard.save();
+    return {};
+  },
+
+  expireUpload(context, input) {
+    checkClocks(context, input.gatewayMs);
+    return uploadMethods.abortUpload(context, input);
+  },
+} satisfies Partial<MethodsOf<typeof indexClass>>;
+
+/** A gateway whose clock runs ahead would expire objects early. */
+function checkClocks(context: MethodContext, gatewayMs: number): void {
+  const skewMs = gatewayMs - context.wallMs;
+  if (Math.abs(skewMs) <= MAX_CLOCK_SKEW_MS) return;
+  const seconds = Math.round(Math.abs(skewMs) / 1_000);
+  refuse(context, "CLOCK_SKEW", `the gateway is ${seconds} s ${skewMs > 0 ? "ahead" : "behind"}`);
+}
+
+async function hasRole(
+  versions: KeyVersions,
+  version: IndexedVersion,
+  role: VersionRole,
+): Promise<boolean> {
+  switch (role.type) {
+    case "current":
+      return version.sequence === versions.current?.sequence;
+    case "loneMarker":
+      return !versions.hasNoncurrent;
+    case "noncurrent": {
+      // Sequence numbers are never reused, so if the successor still exists, the version has been
+      // noncurrent without interruption since the successor was written.
+      const successor = await versions.find({ type: "sequence", sequence: role.successor });
+      if (successor === undefined) return false;
+      return await versions.hasNewerNoncurrent(version, role.newerCount);
+    }
+  }
+}
