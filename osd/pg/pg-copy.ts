@@ -18,8 +18,8 @@ import { NEW_PG, type PgInfo, pgInfo } from "./pg-info.ts";
 import { PgLog } from "./pg-log.ts";
 import { PG_ROW_KINDS, PgKeys, parsePgKey } from "./pg-rows.ts";
 
-const infoRow = versioned(1, pgInfo);
-const entryRow = versioned(1, logEntry);
+export const infoRow = versioned(1, pgInfo);
+export const entryRow = versioned(1, logEntry);
 const missingRow = versioned(1, missingObject);
 const duplicateRow = versioned(1, duplicate);
 

@@ -28,7 +28,7 @@ const DELETES_PER_BATCH = 10_000;
 const DURABLE = { durable: true };
 
 /** Version 1 had no journal, and values of rows without what says where they are. */
-const numbering = versioned(
+export const numbering = versioned(
   2,
   record({
     /** Nothing has this number or a later one, extents aside. */

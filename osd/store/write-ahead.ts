@@ -37,7 +37,7 @@ const APPLIED_BYTES = 1 << 20;
 const ENTRY_OVERHEAD = 32;
 const ROW_OVERHEAD = 16;
 
-const entryBody = versioned(
+export const entryBody = versioned(
   1,
   record({
     /** Numbers before it may have been given. */

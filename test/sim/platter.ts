@@ -46,17 +46,36 @@ export interface LogRecord {
 }
 
 export class Platter {
+  /** Called when a batch starts, so that a fault can strike while it is in flight. */
+  onAppend: ((writes: readonly Write[]) => void) | undefined;
   #base = new OrderedMap<Uint8Array>();
   readonly #writer = new Writer();
   #log: LogRecord[] = [];
   #answeredCount = 0;
   #answeredBytes = 0;
+  #synced: OrderedMap<Uint8Array> | undefined;
+  #revision = 0;
+
+  /** The rows that remain if every unsynced batch is lost. Built on first use, then kept current. */
+  get synced(): Pick<OrderedMap<Uint8Array>, "get" | "entries"> {
+    if (this.#synced === undefined) {
+      this.#synced = this.#base.clone();
+      for (const each of this.#log) this.#noteSynced(each);
+    }
+    return this.#synced;
+  }
+
+  /** Changes whenever `synced` may have changed. */
+  get revision(): number {
+    return this.#revision;
+  }
 
   /** The writes are copied. */
   append(writes: readonly Write[]): LogRecord {
     const bytes = this.#encode(writes);
     const added = { bytes, writes: writes.map(ownWrite), isDurable: false, isInFlight: true };
     this.#log.push(added);
+    this.onAppend?.(writes);
     return added;
   }
 
@@ -64,6 +83,8 @@ export class Platter {
   answered(done: LogRecord, isDurable: boolean, contents: OrderedMap<Uint8Array>): void {
     done.isInFlight = false;
     done.isDurable = isDurable;
+    this.#noteSynced(done);
+    this.#revision += 1;
     this.#answeredCount += 1;
     this.#answeredBytes += done.bytes.byteLength;
     if (this.#answeredCount < LOG_RECORDS_MAX && this.#answeredBytes < LOG_BYTES_MAX) return;
@@ -128,7 +149,14 @@ export class Platter {
     return { old, rotten };
   }
 
+  #noteSynced({ isDurable, writes }: LogRecord): void {
+    if (!isDurable || this.#synced === undefined) return;
+    for (const write of writes) applyWrite(this.#synced, write);
+  }
+
   #keepOnly(isKept: (each: LogRecord) => boolean): void {
+    this.#synced = undefined;
+    this.#revision += 1;
     this.#log = this.#log.filter(isKept);
     this.#answeredCount = 0;
     this.#answeredBytes = 0;

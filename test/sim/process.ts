@@ -212,6 +212,7 @@ export class SimProcess<Message extends { readonly type: string }> implements Vi
 /** Its operations settle when the process runs, or never. */
 function gatedStore(life: Incarnation, store: KvStore): KvStore {
   return {
+    ...(store.getNow !== undefined && { getNow: store.getNow }),
     get: (key) => life.pass(store.get(key)),
     getMany: (keys) => life.pass(store.getMany(keys)),
     async *iterate(options) {

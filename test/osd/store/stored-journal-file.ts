@@ -1,6 +1,7 @@
 /**
- * A journal's file in a KvStore, each block a row of its own: on a simulated disk a crash then leaves any of the blocks that were
- * being written.
+ * A journal file stored in a KvStore, keyed by offset. Each block is written as two independent
+ * rows: its first sector and the rest. A crash of a simulated disk keeps any subset of the rows in
+ * flight, so a record can be lost, or torn between blocks or within one.
  */
 
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
@@ -8,10 +9,11 @@ import { BLOCK_BYTES, type JournalFile } from "../../../osd/store/journal-file.t
 
 const ID = 0x6b65_6c70_6a6f_7572n;
 /** Small, so that tests get round it. */
-const SIZE = 64 * BLOCK_BYTES;
+export const JOURNAL_BYTES = 64 * BLOCK_BYTES;
+const SECTOR_BYTES = 512;
 const DURABLE = { durable: true };
 
-export function storedJournalFile(store: KvStore, size = SIZE): JournalFile {
+export function storedJournalFile(store: KvStore, size = JOURNAL_BYTES): JournalFile {
   return {
     id: ID,
     size,
@@ -24,10 +26,12 @@ export function storedJournalFile(store: KvStore, size = SIZE): JournalFile {
     },
     async write(at, bytes) {
       const writes: Write[] = [];
-      for (let from = 0; from < bytes.byteLength; from += BLOCK_BYTES) {
+      for (let from = 0; from < bytes.byteLength; ) {
+        const length = from % BLOCK_BYTES === 0 ? SECTOR_BYTES : BLOCK_BYTES - SECTOR_BYTES;
         const key = Buffer.alloc(4);
         key.writeUInt32BE(at + from);
-        writes.push({ type: "put", key, value: bytes.slice(from, from + BLOCK_BYTES) });
+        writes.push({ type: "put", key, value: bytes.slice(from, from + length) });
+        from += length;
       }
       await Promise.all(writes.map((write) => store.batch([write], DURABLE)));
     },

@@ -12,9 +12,11 @@ const TIMEOUT_MS = 300_000;
 /** As the last line of a run says them, and how many there are at least over forty seeds. Few seeds have the rarer ones. */
 const COUNTED = {
   operations: 8_000,
+  "durability checks": 20_000,
   activate: 500,
   push: 100,
   filled: 50,
+  "torn writes": 20,
   rotten: 20,
   replaced: 3,
 };

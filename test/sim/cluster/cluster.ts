@@ -4,6 +4,7 @@
  *
  * - every object's history is linearizable, also with what cut-off primaries answered (object-history.ts);
  * - so, as every object is read in the end, every acknowledged write is readable then and nothing deleted is back;
+ * - every acknowledgement is backed by synced data when it is sent (durability.ts);
  * - no two primaries serve one PG (reign.ts);
  * - some time after the faults every PG is active and clean, and all copies are the same to the byte (audit.ts).
  */
@@ -22,6 +23,7 @@ import { FAULTS, type Fault } from "../swarm.ts";
 import { runAudit } from "./audit.ts";
 import { runClient } from "./client.ts";
 import { CONTROLLER, startController, startOsds } from "./daemons.ts";
+import { DurabilityChecker } from "./durability.ts";
 import { type Hardship, Hardships } from "./hardships.ts";
 import { ObjectHistory } from "./object-history.ts";
 import { runOperator } from "./operator.ts";
@@ -57,6 +59,7 @@ class Cluster implements Workload {
   readonly #coordinator: string;
   readonly #history: ObjectHistory;
   readonly #reign: Reign;
+  readonly #durability: DurabilityChecker;
   readonly #seats: ReadonlyMap<Seat, Victim>;
   readonly #hardships: Hardships;
   /** Who still changes something. */
@@ -87,6 +90,7 @@ class Cluster implements Workload {
     const size = simulation.choose("copies", 1, 3) === 1 ? 2 : 3;
     const kinds = this.#drawHardships(size === 2);
     this.#seats = this.#startOsds(kinds);
+    this.#durability = new DurabilityChecker(this.#seats, violated);
     const [loser] = this.#seats.keys();
     if (loser === undefined) throw new Error("a cluster has OSDs");
     const clientCount = simulation.choose("clients", 1, 3);
@@ -135,6 +139,8 @@ class Cluster implements Workload {
       `${callCount} operations, ${unknownCount} unknown`,
       ...[...refusals].map(([code, count]) => `${count} ${code}`),
       ...TOLD.map((type) => `${this.#reign.answered.get(type) ?? 0} ${type}`),
+      `${this.#durability.checkCount} durability checks`,
+      `${this.#hardships.tornWriteCount} torn writes`,
       `${this.#hardships.rotCount} rotten`,
       `${Number(this.#hardships.hasReplaced)} replaced`,
     ];
@@ -145,7 +151,7 @@ class Cluster implements Workload {
     const simulation = this.#simulation;
     const kinds: Hardship[] = [];
     if (simulation.has("partition")) kinds.push("rift", "island");
-    if (simulation.has("crash")) kinds.push("outage", "flapping", "relay");
+    if (simulation.has("crash")) kinds.push("outage", "flapping", "relay", "tornWrite");
     if (simulation.has("full-disk")) kinds.push("full");
     if (isFragile) return kinds;
     if (simulation.choose("replacement", 0, 1) === 1) kinds.push("replacement");
@@ -158,7 +164,8 @@ class Cluster implements Workload {
       streams: this.#streams,
       coordinator: this.#coordinator,
       scrubInterval: kinds.includes("rot") ? SCRUB_INTERVAL_MS : 0,
-      heard: (by, handler) => this.#reign.heard(by, handler),
+      heard: (by, handler) => this.#reign.heard(by, this.#durability.checkResponses(by, handler)),
+      onSend: (by, message) => this.#durability.checkSent(by, message),
       refused: (by, error) => this.#refused(by, error),
     });
   }

@@ -51,7 +51,9 @@ export function startController(
   simulation.process<never>({ name: CONTROLLER, streams, boot });
 }
 
-export interface OsdsOptions extends DaemonsPlace, Pick<SeatOptions, "heard" | "refused"> {
+export interface OsdsOptions
+  extends DaemonsPlace,
+    Pick<SeatOptions, "heard" | "onSend" | "refused"> {
   /** 0: never. */
   readonly scrubInterval: number;
 }

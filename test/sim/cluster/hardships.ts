@@ -13,10 +13,11 @@ import {
   randomPick,
   randomShuffle,
 } from "../../../cluster/base/prng.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import type { Victim } from "../process.ts";
 import type { Simulation } from "../simulation.ts";
 import type { SimStreamNetwork } from "../stream-network.ts";
-import { EXTENTS, META, type Seat } from "./seat.ts";
+import { EXTENTS, journalOffsetOf, META, type Seat } from "./seat.ts";
 
 /** Mean times between two of a kind. */
 const INTERVALS_MS = {
@@ -25,6 +26,7 @@ const INTERVALS_MS = {
   outage: 9_000,
   flapping: 20_000,
   relay: 9_000,
+  tornWrite: 3_000,
   full: 8_000,
   rot: 700,
   replacement: 10_000,
@@ -36,6 +38,7 @@ const ISLAND_MS = 7_000;
 const LASTS_MS = 3_500;
 /** So often it is marked down and up again, one after the other. */
 const FLAPS = 4;
+const REBOOT_MS = 300;
 const FULL_RATIO = 0.97;
 /** Heads of objects, rows of their omaps, extents: what scrubs look at. */
 const ROTTING = [concatBytes(META, utf8("o")), concatBytes(META, utf8("r")), EXTENTS];
@@ -57,6 +60,7 @@ export class Hardships {
   readonly #options: HardshipsOptions;
   hasReplaced = false;
   rotCount = 0;
+  tornWriteCount = 0;
 
   constructor(options: HardshipsOptions) {
     this.#options = options;
@@ -120,6 +124,7 @@ export class Hardships {
         this.#start(second, LASTS_MS);
       });
     },
+    tornWrite: () => this.#crashDuringJournalWrite(this.#anySeat()),
     full: () => {
       const seat = this.#anySeat();
       seat.usedRatio = FULL_RATIO;
@@ -134,6 +139,23 @@ export class Hardships {
     },
     replacement: () => this.replace(),
   };
+
+  /** A crash at a random time rarely hits a write, so this one waits for a record it can tear. */
+  #crashDuringJournalWrite(seat: Seat): void {
+    const { simulation, isOver } = this.#options;
+    const victim = this.#victimOf(seat);
+    const { platter } = victim.disk;
+    platter.onAppend = (writes) => {
+      const spansSectors = writes.some(({ key }) => (journalOffsetOf(key) ?? 0) % BLOCK_BYTES > 0);
+      if (!spansSectors || isOver()) return;
+      platter.onAppend = undefined;
+      simulation.scheduler.after(0, () => {
+        this.tornWriteCount += 1;
+        victim.crash("silence");
+        this.#start(seat, REBOOT_MS);
+      });
+    };
+  }
 
   #flap(seat: Seat, timesLeft: number): void {
     if (timesLeft === 0) return;

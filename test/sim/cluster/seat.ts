@@ -34,7 +34,7 @@ const AGAIN_MS = 300;
 /** Of the parts of an OSD's disk. */
 export const META = utf8("m");
 export const EXTENTS = utf8("x");
-const JOURNAL = utf8("j");
+export const JOURNAL = utf8("j");
 
 export interface Seat {
   readonly osd: OsdId;
@@ -56,6 +56,8 @@ export interface SeatOptions {
     seat: Seat,
     handler: TransportHandler<OsdMessage>,
   ) => TransportHandler<OsdMessage>;
+  /** Called before the OSD sends a request or one-way message to a peer. */
+  readonly onSend?: (seat: Seat, message: OsdMessage) => void;
   /** It found its disk damaged, and does not start. */
   readonly refused: (seat: Seat, error: Error) => void;
 }
@@ -91,7 +93,8 @@ export async function runOsd(env: SimEnv<never>, options: SeatOptions): Promise<
       serving(messengerOf(env, handler), heartbeatAddress),
     attach: (handler) => {
       const heard = options.heard(seat, handler);
-      return serving(speakerOf(env, { registry: osdRegistry, handler: heard }), address);
+      const messenger = speakerOf(env, { registry: osdRegistry, handler: heard });
+      return observeSends(serving(messenger, address), (sent) => options.onSend?.(seat, sent));
     },
     settings,
     fail: env.exit,
@@ -102,6 +105,30 @@ export async function runOsd(env: SimEnv<never>, options: SeatOptions): Promise<
 
 export function osdName(osd: OsdId): PeerName {
   return `osd.${osd}` as PeerName;
+}
+
+/** The offset in the journal file that a disk key stands for; undefined for other keys. */
+export function journalOffsetOf(key: Uint8Array): number | undefined {
+  return key[0] === JOURNAL[0] ? Buffer.from(key).readUInt32BE(JOURNAL.byteLength) : undefined;
+}
+
+function observeSends(
+  transport: Transport<OsdMessage>,
+  onSend: (message: OsdMessage) => void,
+): Transport<OsdMessage> {
+  return {
+    self: transport.self,
+    route: (peer, address) => transport.route(peer, address),
+    send(peer, outgoing) {
+      onSend(outgoing.message);
+      return transport.send(peer, outgoing);
+    },
+    request(peer, outgoing, options) {
+      onSend(outgoing.message);
+      return transport.request(peer, outgoing, options);
+    },
+    close: (graceMs) => transport.close(graceMs),
+  };
 }
 
 async function openStore(
