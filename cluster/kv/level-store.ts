@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import { Level, type Iterator as LevelIterator } from "level";
 import { concatBytes, EMPTY_BYTES } from "../base/bytes.ts";
 import { ClusterError, type ClusterErrorCode } from "../base/error.ts";
-import { createDirectory } from "./durable-directory.ts";
+import { createDirectory, needsDriveCacheFlush, syncDirectory } from "./durable-directory.ts";
 import { type CommitStatistics, GROUP_BYTES_MAX, GroupCommit } from "./group-commit.ts";
 import { checkFiles } from "./level-check.ts";
 import { isDiskFull, ReserveFile } from "./reserve-file.ts";
@@ -250,6 +250,8 @@ export class LevelStore implements KvStore {
     );
     try {
       await this.#database.batch(operations, sync ? SYNCED : UNSYNCED);
+      // The bundled LevelDB 1.20 calls plain fsync(2) on macOS.
+      if (sync && needsDriveCacheFlush()) await syncDirectory(this.#directory);
     } catch (error) {
       if (isDiskFull(error)) await this.#requestRelease();
       throw storeError(error, "write to", this.#directory);

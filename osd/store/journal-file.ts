@@ -9,7 +9,7 @@ import { constants, type PathLike } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { needsDriveCacheFlush, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { isDiskFull } from "../../cluster/kv/reserve-file.ts";
 
 /** Of a disk or a multiple of it: a write that begins with a block touches nothing of what was written before. */
@@ -85,6 +85,7 @@ class DiskFile implements JournalFile {
         );
         done += bytesWritten;
       }
+      if (needsDriveCacheFlush()) await this.#handle.sync();
     } catch (error) {
       throw fileError(error, "write to", this.#path);
     }

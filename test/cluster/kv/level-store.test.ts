@@ -16,6 +16,7 @@ import {
 } from "../../../cluster/kv/level-store.ts";
 import { type KvStore, type Write, writeSize } from "../../../cluster/kv/store.ts";
 import { kvStoreSuite } from "../../conformance/kv-store-suite.ts";
+import { inodeOf, syncsOnPlatform } from "./recorded-syncs.ts";
 
 const run = promisify(execFile);
 const DURABLE = { durable: true };
@@ -57,6 +58,18 @@ describe.each<[string, Omit<LevelStoreOptions, "directory">]>([
 
 describe("group commit on LevelDB", () => {
   const directory = useDirectory();
+
+  test("flushes the drive cache after each durable batch on macOS only", async () => {
+    const store = await openLevelStore({ directory: directory() });
+    const isWritten = async () => (await store.get(utf8("a"))) !== undefined;
+    const syncs = (platform: NodeJS.Platform, options: typeof DURABLE) =>
+      syncsOnPlatform(platform, () => store.batch([put("a", "x")], options), isWritten);
+    const inode = await inodeOf(directory());
+    expect(await syncs("darwin", DURABLE)).toEqual([{ inode, seen: true }]);
+    expect(await syncs("darwin", QUICK)).toEqual([]);
+    expect(await syncs("linux", DURABLE)).toEqual([]);
+    await store.close();
+  });
 
   test("many durable batches at once share few writes", async () => {
     const store = await openLevelStore({ directory: directory() });

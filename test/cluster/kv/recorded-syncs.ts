@@ -31,6 +31,24 @@ export async function recordSyncs(observe?: () => Promise<unknown>): Promise<Syn
   return { syncs, stop: () => spy.mockRestore() };
 }
 
+/** Returns the syncs that complete during `action` while the process reports `platform`. */
+export async function syncsOnPlatform(
+  platform: NodeJS.Platform,
+  action: () => Promise<void>,
+  observe: () => Promise<unknown>,
+): Promise<readonly Sync[]> {
+  const record = await recordSyncs(observe);
+  const actual = process.platform;
+  Object.defineProperty(process, "platform", { value: platform });
+  try {
+    await action();
+    return [...record.syncs];
+  } finally {
+    Object.defineProperty(process, "platform", { value: actual });
+    record.stop();
+  }
+}
+
 export async function inodeOf(path: string): Promise<number> {
   return (await stat(path)).ino;
 }

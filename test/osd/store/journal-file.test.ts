@@ -1,8 +1,19 @@
-import { appendFile, mkdtemp, rm, truncate } from "node:fs/promises";
+import { constants } from "node:fs";
+import {
+  appendFile,
+  mkdtemp,
+  readdir,
+  readFile,
+  readlink,
+  realpath,
+  rm,
+  truncate,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { BLOCK_BYTES, openJournalFile } from "../../../osd/store/journal-file.ts";
+import { inodeOf, syncsOnPlatform } from "../../cluster/kv/recorded-syncs.ts";
 
 let directory: string;
 let path: string;
@@ -25,6 +36,43 @@ test("a file keeps its id, its size and what was written", async () => {
   expect(found.subarray(0, bytes.byteLength)).toEqual(bytes);
   expect(found[bytes.byteLength]).toBe(0);
   expect(found.subarray(-BLOCK_BYTES)).toEqual(bytes.subarray(0, BLOCK_BYTES));
+});
+
+/** The kernel's flags for each descriptor that this process has open on a file. */
+async function openFlagsOf(file: string): Promise<number[]> {
+  const target = await realpath(file);
+  const flags: number[] = [];
+  for (const fd of await readdir("/proc/self/fd")) {
+    // The descriptor that listed the directory is closed by now.
+    if ((await readlink(`/proc/self/fd/${fd}`).catch(() => "")) !== target) continue;
+    const info = await readFile(`/proc/self/fdinfo/${fd}`, "utf8");
+    flags.push(Number.parseInt(/^flags:\s+(\d+)$/m.exec(info)?.[1] ?? "", 8));
+  }
+  return flags;
+}
+
+test.runIf(process.platform === "linux").each(["new", "reopened"])(
+  "writes to a %s journal are synchronous",
+  async (kind) => {
+    if (kind === "reopened") await (await openJournalFile(path)).close();
+    const file = await openJournalFile(path);
+    const flags = await openFlagsOf(path);
+    await file.close();
+    expect(flags.map((each) => each & constants.O_DSYNC)).toEqual([constants.O_DSYNC]);
+  },
+);
+
+test("flushes the drive cache after each write on macOS only", async () => {
+  const file = await openJournalFile(path);
+  const write = () => file.write(0, Uint8Array.of(7));
+  const firstByte = async () => (await file.read())[0];
+  const darwin = await syncsOnPlatform("darwin", write, firstByte);
+  const linux = await syncsOnPlatform("linux", write, firstByte);
+  await file.close();
+  expect({ darwin, linux }).toEqual({
+    darwin: [{ inode: await inodeOf(path), seen: 7 }],
+    linux: [],
+  });
 });
 
 test("two files have two ids", async () => {
