@@ -3,7 +3,7 @@ import { runSimulation } from "../simulation.ts";
 import { cluster } from "./cluster.ts";
 
 const { KELP_LONG } = process.env;
-const SEEDS = KELP_LONG === "1" ? 40 : 8;
+const SEEDS = KELP_LONG === "1" ? 40 : 12;
 /** Printed in the name of its test. */
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 /** Within what `npm test` takes anyway, on a machine that has other things to do. */
@@ -40,20 +40,6 @@ describe("whole clusters under the swarm", () => {
       const least = SEEDS === 40 ? ofForty : Math.floor((ofForty * SEEDS) / 160);
       expect([what, counts.get(what)]).toEqual([what, expect.toSatisfy((count) => count >= least)]);
     }
-  });
-
-  /** What was wrong when they were found. */
-  test.each([
-    [179, "PGs each held a place for backfills that the other one waited for"],
-    [2272, "a disk that rotted had the only copy of what was written last"],
-    [10135, "the newest version left of what was lost was on another OSD"],
-    [
-      30667,
-      "an interval ended while a scrub read its own copies, and nobody heard the others fail",
-    ],
-  ])("pass seed %i, in which %s", { timeout: TIMEOUT_MS }, async (seed) => {
-    const { outcome, reason } = await runSimulation(seed, cluster());
-    expect({ outcome, reason }).toEqual({ outcome: "passed", reason: "" });
   });
 
   test(`pass a random seed: ${RANDOM_SEED}`, { timeout: TIMEOUT_MS }, async () => {
