@@ -347,7 +347,7 @@ export class Osd {
       clock,
       log,
       store,
-      planner: plannerOf(store, clock),
+      planner: plannerOf(store, clock, log),
       get settings() {
         return osd.#settings;
       },
@@ -393,11 +393,18 @@ export class Osd {
   }
 }
 
-function plannerOf(store: ObjectStore, clock: Clock): OperationPlanner {
+function plannerOf(store: ObjectStore, clock: Clock, log: Log): OperationPlanner {
   const classes = OBJECT_CLASSES;
   return {
     plan: (object, steps, payload, client) =>
-      plan(object, steps, payload, { store, classes, client, wallMs: clock.wallMs() }),
+      plan(object, steps, payload, {
+        store,
+        classes,
+        client,
+        wallMs: clock.wallMs(),
+        onMethodError: (method, error) =>
+          log.error(`class method ${method} failed`, { object: object.key.name, client, error }),
+      }),
     isMutation: (steps) => isMutation(steps, classes),
   };
 }

@@ -113,6 +113,7 @@ export const OPERATION_FAILURES = {
   FULL: "an OSD is full, or the pool's quota is used up",
   BLOCKED: "the client is on the blocklist",
   UNFOUND: "no copy of the object is left that can be read",
+  CLASS_FAILED: "a class method threw an unexpected exception",
 } as const;
 export type OperationFailure = keyof typeof OPERATION_FAILURES;
 const FAILURE_CODES = Object.keys(OPERATION_FAILURES) as OperationFailure[];

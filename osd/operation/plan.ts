@@ -48,6 +48,8 @@ export interface PlanContext {
   readonly client: PeerName;
   /** The primary's wall clock, for methods that need one (locks that end). */
   readonly wallMs: number;
+  /** Reports an unexpected exception in a class method. The operation fails with CLASS_FAILED. */
+  readonly onMethodError: (method: string, error: unknown) => void;
 }
 
 interface Answer {
@@ -183,7 +185,7 @@ async function read(
 
 async function callMethod(
   step: StepOf<"call">,
-  { draft, context: { classes, client, wallMs } }: Work,
+  { draft, context: { classes, client, wallMs, onMethodError } }: Work,
 ): Promise<StepResult> {
   const method = findMethod(step, classes);
   const name = `${step.class}.${step.method}`;
@@ -194,7 +196,11 @@ async function callMethod(
   } catch (error) {
     // Not what the method expects, or what it expects to find in the object.
     if (error instanceof CodecError) fail("INVALID", `${name}: ${error.message}`);
-    throw error;
+    if (error instanceof StepFailure || draft.rows.hasStoreFailed) throw error;
+    // The method has changed only the draft, so the OSD can continue. If it crashed instead, the
+    // client would resend the operation and crash the next primary too.
+    onMethodError(name, error);
+    return fail("CLASS_FAILED", `${name}: ${error}`);
   }
 }
 

@@ -63,6 +63,7 @@ export class RowsDraft {
   #readCount = 0;
   #readSize = 0;
   #changedSize = 0;
+  #hasStoreFailed = false;
 
   constructor(object: OpenObject, store: RowStore) {
     this.#object = object;
@@ -78,7 +79,13 @@ export class RowsDraft {
     const stored: (Uint8Array | undefined)[] = [];
     while (stored.length < asked.length) {
       const page = asked.slice(stored.length, stored.length + PAGE_ROWS);
-      const values = await this.#store.getRows(this.#object, page);
+      let values: readonly (Uint8Array | undefined)[];
+      try {
+        values = await this.#store.getRows(this.#object, page);
+      } catch (error) {
+        this.#hasStoreFailed = true;
+        throw error;
+      }
       for (const value of values) this.#countRead(value);
       stored.push(...values);
     }
@@ -126,6 +133,11 @@ export class RowsDraft {
     if (this.#isFresh) return;
     this.#removed = withRange(this.#removed, range);
     limit("the operation removes", this.#removed.length, STEPS_MAX, "ranges of rows");
+  }
+
+  /** Whether a store read has failed. Distinguishes store errors from bugs in class methods. */
+  get hasStoreFailed(): boolean {
+    return this.#hasStoreFailed;
   }
 
   get removesRanges(): boolean {
@@ -181,7 +193,12 @@ export class RowsDraft {
       end = removed?.from;
       const storedUntil = compareEnds(end, until) < 0 ? end : until;
       const range = { from, until: storedUntil, limit: rowsMax };
-      stored = await this.#store.getRange(this.#object, range);
+      try {
+        stored = await this.#store.getRange(this.#object, range);
+      } catch (error) {
+        this.#hasStoreFailed = true;
+        throw error;
+      }
       for (const { value } of stored) this.#countRead(value);
       const last = stored.at(-1);
       if (last !== undefined && stored.length >= rowsMax) end = successorOf(last.key);

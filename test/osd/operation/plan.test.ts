@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { assert } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import {
@@ -25,7 +25,7 @@ const call = (method: string, input = from): ObjectStep => ({
   input,
 });
 
-function classOf(run: (context: MethodContext, input: Uint8Array) => Uint8Array): ClassRegistry {
+function classOf(run: (context: MethodContext, input: Uint8Array) => Uint8Array | Promise<Uint8Array>): ClassRegistry {
   return new Map([
     ["toy.read", { isMutation: false, run }],
     ["toy.change", { isMutation: true, run }],
@@ -184,11 +184,32 @@ describe("a method", () => {
     );
   });
 
-  test("that has a bug is a bug", async () => {
-    const classes = classOf(() => {
-      assert(false, "this cannot be");
+  test("that throws fails only its operation, and the exception is reported", async () => {
+    const classes = classOf((context) => {
+      context.setRow(from, from);
+      assert(false, "a bug");
       return from;
     });
-    await expect(planToy(undefined, [call("change")], { classes })).rejects.toThrow("cannot be");
+    const onMethodError = vi.fn();
+    expect(await failureOf([create, call("change")], { classes, onMethodError })).toMatch(
+      /^CLASS_FAILED at 1: toy.change: .*a bug/,
+    );
+    expect(onMethodError.mock.calls).toEqual([["toy.change", expect.any(Error)]]);
+  });
+
+  test.each(["getRows", "getRange"] as const)("does not mask a store error in %s", async (read) => {
+    const classes = classOf(async (context) => {
+      await context.getRows([from]);
+      await context.getRange({ from, limit: 1 });
+      return from;
+    });
+    const planWith = (error: Error) => {
+      const store = { [read]: () => Promise.reject(error) };
+      return planToy(EMPTY_OBJECT, [call("change")], { classes, store, onMethodError: () => {} });
+    };
+    await expect(planWith(new Error("I/O error"))).rejects.toThrow("I/O error");
+    expect(await planWith(new ClusterError("STORE_CORRUPT", "bad row"))).toEqual({
+      type: "damaged",
+    });
   });
 });

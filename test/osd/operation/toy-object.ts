@@ -60,6 +60,12 @@ export interface Asking {
   readonly classes?: ClassRegistry;
   readonly store?: Partial<RowStore>;
   readonly name?: string;
+  readonly onMethodError?: (method: string, error: unknown) => void;
+}
+
+/** Makes an unexpected exception in a class method fail the test. */
+export function rethrow(_method: string, error: unknown): never {
+  throw error;
 }
 
 export function planToy(
@@ -68,9 +74,15 @@ export function planToy(
   asking: Asking = {},
 ): Promise<Plan> {
   const { payload = new Uint8Array(0), client = CLIENT, wallMs = 0, name } = asking;
-  const { classes = OBJECT_CLASSES } = asking;
+  const { classes = OBJECT_CLASSES, onMethodError = rethrow } = asking;
   const store = { ...toyStore(object ?? EMPTY_OBJECT), ...asking.store };
-  return plan(openToy(object, name), steps, payload, { store, classes, client, wallMs });
+  return plan(openToy(object, name), steps, payload, {
+    store,
+    classes,
+    client,
+    wallMs,
+    onMethodError,
+  });
 }
 
 /** To the letter of object-change.ts. */

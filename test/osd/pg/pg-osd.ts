@@ -34,6 +34,7 @@ import { Reservations } from "../../../osd/reservations.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { Incarnation } from "../../sim/incarnation.ts";
 import type { Scheduler } from "../../sim/scheduler.ts";
+import { rethrow } from "../operation/toy-object.ts";
 import { storedJournalFile } from "../store/stored-journal-file.ts";
 
 const TICK_MS = 100;
@@ -272,7 +273,13 @@ export class PgOsd {
       settings,
       planner: {
         plan: (object, steps, payload, client) =>
-          plan(object, steps, payload, { store, classes, client, wallMs: 0 }),
+          plan(object, steps, payload, {
+            store,
+            classes,
+            client,
+            wallMs: 0,
+            onMethodError: rethrow,
+          }),
         isMutation: (steps) => isMutation(steps, classes),
       },
       get map() {

@@ -11,6 +11,7 @@ import { isMutation, plan } from "../../../osd/operation/plan.ts";
 import {
   applyChange,
   EMPTY_OBJECT,
+  rethrow,
   type ToyObject,
   toyStore,
 } from "../../osd/operation/toy-object.ts";
@@ -86,6 +87,7 @@ export class ToyServer {
           ...toyStore(object ?? EMPTY_OBJECT),
           readParts: toyStore(bytes ?? EMPTY_OBJECT).readParts,
         },
+        onMethodError: rethrow,
         classes: OBJECT_CLASSES,
         client: CLIENT,
         wallMs: 0,
