@@ -44,6 +44,11 @@ export async function startWorkers(
         isReady = true;
         resolve(line);
       });
+      worker.on("error", (error) => {
+        // A worker that was never spawned emits no exit event. Other errors are failed sends.
+        if (worker.process.pid === undefined) fail(error);
+        else log.warn("cannot send a message to a worker", { error });
+      });
       worker.on("exit", (code, signal) => {
         running.delete(worker);
         if (isEnding) return;

@@ -12,7 +12,7 @@ export async function claim(directory: string, signal?: AbortSignal): Promise<bo
   const server = createServer((socket) => socket.destroy()).unref();
   const isOurs = await new Promise<boolean>((resolve) => {
     // Systems without such names give another error, and there nobody is kept away.
-    server.once("error", ({ code }: NodeJS.ErrnoException) => resolve(code !== "EADDRINUSE"));
+    server.on("error", ({ code }: NodeJS.ErrnoException) => resolve(code !== "EADDRINUSE"));
     server.listen(name, () => resolve(true));
   });
   if (!isOurs) return false;

@@ -145,7 +145,12 @@ export class Supervisor {
       this.#lines.set(name, line);
       this.#changes.wake();
     };
-    if (child.stdout !== null) createInterface({ input: child.stdout }).once("line", served);
+    // A spawn that fails for lack of file descriptors leaves stdout undefined.
+    if (child.stdout) {
+      createInterface({ input: child.stdout })
+        .once("line", served)
+        .on("error", () => child.kill());
+    }
     const ended = (reason: string, hint = ""): void => {
       if (this.#children.get(name) !== child) return;
       this.#children.delete(name);
@@ -160,7 +165,7 @@ export class Supervisor {
       if (signal === null) ended(`exit code ${code}`, ` (${logPath})`);
       else ended(signal);
     });
-    child.once("error", (error) => ended(error.message));
+    child.on("error", (error) => ended(error.message));
   }
 
   /** Somebody may have deleted the directory. What has no log runs all the same, and so do the others. */

@@ -56,7 +56,8 @@ export class HttpPort {
   listen(address: string): Promise<string> {
     const { host, port } = parseAddress(address);
     return new Promise((resolve, reject) => {
-      this.#server.once("error", (cause) => {
+      // The listener stays attached: failed accepts are emitted as errors too, and are ignored.
+      this.#server.on("error", (cause) => {
         const message = `cannot listen on ${address} for HTTP: ${cause.message}`;
         reject(new ClusterError("CANNOT_LISTEN", message, { cause }));
       });

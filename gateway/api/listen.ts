@@ -17,6 +17,8 @@ export async function listenAt(app: Listening, address: string): Promise<string>
     const message = `cannot listen on ${address}: ${cause.message}`;
     throw new ClusterError("CANNOT_LISTEN", message, { cause });
   });
+  // Later errors are failed accepts, for example for lack of file descriptors. The client retries.
+  app.server.on("error", () => {});
   const bound = app.server.address();
   assert(bound !== null && typeof bound === "object", "a TCP server has an address");
   return formatAddress(bound.address, bound.port);
