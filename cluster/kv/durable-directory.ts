@@ -23,7 +23,7 @@ export async function createDirectory(directory: string): Promise<void> {
   if (await isDirectory(path)) return syncName(parent);
   await createDirectory(parent);
   // Recursive only for what it forgives: that somebody else has made the directory by now.
-  await mkdir(path, { recursive: true });
+  await mkdir(path, { recursive: true, mode: 0o700 });
   await syncDirectory(parent);
 }
 

@@ -20,6 +20,11 @@ describe("durable directories", () => {
     await syncDirectory(resolve(directory));
   });
 
+  test("a new directory is accessible to its owner only", async () => {
+    await createDirectory(join(root, "osd"));
+    expect((await stat(join(root, "osd"))).mode & 0o777).toBe(0o700);
+  });
+
   test.each<[string, string[], string[]]>([
     ["nothing", [], ["..", ".", "a", "a/b"]],
     ["a part, whose last name a crash may have left unsynced,", ["a"], [".", "a", "a/b"]],
