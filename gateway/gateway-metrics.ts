@@ -9,6 +9,11 @@ const GATEWAY_METRICS = {
     labels: ["operation", "status"],
     seriesMax: 1_000,
   }),
+  aborted: counter<"operation">({
+    name: "s3_aborted_responses_total",
+    help: "Responses cut short because a read failed after the headers had been sent.",
+    labels: ["operation"],
+  }),
   seconds: histogram<"operation">({
     name: "s3_request_seconds",
     help: "How long requests took until their answer began.",
@@ -19,8 +24,10 @@ const GATEWAY_METRICS = {
 
 /** Returns what is told of each request. */
 export function addGatewayMetrics(metrics: Metrics): Gateway["observe"] {
-  const { requests, seconds } = metrics.add(GATEWAY_METRICS);
-  return ({ operation, status, ms }) => {
+  const { requests, aborted, seconds } = metrics.add(GATEWAY_METRICS);
+  return (event) => {
+    if ("isAborted" in event) return aborted.add(1, { operation: event.operation });
+    const { operation, status, ms } = event;
     requests.add(1, { operation, status: String(status) });
     seconds.observe(ms / 1_000, { operation });
   };

@@ -25,6 +25,12 @@ export interface Answered {
   readonly ms: number;
 }
 
+/** A response whose body failed after its status had been sent. */
+export interface AbortedResponse {
+  readonly operation: string;
+  readonly isAborted: true;
+}
+
 export interface Gateway {
   readonly buckets: Buckets;
   readonly stripes: StripePool;
@@ -44,5 +50,5 @@ export interface Gateway {
   readonly publicUrls: readonly PublicUrl[];
   /** How long a day of lifecycle rules is. */
   readonly dayMs: number;
-  readonly observe: (answered: Answered) => void;
+  readonly observe: (event: Answered | AbortedResponse) => void;
 }

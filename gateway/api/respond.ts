@@ -16,6 +16,7 @@ import { Call } from "./call.ts";
 import { findObject } from "./found-object.ts";
 import type { Gateway } from "./gateway.ts";
 import { HANDLERS } from "./operations.ts";
+import { isStreamed, prefetchBody } from "./streamed-body.ts";
 import { writeRefusal } from "./write-refusal.ts";
 
 export interface Arrived {
@@ -33,6 +34,10 @@ export async function respond(gateway: Gateway, arrived: Arrived): Promise<Answe
   try {
     route = routeOf(request, gateway.domains);
     answer = await answerTo(gateway, arrived, route);
+    if (isStreamed(answer.body)) {
+      const body = await prefetchBody(answer.body, abortReporter(gateway, arrived, route));
+      answer = { ...answer, body };
+    }
   } catch (error) {
     // Of any step on the way: a bucket can go while a request is under way, or be known here for a moment longer.
     answer = refusal(gateway, arrived, writeRefusal(error, route?.key ?? ""));
@@ -44,6 +49,14 @@ export async function respond(gateway: Gateway, arrived: Arrived): Promise<Answe
   return {
     ...answer,
     headers: { ...(await crossOrigin(gateway, request, route)), ...answer.headers },
+  };
+}
+
+function abortReporter(gateway: Gateway, { request, ids }: Arrived, { operation }: Route) {
+  return (error: unknown): void => {
+    const message = `${request.method} ${request.rawPath}: response aborted after a failed read`;
+    gateway.log.error(message, { error, ...ids });
+    gateway.observe({ operation, isAborted: true });
   };
 }
 

@@ -138,6 +138,8 @@ export class S3Server {
     });
     this.#cutOffUnread(reply.raw, raw.socket);
     const payload = payloadOf(answer);
+    // A reset, unlike an orderly close, cannot be mistaken for the end of the body.
+    if (payload instanceof Readable) payload.once("error", () => raw.socket.resetAndDestroy());
     if (isLongBodyLeft(raw)) {
       reply.header("connection", "close");
       const isWhole = typeof payload === "string" || payload instanceof Uint8Array;
