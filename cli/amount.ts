@@ -22,7 +22,7 @@ export function formatBytes(bytes: number): string {
 export function formatCount(count: number): string {
   const digits = Math.abs(count) < 10 && !Number.isInteger(count) ? 1 : 0;
   const [whole = "", fraction] = count.toFixed(digits).split(".");
-  const grouped = whole.replaceAll(/\B(?=(\d{3})+$)/g, ",");
+  const grouped = whole.replaceAll(/\B(?=(?:\d{3}){1,7}$)/g, ",");
   return fraction === undefined ? grouped : `${grouped}.${fraction}`;
 }
 

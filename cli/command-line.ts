@@ -44,10 +44,13 @@ function usageError(text: string): string {
   return text
     .replace(/^error: /, "kelp: ")
     .replace(
-      /^kelp: command-argument value ('.*') is invalid for argument ('.*?')\./,
+      /^kelp: command-argument value ('.*') is invalid for argument ('[^']*')\./,
       "kelp: $1 is not valid for $2.",
     )
-    .replace(/^kelp: option ('.*?') argument ('.*') is invalid\./, "kelp: $2 is not valid for $1.");
+    .replace(
+      /^kelp: option ('[^']*') argument ('.*') is invalid\./,
+      "kelp: $2 is not valid for $1.",
+    );
 }
 
 /** What is wrong with the usage of a command is told with where that command's own usage stands. */

@@ -54,7 +54,7 @@ export function nearestFloat(text: string): number {
   return side < 0 ? Math.min(near, far) : Math.max(near, far);
 }
 
-const DECIMAL = /^\+?(\d*)\.?(\d*)(?:[eE]([+-]?\d+))?$/;
+const DECIMAL = /^\+?(\d*)(?:\.(\d*))?(?:[eE]([+-]?\d+))?$/;
 
 /**
  * Negative, zero or positive as the decimal text is below, equal to or above the double, exactly.

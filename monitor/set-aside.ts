@@ -5,6 +5,7 @@
 import { rename, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { isClusterError } from "../cluster/base/error.ts";
+import { trimTrailing } from "../cluster/base/trim.ts";
 import { syncDirectory } from "../cluster/kv/durable-directory.ts";
 import { openLevelStore } from "../cluster/kv/level-store.ts";
 
@@ -16,7 +17,7 @@ export async function setStoreAside(directory: string): Promise<string | undefin
   );
   if (!isThere) return undefined;
   await refuseIfInUse(directory);
-  const aside = await freeName(`${directory.replace(/\/+$/, "")}.set-aside`);
+  const aside = await freeName(`${trimTrailing(directory, "/")}.set-aside`);
   await rename(directory, aside);
   await syncDirectory(dirname(directory));
   return aside;

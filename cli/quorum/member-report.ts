@@ -24,8 +24,12 @@ export function readReport(answer: string): MemberReport | string {
   if (answer === "") return "it closes the connection without an answer";
   if (/not currently serving requests/.test(answer)) return "runs, but serves no clients";
   if (/not in the whitelist/.test(answer)) return "4lw.commands.whitelist lacks srvr";
+  const lines = answer.split("\n");
   const field = (name: string): string | undefined =>
-    new RegExp(`^${name}: *(.*)$`, "m").exec(answer)?.[1]?.trim();
+    lines
+      .find((line) => line.startsWith(`${name}:`))
+      ?.slice(name.length + 1)
+      .trim();
   const latency = /^([\d.]+)\/([\d.]+)\/([\d.]+)$/.exec(field("Latency min/avg/max") ?? "");
   const mode = field("Mode");
   if (mode === undefined || latency === null) return "it is no ZooKeeper server";

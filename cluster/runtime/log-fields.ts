@@ -25,20 +25,11 @@ export const REDACTED = "[redacted]";
  * "auth", "token" and "signature" only at its end, where they are not the beginning of an author or
  * of a count of tokens. What identifies a key and does not open anything stays readable.
  */
-const SECRET_NAME = new RegExp(
-  [
-    "secret",
-    "pass(word|wd|phrase|code)",
-    "pwd",
-    "authorization",
-    "bearer",
-    "cookie",
-    "credential",
-    "(api|auth|cluster|customer|(en|de)cryption|hmac|master|private|session|shared|signing)key" +
-      "(?!(ids?|s?count|md5)$)",
-    "(auth|authentication|signature|token)s?(value|header|string|text)?$",
-  ].join("|"),
-);
+const SECRET_NAMES = [
+  /secret|pass(word|wd|phrase|code)|pwd|authorization|bearer|cookie|credential/,
+  /(api|auth|cluster|customer|(en|de)cryption|hmac|master|private|session|shared|signing)key(?!(ids?|s?count|md5)$)/,
+  /(auth|authentication|signature|token)s?(value|header|string|text)?$/,
+];
 /** A text with a space in it is prose that mentions a secret. */
 const NAME = /^[\w-]+$/;
 
@@ -155,7 +146,8 @@ class FieldPrinter {
 }
 
 function isSecretName(name: string): boolean {
-  return SECRET_NAME.test(name.slice(0, TEXT_LENGTH_MAX).toLowerCase().replaceAll(/[-_]/g, ""));
+  const normalized = name.slice(0, TEXT_LENGTH_MAX).toLowerCase().replaceAll(/[-_]/g, "");
+  return SECRET_NAMES.some((pattern) => pattern.test(normalized));
 }
 
 function printBytes(view: ArrayBufferView): string {

@@ -5,6 +5,7 @@
 import { readCopySource } from "../s3/copy-source.ts";
 import { type Query, readQuery } from "../s3/uri.ts";
 import type { User } from "../users/user.ts";
+import type { PolicyBudget } from "./policy-budget.ts";
 
 export type Requester = Pick<User, "id" | "name" | "tenant">;
 
@@ -30,6 +31,8 @@ export interface RequestFacts {
 export interface ConditionFacts {
   readonly requester: Requester | undefined;
   readonly request: RequestFacts;
+  /** Set by evaluatePolicy for the duration of one evaluation. */
+  readonly budget?: PolicyBudget;
   /** Asked for only by conditions on them. */
   readonly objectTags?: (() => ReadonlyMap<string, string>) | undefined;
 }
@@ -64,13 +67,13 @@ const KEYS: Readonly<Record<string, KeyValues>> = {
   "s3:object-lock-mode": header("x-amz-object-lock-mode"),
   "s3:object-lock-retain-until-date": header("x-amz-object-lock-retain-until-date"),
   "s3:prefix": parameter("prefix"),
-  "s3:requestobjecttagkeys": ({ request }) => [...requestTags(request).keys()],
+  "s3:requestobjecttagkeys": (facts) => [...requestTags(facts).keys()],
   "s3:signatureage": ({ request: { signature, nowMs } }) =>
     present(signature.signedMs).map((signedMs) => String(nowMs - signedMs)),
   "s3:signatureversion": ({ request }) => SIGNATURE_VERSIONS[request.signature.scheme],
   "s3:versionid": parameter("versionId"),
-  "s3:x-amz-copy-source": ({ request }) =>
-    present(request.headers["x-amz-copy-source"]).map(copySourceOf),
+  "s3:x-amz-copy-source": (facts) =>
+    present(headerToParse(facts, "x-amz-copy-source")).map(copySourceOf),
 };
 
 const HEADERS = [
@@ -119,7 +122,7 @@ export function conditionKey(name: string): KeyValues | undefined {
     if (plain === "s3:existingobjecttag/")
       return ({ objectTags }) => present(objectTags?.().get(tag));
     if (plain === "s3:requestobjecttag/") {
-      return ({ request }) => present(requestTags(request).get(tag));
+      return (facts) => present(requestTags(facts).get(tag));
     }
     return undefined;
   }
@@ -145,8 +148,17 @@ function parameter(name: string): KeyValues {
   return ({ request }) => present(request.query.get(name));
 }
 
-function requestTags({ tags, headers }: RequestFacts): ReadonlyMap<string, string> {
-  return tags ?? readQuery(headers["x-amz-tagging"] ?? "");
+function requestTags(facts: ConditionFacts): ReadonlyMap<string, string> {
+  return facts.request.tags ?? readQuery(headerToParse(facts, "x-amz-tagging") ?? "");
+}
+
+const PARSE_STEPS_PER_BYTE = 4;
+
+/** Returns a header that is parsed on every lookup, and charges the policy budget for that. */
+function headerToParse({ request, budget }: ConditionFacts, name: string): string | undefined {
+  const value = request.headers[name];
+  budget?.spend((value?.length ?? 0) * PARSE_STEPS_PER_BYTE);
+  return value;
 }
 
 /** Clients write it with and without a slash in front, and encoded as they like: policies say bucket/key. */

@@ -8,6 +8,8 @@ import { isFixed, matchesText, parsePolicyText, textFor } from "./policy-text.ts
 
 /** Of what a client says: the time that comparing takes grows with it and with the size of the policy. */
 const VALUE_SIZE_MAX = 2048;
+/** Fixed charge against the policy budget for comparing two values. */
+const COMPARISON_STEPS = 50;
 
 interface Test {
   holds(actual: string, facts: ConditionFacts): boolean;
@@ -164,8 +166,10 @@ function parseCondition({ operator, key, values }: Written, dialect: Dialect): C
       const actual = actualOf(facts);
       if (actual.length === 0) return passesWithout;
       checkSizes(key, actual);
-      const passes = (value: string) =>
-        tests.some((test) => test.holds(value, facts)) !== isNegated;
+      const passes = (value: string) => {
+        facts.budget?.spend(tests.length * COMPARISON_STEPS);
+        return tests.some((test) => test.holds(value, facts)) !== isNegated;
+      };
       return isForAll ? actual.every(passes) : actual.some(passes);
     },
     isNarrow:

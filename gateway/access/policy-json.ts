@@ -24,7 +24,7 @@ export function readPolicyJson(text: string): JsonObject {
   return objectIn(value, "The policy");
 }
 
-const TOKENS = /"((?:[^"\\]|\\.)*)"(\s*:)?|[{}]/g;
+const TOKENS = /"((?:[^"\\]|\\.)*)"(\s*:)?|[{}]|[^"{}]+/gy;
 
 /** Of two conditions with the same operator, JSON.parse drops the first one. The text is valid JSON. */
 function checkKeysOccurOnce(text: string): void {

@@ -19,24 +19,29 @@ export interface TextRules {
   readonly hasVariables: boolean;
 }
 
-const VARIABLE = /\$\{([^}]*)\}/;
 /** How a policy writes the characters themselves. */
 const CHARACTERS = ["*", "?", "$"];
 
 export function parsePolicyText(text: string, rules: TextRules): PolicyText {
   const plain = (part: string) => (rules.hasWildcards ? withWildcards(part) : part);
   if (!rules.hasVariables) return [plain(text)];
-  // Splitting by a pattern with a group gives texts and names by turns.
-  const parts = text.split(VARIABLE).map((part, index) => {
-    if (index % 2 === 0) return plain(part);
-    return CHARACTERS.includes(part) ? part : variable(part);
-  });
+  const parts: (string | Variable)[] = [];
+  let offset = 0;
+  for (;;) {
+    const start = text.indexOf("${", offset);
+    const end = start < 0 ? -1 : text.indexOf("}", start);
+    if (end < 0) break;
+    const name = text.slice(start + 2, end);
+    parts.push(plain(text.slice(offset, start)), CHARACTERS.includes(name) ? name : variable(name));
+    offset = end + 1;
+  }
+  parts.push(plain(text.slice(offset)));
   return parts.filter((part) => part !== "");
 }
 
 function variable(text: string): Variable {
-  const [, name = "", fallback] = /^\s*([^,]*?)\s*(?:,\s*'([^']*)'\s*)?$/.exec(text) ?? [];
-  const values = conditionKey(name);
+  const [, name = "", fallback] = /^([^,]*)(?:,\s*'([^']*)'\s*)?$/.exec(text) ?? [];
+  const values = conditionKey(name.trim());
   if (values === undefined) throw malformedPolicy(`The variable \${${text}} is not known.`);
   return { values, fallback };
 }
@@ -47,6 +52,7 @@ export function textFor(text: PolicyText, facts: ConditionFacts): string | undef
   for (const part of text) {
     const value = typeof part === "string" ? part : (part.values(facts)[0] ?? part.fallback);
     if (value === undefined) return undefined;
+    facts.budget?.spend(value.length);
     whole += value;
   }
   return whole;
@@ -54,7 +60,7 @@ export function textFor(text: PolicyText, facts: ConditionFacts): string | undef
 
 export function matchesText(text: PolicyText, actual: string, facts: ConditionFacts): boolean {
   const pattern = textFor(text, facts);
-  return pattern !== undefined && matchesWildcards(pattern, actual);
+  return pattern !== undefined && matchesWildcards(pattern, actual, facts.budget);
 }
 
 /** It means one thing, whoever asks. */

@@ -5,6 +5,7 @@
 import { ACTIONS, type S3Action } from "./actions.ts";
 import { type Condition, parseConditions } from "./condition.ts";
 import type { ConditionFacts } from "./condition-keys.ts";
+import { PolicyBudget } from "./policy-budget.ts";
 import {
   type JsonObject,
   listIn,
@@ -169,9 +170,10 @@ export interface PolicyQuestion extends ConditionFacts {
 
 /** Undefined if it says nothing about that. One statement that denies outweighs all that allow. */
 export function evaluatePolicy(policy: BucketPolicy, question: PolicyQuestion): Effect | undefined {
+  const budgeted = { budget: new PolicyBudget(), ...question };
   let effect: Effect | undefined;
   for (const statement of policy.statements) {
-    if (statement.effect === effect || !counts(statement, question)) continue;
+    if (statement.effect === effect || !counts(statement, budgeted)) continue;
     if (statement.effect === "Deny") return "Deny";
     effect = "Allow";
   }

@@ -2,6 +2,7 @@
  * Texts in which * stands for any characters and ? for one. They come from users, so no regular expression is made of them: the
  * last * alone is tried again, which takes at most the product of both sizes and nearly always their sum.
  */
+import type { PolicyBudget } from "./policy-budget.ts";
 
 /** Halves of characters, which no text that was sent has: what a client sends is never taken for a wildcard. */
 const ANY = "\udc00";
@@ -18,7 +19,7 @@ export function hasWildcards(pattern: string): boolean {
 }
 
 /** The pattern is what withWildcards made, perhaps with other texts in it that are meant as they are. */
-export function matchesWildcards(pattern: string, text: string): boolean {
+export function matchesWildcards(pattern: string, text: string, budget?: PolicyBudget): boolean {
   let at = 0;
   let next = 0;
   let retryAt = 0;
@@ -36,6 +37,7 @@ export function matchesWildcards(pattern: string, text: string): boolean {
       at += isPair(text, at) ? 2 : 1;
       next += 1;
     } else if (retryNext >= 0) {
+      budget?.spend(next - retryNext + 1);
       retryAt += 1;
       at = retryAt;
       next = retryNext;

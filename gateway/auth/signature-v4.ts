@@ -1,4 +1,6 @@
 /** AWS Signature Version 4: whether a request is what its signature was made for. */
+
+import { trimTrailing } from "../../cluster/base/trim.ts";
 import type { HttpRequest } from "../s3/http-request.ts";
 import type { PublicUrl } from "../s3/public-url.ts";
 import { ALGORITHM, type AuthorizationV4, type Headers } from "./authorization-v4.ts";
@@ -66,7 +68,11 @@ function canonicalRequest(
   { host, pathPrefix, joint }: Appearance,
 ): string {
   const lines: string[] = [];
+  let previous: string | undefined;
   for (const name of [...signedHeaders].sort()) {
+    // Repeating the name of a long header would make the canonical request quadratic in size.
+    if (name === previous) continue;
+    previous = name;
     // Clients list headers that they do not send, and S3 lets them.
     const value = Object.hasOwn(request.headers, name) ? request.headers[name] : undefined;
     if (name === "host") lines.push(`host:${host}`);
@@ -85,7 +91,7 @@ function canonicalRequest(
 
 /** Not trim(): that takes 0xa0 off as well, with which some characters of UTF-8 end. */
 export function withoutPadding(value: string): string {
-  return value.replace(/^[ \t]+|[ \t]+$/g, "");
+  return trimTrailing(value.replace(/^[ \t]+/, ""), " \t");
 }
 
 function canonicalValue(name: string, value: string, joint: string): string {

@@ -1,4 +1,5 @@
 /** An address under which clients know the gateway, where a proxy stands in front of it. */
+import { trimTrailing } from "../../cluster/base/trim.ts";
 export interface PublicUrl {
   /** Clients speak TLS with the proxy. */
   readonly isSecure: boolean;
@@ -12,7 +13,7 @@ export interface PublicUrl {
 export function parsePublicUrl(text: string): PublicUrl | undefined {
   if (!/^https?:\/\/[^/?#@]+(?:\/[^?#]*)?$/i.test(text) || !URL.canParse(text)) return undefined;
   const { protocol, host, pathname } = new URL(text);
-  return { isSecure: protocol === "https:", host, pathPrefix: pathname.replace(/\/+$/, "") };
+  return { isSecure: protocol === "https:", host, pathPrefix: trimTrailing(pathname, "/") };
 }
 
 /**

@@ -37,15 +37,13 @@ export function httpTime(ms: number): string {
   return `${weekday}, ${padded(day)} ${MONTHS[month - 1]} ${padded(year, 4)} ${clock(ms)} GMT`;
 }
 
-const CLOCK = String.raw`(?<hour>\d\d):(?<minute>\d\d):(?<second>\d\d)`;
-const ZONE = "(?:GMT|UTC|Z|[+-]00:?00)";
 const FORMS = [
-  String.raw`(?<year>\d{4})-(?<month>\d\d)-(?<day>\d\d)(?:T${CLOCK}(?:[.,](?<fraction>\d{1,9}))?${ZONE})?`,
-  String.raw`\w{3}, (?<day>\d{1,2}) (?<month>\w{3}) (?<year>\d{4}) ${CLOCK} ${ZONE}`,
+  /^(?<year>\d{4})-(?<month>\d\d)-(?<day>\d\d)(?:T(?<hour>\d\d):(?<minute>\d\d):(?<second>\d\d)(?:[.,](?<fraction>\d{1,9}))?(?:GMT|UTC|Z|[+-]00:?00))?$/,
+  /^\w{3}, (?<day>\d{1,2}) (?<month>\w{3}) (?<year>\d{4}) (?<hour>\d\d):(?<minute>\d\d):(?<second>\d\d) (?:GMT|UTC|Z|[+-]00:?00)$/,
   // The two older forms that RFC 9110 wants understood.
-  String.raw`\w{6,9}, (?<day>\d\d)-(?<month>\w{3})-(?<year>\d\d) ${CLOCK} ${ZONE}`,
-  String.raw`\w{3} (?<month>\w{3}) +(?<day>\d{1,2}) ${CLOCK} (?<year>\d{4})`,
-].map((form) => new RegExp(`^${form}$`));
+  /^\w{6,9}, (?<day>\d\d)-(?<month>\w{3})-(?<year>\d\d) (?<hour>\d\d):(?<minute>\d\d):(?<second>\d\d) (?:GMT|UTC|Z|[+-]00:?00)$/,
+  /^\w{3} (?<month>\w{3}) +(?<day>\d{1,2}) (?<hour>\d\d):(?<minute>\d\d):(?<second>\d\d) (?<year>\d{4})$/,
+];
 
 /** What either function above writes, a day alone, or an older form of HTTP; undefined for anything else. */
 export function readTime(text: string): number | undefined {

@@ -96,10 +96,9 @@ const ENTITIES: Readonly<Record<string, string>> = {
  * listing that has one such key. Here a replacement character stands for them; who wants such keys asks for encoding-type=url.
  */
 export function escaped(text: string): string {
-  if (!SPECIAL.test(text)) return text;
-  return text.replace(EVERY_SPECIAL, (character) => ENTITIES[character] ?? "\ufffd");
+  if (text.search(SPECIAL) < 0) return text;
+  return text.replace(SPECIAL, (character) => ENTITIES[character] ?? "\ufffd");
 }
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what it looks for.
-const SPECIAL = /[&<>"\u0000-\u0008\u000b-\u001f\ufffe\uffff]/;
-const EVERY_SPECIAL = new RegExp(SPECIAL, "g");
+const SPECIAL = /[&<>"\u0000-\u0008\u000b-\u001f\ufffe\uffff]/g;

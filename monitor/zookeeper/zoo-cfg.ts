@@ -11,6 +11,7 @@
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { trimTrailing } from "../../cluster/base/trim.ts";
 import { closestName } from "../../cluster/runtime/config-names.ts";
 import {
   isZooKey,
@@ -270,7 +271,7 @@ function complete(draft: Draft, path: string): ZooCfg | undefined {
   }
   return {
     dataDir,
-    storeDir: settingOf(draft, "kelp.dataDir") ?? `${dataDir.replace(/\/+$/, "")}/kelp`,
+    storeDir: settingOf(draft, "kelp.dataDir") ?? `${trimTrailing(dataDir, "/")}/kelp`,
     dataLogDir: settingOf(draft, "dataLogDir") ?? dataDir,
     tickTimeMs,
     initLimit: settingOf(draft, "initLimit"),
