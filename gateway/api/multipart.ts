@@ -1,6 +1,7 @@
 /** Uploads in parts. */
 import { createHash } from "node:crypto";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { utf8Size } from "../../cluster/base/bytes.ts";
+import { ID_SIZE_MAX, indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import {
   positionAfterKey,
   positionAfterPrefix,
@@ -98,6 +99,10 @@ export async function createMultipartUpload(call: Call): Promise<Answer> {
 async function findUpload(call: Call): Promise<FoundUpload> {
   const bucket = await call.bucket();
   const id = call.query.get("uploadId") ?? "";
+  if (utf8Size(id) > ID_SIZE_MAX) {
+    call.authorize(bucket, call.action);
+    throw new S3Error("NoSuchUpload");
+  }
   const { upload: started } = await bucket.index
     .atKey(indexClass.getUpload, call.key, { upload: id })
     .catch((error: unknown) => {

@@ -26,7 +26,7 @@ const UNSIGNED = { type: "unsigned" } as const;
 export async function postObject(arrived: Call): Promise<Answer> {
   const { gateway, options } = arrived;
   const { "content-type": contentType = "" } = arrived.headers;
-  const form = await readForm(options.body, contentType);
+  const form = await readForm(options.body, contentType, gateway.clock);
   const key = keyOf(form.fields, form.filename);
   const fields = new Map([...form.fields, ["key", key]]);
   const identity = gateway.authenticator.authenticateForm({
@@ -112,7 +112,8 @@ function posted(
   const redirect = fields.get("success_action_redirect") ?? fields.get("redirect");
   if (redirect !== undefined && URL.canParse(redirect)) {
     const about = `bucket=${bucket}&key=${encodeUri(key)}&etag=%22${etag}%22`;
-    const location = `${redirect}${redirect.includes("?") ? "&" : "?"}${about}`;
+    const encoded = redirect.replace(/[^!-~]+/g, encodeURIComponent);
+    const location = `${encoded}${redirect.includes("?") ? "&" : "?"}${about}`;
     return { status: 303, headers: { ...headers, location } };
   }
   const location = call.urlOf({ bucket, key });

@@ -8,7 +8,7 @@ const OF_SIGNATURE = new Set([
 ]);
 const OTHERS = new Set(["content-type", "content-md5"]);
 /** SDKs write the checksum of an empty body into the URL of an upload whose body they do not have. S3 ignores it there. */
-const CHECKSUM = /^x-amz-(?:sdk-)?checksum-/;
+const CHECKSUM = /^x-amz-(?:sdk-checksum-|checksum-(?!(?:algorithm|mode|type)$))/;
 
 /**
  * Who makes a presigned URL for a browser puts headers into its query, where they are signed: x-amz-acl, x-amz-meta-* and so on.

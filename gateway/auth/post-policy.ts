@@ -102,14 +102,21 @@ function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
+/** Returns "" for arrays and objects: String() throws on some, such as `{"toString": 0}`. */
+function scalarText(value: unknown): string {
+  return typeof value === "object" ? "" : String(value);
+}
+
 function isRange(condition: unknown): condition is readonly unknown[] {
-  return Array.isArray(condition) && String(condition[0]).toLowerCase() === "content-length-range";
+  return (
+    Array.isArray(condition) && scalarText(condition[0]).toLowerCase() === "content-length-range"
+  );
 }
 
 function parseRange(condition: readonly unknown[]): SizeRange {
   const [min = -1, max = -1] = condition
     .slice(1)
-    .map((bound) => (/^\d{1,15}$/.test(String(bound)) ? Number(bound) : -1));
+    .map((bound) => (/^\d{1,15}$/.test(scalarText(bound)) ? Number(bound) : -1));
   if (condition.length !== 3 || min < 0 || max < 0) {
     throw malformed("A content-length-range must have two sizes.");
   }

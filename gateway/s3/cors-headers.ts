@@ -3,6 +3,9 @@ import type { CorsRule } from "./cors.ts";
 import type { HttpRequest } from "./http-request.ts";
 import { S3Error } from "./s3-error.ts";
 
+/** A request that names more headers matches no rule: each one is compared with every pattern. */
+const REQUESTED_HEADERS_MAX = 100;
+
 /** For every answer, also a refusal: without them a page cannot read why. */
 export function corsHeaders(
   rules: readonly CorsRule[],
@@ -45,6 +48,7 @@ function findRule(
   { origin, asked }: { readonly origin: string; readonly asked: string },
 ): CorsRule | undefined {
   const wanted = requestedHeaders(headers);
+  if (wanted.length > REQUESTED_HEADERS_MAX) return undefined;
   return rules.find(
     (rule) =>
       rule.methods.some((method) => method === asked) &&

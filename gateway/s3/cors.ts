@@ -1,5 +1,6 @@
 /** CORS configuration of a bucket: which pages of other origins a browser lets at it. */
 import { list, oneOf, optional, record, str, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
+import { isValidHeaderValue } from "./object-headers.ts";
 import { S3Error } from "./s3-error.ts";
 import {
   all,
@@ -12,6 +13,8 @@ import {
 } from "./xml-reader.ts";
 import { given, type XmlNode } from "./xml-writer.ts";
 
+/** The limit of Amazon S3. It also bounds the cost of matching a request against the rules. */
+const DOCUMENT_BYTES_MAX = 64 << 10;
 const RULES_MAX = 100;
 const ENTRIES_MAX = 100;
 const ID_LENGTH_MAX = 255;
@@ -30,6 +33,10 @@ export type CorsRule = TypeOf<typeof corsRule>;
 export const corsRules = list(corsRule, { max: RULES_MAX });
 
 export function readCors(body: string | Uint8Array): readonly CorsRule[] {
+  if (body.length > DOCUMENT_BYTES_MAX) {
+    const message = `The CORS configuration has ${body.length} bytes; the limit is ${DOCUMENT_BYTES_MAX}.`;
+    throw new S3Error("MaxMessageLengthExceeded", message);
+  }
   const root = readXml(body, "CORSConfiguration");
   checkChildren(root, "CORSRule");
   const rules = all(root, "CORSRule");
@@ -63,6 +70,10 @@ function readRule(rule: XmlElement): CorsRule {
   const wild = exposedHeaders.find((header) => header.includes("*"));
   if (wild !== undefined) {
     throw new S3Error("InvalidRequest", `ExposeHeader "${wild}" contains wildcard.`);
+  }
+  const invalid = exposedHeaders.find((header) => !isValidHeaderValue(header));
+  if (invalid !== undefined) {
+    throw new S3Error("InvalidRequest", `ExposeHeader "${invalid}" contains invalid characters.`);
   }
   const maxAge = optionalText(rule, "MaxAgeSeconds")?.trim();
   if (maxAge !== undefined && !/^\d{1,10}$/.test(maxAge)) {

@@ -95,6 +95,7 @@ export function readUploadsQuery(query: Query): UploadsQuery {
   const keyMarker = query.get("key-marker") ?? "";
   // Alone it means nothing.
   const uploadIdMarker = keyMarker === "" ? "" : (query.get("upload-id-marker") ?? "");
+  checkKeySize(uploadIdMarker);
   const cursor = cursorAt(keyMarker, common);
   const after = cursor && { ...cursor, uploadId: within(cursor, uploadIdMarker) };
   return { ...common, keyMarker, uploadIdMarker, after };

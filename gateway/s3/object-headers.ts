@@ -52,6 +52,12 @@ export function keptHeaders(headers: HttpRequest["headers"]): ObjectHeaders {
     const details = { Size: String(size), MaxSizeAllowed: String(METADATA_SIZE_MAX) };
     throw new S3Error("MetadataTooLarge", undefined, { details });
   }
+  // Form fields and query parameters can contain characters that a header cannot.
+  for (const name in kept) {
+    if (isValidHeader(name, kept[name] ?? "")) continue;
+    const message = "The name or value contains characters that are not allowed in an HTTP header.";
+    throw new S3Error("InvalidArgument", message, { details: { ArgumentName: name } });
+  }
   checkRedirect(kept[REDIRECT]);
   return kept;
 }
@@ -91,6 +97,16 @@ const OVERRIDES: readonly string[] = [
 
 const UNSENDABLE = /[^\t\x20-\x7e\x80-\xff]/;
 
+const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+
+export function isValidHeaderValue(value: string): boolean {
+  return !UNSENDABLE.test(value);
+}
+
+function isValidHeader(name: string, value: string): boolean {
+  return HEADER_NAME.test(name) && isValidHeaderValue(value);
+}
+
 export interface AnswerTo {
   readonly query: Query;
   readonly isAnonymous: boolean;
@@ -101,8 +117,8 @@ export function returnedHeaders(kept: ObjectHeaders, { query, isAnonymous }: Ans
   const returned: Record<string, string> = {};
   let missing = 0;
   for (const [name, value] of Object.entries(kept)) {
-    // A form can set what no header can carry.
-    if (UNSENDABLE.test(value)) missing += 1;
+    // Earlier versions stored metadata without validating it.
+    if (!isValidHeader(name, value)) missing += 1;
     else returned[name] = value;
   }
   if (missing > 0) returned["x-amz-missing-meta"] = String(missing);

@@ -6,6 +6,10 @@ import { type Level, OPERATIONS, type Operation } from "./operation.ts";
 import { S3Error } from "./s3-error.ts";
 import { decodeUri, invalidUri, type Query, readQuery } from "./uri.ts";
 
+const COPY_SOURCE = "x-amz-copy-source";
+/** Subresources of all levels, so that `DELETE /bucket/key?policy` does not delete the object. */
+const SUBRESOURCES = new Set(Object.values(OPERATIONS).flatMap((table) => Object.keys(table)));
+
 export interface Route extends Partial<BucketAddress> {
   readonly operation: Operation;
   readonly key?: string;
@@ -54,21 +58,20 @@ function addressed({ rawPath, headers }: HttpRequest, domains: readonly string[]
 function operationOf({ method, headers }: HttpRequest, level: Level, query: Query): Operation {
   if (method === "OPTIONS") return "Preflight";
   const table = OPERATIONS[level];
-  const subresource = subresourceOf(level, query);
+  const subresource = subresourceOf(query);
   const operation = table[subresource]?.[method];
   if (operation === undefined) {
     const details = { Method: method, ResourceType: (subresource || level).toUpperCase() };
     throw new S3Error("MethodNotAllowed", undefined, { details });
   }
-  const isCopy = headers["x-amz-copy-source"] !== undefined;
   switch (operation) {
     case "ListObjects":
       return query.get("list-type") === "2" ? "ListObjectsV2" : operation;
     case "PutObject":
       if (query.has("partNumber")) throw conflict(["partNumber"], "A part needs an uploadId.");
-      return isCopy ? "CopyObject" : operation;
+      return isCopy(headers, query) ? "CopyObject" : operation;
     case "UploadPart":
-      return isCopy ? "UploadPartCopy" : operation;
+      return isCopy(headers, query) ? "UploadPartCopy" : operation;
     case "PostObject":
       checkForm(headers["content-type"]);
       return operation;
@@ -77,12 +80,18 @@ function operationOf({ method, headers }: HttpRequest, level: Level, query: Quer
   }
 }
 
+/**
+ * Presigned URLs carry the copy source in the query. If the URL is not presigned, the parameter is
+ * not hoisted and the copy fails, which is safer than overwriting the target with an empty body.
+ */
+function isCopy(headers: HttpRequest["headers"], query: Query): boolean {
+  for (const name of query.keys()) if (name.toLowerCase() === COPY_SOURCE) return true;
+  return headers[COPY_SOURCE] !== undefined;
+}
+
 /** Parameters that nobody knows are ignored: SDKs add some of their own. Two that mean different things are not. */
-function subresourceOf(level: Level, query: Query): string {
-  const table = OPERATIONS[level];
-  const named = [...query.keys()]
-    .filter((name) => name !== "" && Object.hasOwn(table, name))
-    .sort();
+function subresourceOf(query: Query): string {
+  const named = [...query.keys()].filter((name) => name !== "" && SUBRESOURCES.has(name)).sort();
   if (named.length > 1) {
     throw conflict(named, `Conflicting query string parameters: ${named.join(", ")}`);
   }

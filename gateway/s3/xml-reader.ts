@@ -10,6 +10,10 @@ import { S3_ERRORS, S3Error } from "./s3-error.ts";
 export const XML_SIZE_MAX = 4 * 1024 * 1024;
 const DEPTH_MAX = 16;
 const ELEMENTS_MAX = 100_000;
+/** Maximum attributes in a document, not counting default namespace declarations. */
+const ATTRIBUTES_MAX = 1_000;
+/** Maximum length of one value. Values are echoed in responses; the longest valid one is a key. */
+const VALUE_LENGTH_MAX = 2_048;
 
 export interface XmlElement {
   /** Without its prefix. */
@@ -50,6 +54,11 @@ function parse(text: string): XmlElement | undefined {
   };
   parser.on("doctype", () => {
     throw malformedXml("It has a DOCTYPE.");
+  });
+  let attributeCount = 0;
+  parser.on("attribute", ({ name }) => {
+    if (name !== "xmlns") attributeCount += 1;
+    if (attributeCount > ATTRIBUTES_MAX) throw malformedXml("It has too many attributes.");
   });
   parser.on("opentag", ({ name, attributes }) => {
     count += 1;
@@ -104,6 +113,9 @@ export function only(parent: XmlElement, name: string): XmlElement {
 /** Of an element that holds nothing else. */
 export function textIn(element: XmlElement): string {
   if (element.children.length > 0) throw malformedXml(`${element.name} has elements in it.`);
+  if (element.text.length > VALUE_LENGTH_MAX) {
+    throw malformedXml(`${element.name} is longer than ${VALUE_LENGTH_MAX} characters.`);
+  }
   return element.text;
 }
 

@@ -4,7 +4,7 @@
  */
 
 import { present } from "../../cluster/base/assert.ts";
-import { EMPTY_BYTES, equalBytes, textOf, utf8 } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, equalBytes, textOf, utf8, utf8Size } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import {
   indexClass,
@@ -18,6 +18,7 @@ import {
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
+import { OBJECT_NAME_SIZE_MAX, OMAP_VALUE_SIZE_MAX } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { BucketIndex, firstShard } from "./bucket-index.ts";
@@ -168,6 +169,10 @@ export class Buckets {
    * depends on the previous value can commit (invariant G1).
    */
   async set(bucket: Bucket, setting: BucketSetting, value: Uint8Array | undefined): Promise<void> {
+    if (value !== undefined && value.byteLength > OMAP_VALUE_SIZE_MAX) {
+      const message = `The ${setting} configuration takes ${value.byteLength} bytes to store; the limit is ${OMAP_VALUE_SIZE_MAX}.`;
+      throw new S3Error("MaxMessageLengthExceeded", message);
+    }
     const key = utf8(setting);
     const step: ObjectStep =
       value === undefined
@@ -271,6 +276,7 @@ export class Buckets {
   async #find({ tenant, name }: BucketName): Promise<Bucket | undefined> {
     const { client, pool } = this.#options;
     const at = { pool, object: bucketObject({ tenant, name }) };
+    if (utf8Size(at.object) > OBJECT_NAME_SIZE_MAX) return undefined;
     const keys = BUCKET_SETTINGS.map(utf8);
     const result = await client.operate(at, [{ type: "getAttributes" }, { type: "getRows", keys }]);
     if (result.type === "failed") {

@@ -22,6 +22,12 @@ const VISITED_MAX = 10_000;
 const STRETCH_FIRST = 32;
 const STRETCH_MIN = 8;
 const STRETCH_MAX = 1_024;
+/**
+ * A multipart upload row holds its headers, tags and ACL, up to about 50 KiB. These limits on rows
+ * per read and bytes per page keep a listing within the read and result sizes of one operation.
+ */
+const UPLOAD_READ_ROWS_MAX = 128;
+const UPLOAD_PAGE_BYTES_MAX = 512 << 10;
 
 export interface KeyRange {
   readonly from: IndexPosition;
@@ -51,7 +57,9 @@ export async function* walkKeys(
   let { from } = ends;
   let wanted = limit + 1;
   let stretch = delimiter === "" ? Math.min(wanted, STRETCH_MAX) : STRETCH_FIRST;
-  for (let visited = 0; visited < VISITED_MAX; ) {
+  let uploadBytes = 0;
+  for (let visited = 0; visited < VISITED_MAX && uploadBytes < UPLOAD_PAGE_BYTES_MAX; ) {
+    if (kind === "m") stretch = Math.min(stretch, UPLOAD_READ_ROWS_MAX);
     const page = await context.getRange({ from, until: ends.until, limit: stretch });
     const steps: Step[] = [];
     let behindGroup: Uint8Array | undefined;
@@ -73,6 +81,7 @@ export async function* walkKeys(
     const last = page.rows.at(-1);
     if (last === undefined || page.isComplete) return;
     visited += page.rows.length;
+    if (kind === "m") for (const { value } of page.rows) uploadBytes += value.byteLength;
     wanted = Math.max(1, wanted - steps.length);
     const isInGroup = behindGroup !== undefined && compareBytes(last.key, behindGroup) < 0;
     from = isInGroup && behindGroup !== undefined ? behindGroup : afterRow(last.key);

@@ -92,3 +92,43 @@ test("a policy sees the page that the form was sent from, not a field that says 
   const claimed = await anybody.post("/bucket", formOf({ key: "a", referer }, "x"), FORM);
   expect([sent.outcome, claimed.outcome]).toEqual(["204", "403 AccessDenied"]);
 });
+
+test("a form that is cut off at any byte of its file or fields stores nothing", async () => {
+  const { alice, anybody } = await startOpen();
+  const form = formOf({ key: "key" }, "the whole file");
+  for (let length = 0; length < form.lastIndexOf(BOUNDARY) + BOUNDARY.length; length++) {
+    const truncated = form.slice(0, length);
+    expect([length, (await anybody.post("/bucket", truncated, FORM)).status]).toEqual([
+      length,
+      400,
+    ]);
+    expect([400, 404]).toContain((await anybody.post("/missing", truncated, FORM)).status);
+  }
+  expect((await alice.get("/bucket/key")).status).toBe(404);
+});
+
+test("rejects a field without a name", async () => {
+  const header = "Content-Disposition: form-data";
+  const { anybody } = await startOpen();
+  const form = `--${BOUNDARY}\r\n${header}\r\n\r\nx\r\n${formOf({ key: "key" }, "text")}`;
+  expect((await anybody.post("/bucket", form, FORM)).outcome).toBe("400 MalformedPOSTRequest");
+});
+
+test.each([
+  ["x-amz-meta-a b", "value"],
+  ["x-amz-meta-\u20ac", "value"],
+  ["x-amz-meta-a", "one\ntwo"],
+  ["content-type", "text/\0"],
+])("rejects the field %j = %j, which GET could not return as a header", async (name, value) => {
+  const { alice, anybody } = await startOpen();
+  const form = formOf({ key: "key", [name]: value }, "text");
+  expect((await anybody.post("/bucket", form, FORM)).outcome).toBe("400 InvalidArgument");
+  expect((await alice.get("/bucket/key")).status).toBe(404);
+});
+
+test("percent-encodes a redirect that is not a valid header value", async () => {
+  const { anybody } = await startOpen();
+  const form = formOf({ key: "key", redirect: "http://web.test/\u20ac\n" }, "text");
+  const { location } = (await anybody.post("/bucket", form, FORM)).headers;
+  expect(location).toContain("http://web.test/%E2%82%AC%0A?bucket=bucket");
+});

@@ -18,3 +18,8 @@ test("the checksum of a body that nobody had yet does not count", () => {
   const query = "x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32";
   expect(hoistedHeaders({}, parseQuery(query))).toEqual({});
 });
+
+test.each(["algorithm", "mode", "type"])("hoists the option x-amz-checksum-%s", (option) => {
+  const name = `x-amz-checksum-${option}`;
+  expect(hoistedHeaders({}, parseQuery(`${name}=X`))).toEqual({ [name]: "X" });
+});

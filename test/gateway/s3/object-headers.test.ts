@@ -63,13 +63,15 @@ test("a redirect goes to a page", () => {
 });
 
 test("a form's metadata returns in UTF-8, and what no header can say is counted", () => {
-  const kept = keptHeaders({
-    "x-amz-meta-a": asHeaderValue("Grüße 🪼"),
-    "x-amz-meta-b": asHeaderValue("a\nSet-Cookie: b"),
-  });
+  const kept = {
+    ...keptHeaders({ "x-amz-meta-a": asHeaderValue("Grüße 🪼") }),
+    // Stored by an earlier version, which did not validate metadata.
+    "x-amz-meta-b": "a\nSet-Cookie: b",
+    "x-amz-meta-c d": "e",
+  };
   const { "x-amz-meta-a": value = "", ...others } = returnedHeaders(kept, SIGNED);
   expect(Buffer.from(value, "latin1").toString()).toBe("Grüße 🪼");
-  expect(others).toEqual({ "content-type": "binary/octet-stream", "x-amz-missing-meta": "1" });
+  expect(others).toEqual({ "content-type": "binary/octet-stream", "x-amz-missing-meta": "2" });
 });
 
 describe("what the query wants said instead", () => {

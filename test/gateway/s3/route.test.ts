@@ -51,7 +51,7 @@ describe("the operation", () => {
     ["PUT /abc?lifecycle=", "PutBucketLifecycleConfiguration"],
     ["POST /abc?delete", "DeleteObjects"],
     ["GET /abc/a?partNumber=1&versionId=x", "GetObject"],
-    ["GET /abc/a?lifecycle", "GetObject"],
+    ["GET /abc/a?unknown", "GetObject"],
     ["PUT /abc/a?partNumber=1&uploadId=x", "UploadPart"],
     ["POST /abc/a?uploads", "CreateMultipartUpload"],
     ["OPTIONS /abc/a?acl&tagging", "Preflight"],

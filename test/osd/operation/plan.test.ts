@@ -25,7 +25,9 @@ const call = (method: string, input = from): ObjectStep => ({
   input,
 });
 
-function classOf(run: (context: MethodContext, input: Uint8Array) => Uint8Array | Promise<Uint8Array>): ClassRegistry {
+function classOf(
+  run: (context: MethodContext, input: Uint8Array) => Uint8Array | Promise<Uint8Array>,
+): ClassRegistry {
   return new Map([
     ["toy.read", { isMutation: false, run }],
     ["toy.change", { isMutation: true, run }],

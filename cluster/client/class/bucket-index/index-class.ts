@@ -38,7 +38,9 @@ import {
 export const KEY_SIZE_MAX = 1_024;
 export const PAGE_MAX = 1_000;
 export const INLINE_BYTES_MAX = 64 << 10;
-const ID_SIZE_MAX = 64;
+/** Maximum entity tags in one condition. */
+export const ETAGS_MAX = 100;
+export const ID_SIZE_MAX = 64;
 
 /** Why a method refuses. */
 export const INDEX_REFUSALS = {
@@ -82,7 +84,7 @@ const keyMutation = record(mutationFields);
 export type KeyMutation = TypeOf<typeof keyMutation>;
 
 /** Undefined: any. */
-const etagCondition = record({ etags: optional(list(str, { max: 100 })) });
+const etagCondition = record({ etags: optional(list(str, { max: ETAGS_MAX })) });
 
 /** Of the current version, or of the one that is to be removed. */
 const condition = record({
