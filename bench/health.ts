@@ -187,7 +187,7 @@ function measure(scale: Scale, progress: (step: string) => void): Measurement[] 
       pgBoard: board,
       pgs: summary,
       osdBoard: osds,
-      membership: { isInTrouble: false, flapping: [], outBrake: [] },
+      membership: { isInTrouble: false, flapping: [], unreachable: [], outBrake: [] },
       monitors: [],
       advice,
       jobAlerts: [],

@@ -56,6 +56,13 @@ export const controllerConfig = defineConfig({
     max: "1d",
     runtime: true,
   }),
+  readmissionDelayMax: duration({
+    about: "The longest delay before an OSD that was repeatedly unreachable may come back up.",
+    default: "5m",
+    min: "0s",
+    max: "1h",
+    runtime: true,
+  }),
   crushUpdateOnStart: boolean({
     about: "A booting OSD is put under the host that it runs on.",
     default: true,

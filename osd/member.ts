@@ -3,6 +3,7 @@
  * be shown up (C5), watches its peers and reports those that fail. Whoever holds data looks here whether it may serve: only
  * while the map shows this very process up.
  */
+import { present } from "../cluster/base/assert.ts";
 import type { Clock, Timer } from "../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../cluster/base/error.ts";
 import { type Epoch, epoch, type OsdId, peerName } from "../cluster/base/ids.ts";
@@ -14,26 +15,38 @@ import { probe } from "../cluster/coordination/probe.ts";
 import { registerDaemon } from "../cluster/coordination/registration.ts";
 import { MemoryStore } from "../cluster/kv/memory-store.ts";
 import type { EpochRecord } from "../cluster/map/epoch-record.ts";
+import { osdIdOfPeer } from "../cluster/map/osd-info.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
 import type { ControllerMessage } from "../cluster/message/controller.ts";
+import type { FailedCheck } from "../cluster/message/osd-report.ts";
 import { LONG_TICK_SLACK_MS } from "../cluster/runtime/core.ts";
 import { Loop } from "../cluster/runtime/loop.ts";
 import type { StreamNetwork } from "../cluster/runtime/stream.ts";
-import type { Transport, TransportHandler } from "../cluster/runtime/transport.ts";
+import type {
+  Connectivity,
+  Received,
+  Transport,
+  TransportHandler,
+} from "../cluster/runtime/transport.ts";
 import type { ZooKeeperClient } from "../cluster/zookeeper/client.ts";
 import type { Registration } from "../cluster/zookeeper/recipe/service-registry.ts";
 import { isZooKeeperError } from "../cluster/zookeeper/zookeeper-error.ts";
+import { checkPeers, findUnreachablePort, peersToCheck } from "./boot-check.ts";
 import {
   createHeartbeats,
   type HeartbeatEffect,
   type HeartbeatEvent,
   type HeartbeatState,
+  REPORT_AGAIN_MS,
   stepHeartbeats,
+  unreachableFor,
 } from "./heartbeat/heartbeats.ts";
 
 const QUEUE_CAPACITY = 4_096;
 /** Between two attempts to boot. */
 const BOOT_PAUSE_MS = 500;
+/** Each attempt repeats the connectivity check, so the pause grows with the number of peers. */
+const BOOT_PAUSE_PER_PEER_MS = 100;
 const REPORT_MS = 5_000;
 
 export interface OsdMemberOptions {
@@ -55,6 +68,8 @@ export interface OsdMemberOptions {
   readonly log: Log;
   readonly network: StreamNetwork;
   readonly attach: (handler: TransportHandler<ControllerMessage>) => Transport<ControllerMessage>;
+  /** Checks on the data transport, which must have a route to every OSD that is up. */
+  readonly connectivity: Connectivity;
   /** Who is in a PG with this OSD, by the map that `onMap` was told last. */
   readonly sharing: () => ReadonlySet<OsdId>;
   /** What this OSD knew when it stopped. */
@@ -73,6 +88,9 @@ export class OsdMember {
   readonly #registration: Registration;
   readonly #heartbeats: Loop<HeartbeatState, HeartbeatEvent, HeartbeatEffect>;
   readonly #pinging = new Set<OsdId>();
+  readonly #heartbeatState: HeartbeatState;
+  /** The heartbeat peers when this OSD was last up. They are checked first before a boot. */
+  #formerPeers: readonly OsdId[] = [];
   #isBooting = false;
   #isClosed = false;
   #bootTimer: Timer | undefined;
@@ -81,15 +99,10 @@ export class OsdMember {
   constructor(options: OsdMemberOptions) {
     const { osd, uuid, nonce, host, version, client, clock, log, fail } = options;
     this.#options = options;
+    this.#heartbeatState = createHeartbeats(osd, options.graceMs);
     this.#transport = options.attach({
       receive: () => {},
-      answer: async ({ message }) => {
-        if (message.type === "probe") {
-          const records = this.#recordsSince(message.epoch);
-          return { message: { type: "probed", nonce, records } };
-        }
-        throw new ClusterError("REMOTE_FAILED", `an OSD does not answer ${message.type} here`);
-      },
+      answer: async (received) => ({ message: await this.#respond(received) }),
     });
     this.controller = new ControllerClient({
       client,
@@ -98,7 +111,7 @@ export class OsdMember {
       clock,
     });
     this.#heartbeats = new Loop<HeartbeatState, HeartbeatEvent, HeartbeatEffect>({
-      state: createHeartbeats(osd, options.graceMs),
+      state: this.#heartbeatState,
       step: stepHeartbeats,
       perform: (effect) => this.#perform(effect),
       store: new MemoryStore(),
@@ -126,6 +139,8 @@ export class OsdMember {
       onMap: (map, record) => this.#mapChanged(map, record),
       onFailure: (error) => this.#failed(error),
     });
+    // If the stored map is still the newest, no map change will trigger the boot.
+    this.#bootTimer = clock.after(BOOT_PAUSE_MS, () => this.#maybeBoot());
   }
 
   get map(): OsdMap | undefined {
@@ -157,6 +172,26 @@ export class OsdMember {
     await Promise.all([this.#registration.stop(), this.#subscription.stop()]);
   }
 
+  async #respond({ from, message }: Received<ControllerMessage>): Promise<ControllerMessage> {
+    const { nonce, clock, connectivity } = this.#options;
+    switch (message.type) {
+      case "probe": {
+        const peer = osdIdOfPeer(from);
+        const unreachableMs =
+          peer === undefined
+            ? undefined
+            : unreachableFor(this.#heartbeatState, peer, clock.nowMs());
+        return { type: "probed", nonce, records: this.#recordsSince(message.epoch), unreachableMs };
+      }
+      case "connectBack": {
+        const failedPort = await findUnreachablePort(connectivity, from, message);
+        return { type: "connectedBack", failedPort };
+      }
+      default:
+        throw new ClusterError("REMOTE_FAILED", `an OSD does not answer ${message.type} here`);
+    }
+  }
+
   /** For a peer that is behind. */
   #recordsSince(since: Epoch): Uint8Array[] {
     const { map } = this;
@@ -165,6 +200,9 @@ export class OsdMember {
 
   #mapChanged(map: OsdMap, record: EpochRecord | undefined): void {
     if (this.#isClosed) return;
+    if (map.osds.get(this.#options.osd)?.downAt === map.epoch) {
+      this.#formerPeers = [...this.#heartbeatState.peers.keys()];
+    }
     this.#options.onMap(map, record);
     this.#submit({ type: "mapChanged", map, sharing: this.#options.sharing() });
     this.#maybeBoot();
@@ -173,23 +211,30 @@ export class OsdMember {
   #maybeBoot(): void {
     if (this.#isClosed || this.isUp || this.#isBooting || this.map === undefined) return;
     this.#isBooting = true;
-    this.#boot(this.map).catch((error: unknown) => this.#failed(error));
+    this.#boot().catch((error: unknown) => this.#failed(error));
   }
 
-  async #boot(map: OsdMap): Promise<void> {
+  async #boot(): Promise<void> {
+    // After a restart, missed epochs are applied in one batch. Only the last has current addresses.
+    await Promise.resolve();
+    const map = present(this.map, "the map that triggered the boot");
     const { osd, log, clock } = this.#options;
-    const why = await this.#ask(map);
+    const peers = peersToCheck(map, osd, this.#formerPeers);
+    const failedChecks = await checkPeers({ ...this.#options, transport: this.#transport }, peers);
+    if (this.#isClosed) return;
+    const why = await this.#ask(map, failedChecks);
     this.#isBooting = false;
     if (this.#isClosed || this.isUp) return;
     // Once for each reason: it may last for hours.
     if (why !== undefined && why !== this.#whyNotUp) log.info(`osd.${osd} is not up yet: ${why}`);
     this.#whyNotUp = why;
     this.#bootTimer?.cancel();
-    this.#bootTimer = clock.after(BOOT_PAUSE_MS, () => this.#maybeBoot());
+    const pauseMs = Math.max(BOOT_PAUSE_MS, peers.size * BOOT_PAUSE_PER_PEER_MS);
+    this.#bootTimer = clock.after(pauseMs, () => this.#maybeBoot());
   }
 
   /** Why it has to ask again, if that was said; throws what asking again does not change. */
-  async #ask(map: OsdMap): Promise<string | undefined> {
+  async #ask(map: OsdMap, failedChecks: readonly FailedCheck[]): Promise<string | undefined> {
     const options = this.#options;
     const { osd, nonce } = options;
     const info = map.osds.get(osd);
@@ -209,6 +254,7 @@ export class OsdMember {
         cleanFrom: epoch(0),
         cleanTo: epoch(0),
         wasWronglyDown: info?.nonce === nonce && !info.up,
+        failedChecks,
       });
       if (answer.type !== "refused") return undefined;
       if (answer.code === "LATER") return answer.message;
@@ -227,11 +273,14 @@ export class OsdMember {
         return;
       case "reportFailure": {
         const { osd, upFrom, kind, silentMs } = effect;
-        this.#report({ type: "failure", reporter, osd, upFrom, kind, silentMs });
+        this.#report({ type: "failure", reporter, osd, upFrom, kind, silentMs }, REPORT_AGAIN_MS);
         return;
       }
       case "reportAlive":
-        this.#report({ type: "alive", reporter, osd: effect.osd, upFrom: effect.upFrom });
+        this.#report(
+          { type: "alive", reporter, osd: effect.osd, upFrom: effect.upFrom },
+          REPORT_MS,
+        );
         return;
     }
   }
@@ -243,26 +292,35 @@ export class OsdMember {
     const { heartbeatAddress: address, nonce, upFrom } = info;
     if (address === "") return;
     this.#pinging.add(peer);
-    const { network, clock } = this.#options;
+    const { network, clock, connectivity } = this.#options;
     const transport = this.#transport;
+    const name = peerName(`osd.${peer}`);
+    let unreachableMs: number | undefined;
     const outcome = await probe({
-      peer: peerName(`osd.${peer}`),
+      peer: name,
       address,
       nonce,
       epoch: this.map.epoch,
-      onRecords: (records) => this.#subscription.offer(records),
+      onResponse: (response) => {
+        unreachableMs = response.unreachableMs;
+        this.#subscription.offer(response.records);
+      },
       network,
       clock,
       transport,
     });
     this.#pinging.delete(peer);
-    if (outcome === "answered") this.#submit({ type: "ponged", peer, upFrom, sentMs });
+    if (outcome === "answered") {
+      const dataHeardMs = connectivity.keepConnected(name);
+      this.#submit({ type: "ponged", peer, upFrom, sentMs, dataHeardMs, unreachableMs });
+    }
     if (outcome === "refused") this.#submit({ type: "refused", peer, upFrom });
   }
 
   /** Best effort: it is said again while it lasts. */
-  #report(message: ControllerMessage): void {
-    this.controller.request(message, { timeoutMs: REPORT_MS }).catch((error: unknown) => {
+  #report(message: ControllerMessage, timeoutMs: number): void {
+    if (!this.isUp) return;
+    this.controller.request(message, { timeoutMs }).catch((error: unknown) => {
       if (!isClusterError(error) && !isZooKeeperError(error)) this.#failed(error);
     });
   }

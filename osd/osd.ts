@@ -16,7 +16,7 @@ import type { ControllerMessage } from "../cluster/message/controller.ts";
 import type { PgStat } from "../cluster/message/osd-report.ts";
 import { LONG_TICK_SLACK_MS } from "../cluster/runtime/core.ts";
 import type { StreamNetwork } from "../cluster/runtime/stream.ts";
-import type { Transport, TransportHandler } from "../cluster/runtime/transport.ts";
+import type { Connectivity, Transport, TransportHandler } from "../cluster/runtime/transport.ts";
 import type { ZooKeeperClient } from "../cluster/zookeeper/client.ts";
 import { OBJECT_CLASSES } from "./class/classes.ts";
 import { ControllerRequests } from "./controller-requests.ts";
@@ -76,7 +76,7 @@ export interface OsdOptions {
     handler: TransportHandler<ControllerMessage>,
   ) => Transport<ControllerMessage>;
   /** Serves the address. Called once. */
-  readonly attach: (handler: TransportHandler<OsdMessage>) => Transport<OsdMessage>;
+  readonly attach: (handler: TransportHandler<OsdMessage>) => Transport<OsdMessage> & Connectivity;
   readonly settings: OsdSettings;
   /** Must not go on. Ends the process. */
   readonly fail: (error: unknown) => void;
@@ -159,6 +159,7 @@ export class Osd {
       bytes: space.totalBytes,
       graceMs: settings.heartbeatGrace,
       attach: options.attachHeartbeats,
+      connectivity: transport,
       known: map,
       sharing: () => this.#sharing(),
       onMap: (newer, record) => this.#mapChanged(newer, record),

@@ -4,11 +4,11 @@
  */
 import type { Clock } from "../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../cluster/base/error.ts";
-import { type Epoch, type OsdId, osdId, type PeerName } from "../cluster/base/ids.ts";
+import type { Epoch, OsdId, PeerName } from "../cluster/base/ids.ts";
 import type { Log } from "../cluster/base/log.ts";
 import { Waiters } from "../cluster/base/waiters.ts";
 import { OsdRoutes } from "../cluster/client/osd-routes.ts";
-import { OSD_COUNT_MAX } from "../cluster/map/osd-info.ts";
+import { osdIdOfPeer } from "../cluster/map/osd-info.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
 import type { Transport } from "../cluster/runtime/transport.ts";
 import type { OsdMessage, OsdMessageOf, Sender } from "./message/peer-messages.ts";
@@ -82,6 +82,10 @@ export class PeerCalls {
   /** Where peers are from now on. Those that are down are dialled no more. */
   follow(map: OsdMap): void {
     this.#routes.follow(map);
+    // Heartbeats may watch the data port of any OSD. A route is dialled only when it is used.
+    for (const [osd, { up }] of map.osds) {
+      if (up && osd !== this.#options.self) this.#routes.peerOf(osd);
+    }
   }
 
   get sender(): Sender {
@@ -95,9 +99,9 @@ export class PeerCalls {
    */
   recognize(from: PeerName, { nonce }: Sender): OsdId | undefined {
     const { self, nonce: own } = this.#options;
-    const id = Number(/^osd\.(\d+)$/.exec(from)?.[1] ?? Number.NaN);
-    if (!(id < OSD_COUNT_MAX) || !this.#isUp(self, own)) return undefined;
-    return this.#isUp(osdId(id), nonce) ? osdId(id) : undefined;
+    const osd = osdIdOfPeer(from);
+    if (osd === undefined || !this.#isUp(self, own)) return undefined;
+    return this.#isUp(osd, nonce) ? osd : undefined;
   }
 
   /** As PgHost says. */

@@ -18,8 +18,8 @@ export interface ProbeOptions {
   readonly nonce: number;
   /** Of the asker's map. */
   readonly epoch: Epoch;
-  /** What comes next of the map, by whoever answers; it may be none. */
-  readonly onRecords?: (records: readonly Uint8Array[]) => void;
+  /** Called with any response, including one from a process with another nonce. */
+  readonly onResponse?: (response: Extract<ControllerMessage, { type: "probed" }>) => void;
   readonly network: StreamNetwork;
   readonly clock: Clock;
   readonly transport: Transport<ControllerMessage>;
@@ -34,7 +34,7 @@ export async function probe({
   address,
   nonce,
   epoch,
-  onRecords,
+  onResponse,
   network,
   clock,
   transport,
@@ -44,7 +44,7 @@ export async function probe({
     const outgoing = { message: { type: "probe", epoch } } as const;
     const { message } = await transport.request(peer, outgoing, { timeoutMs: PROBE_MS });
     if (message.type !== "probed") return "silent";
-    onRecords?.(message.records);
+    onResponse?.(message);
     return message.nonce === nonce ? "answered" : "refused";
   } catch (error) {
     if (!isClusterError(error)) throw error;

@@ -1,7 +1,7 @@
 /** What the map says of an OSD: what is so (`OsdInfo`), and what people or the controller gave it (`OsdShare`). */
 import { DEVICE_COUNT_MAX } from "../../crush/limits.ts";
 import { WEIGHT_ONE } from "../../crush/weight.ts";
-import { type Epoch, epoch, type OsdId, osdId } from "../base/ids.ts";
+import { type Epoch, epoch, type OsdId, osdId, type PeerName } from "../base/ids.ts";
 import {
   bool,
   type Codec,
@@ -22,6 +22,12 @@ export const epochCodec: Codec<Epoch> = checked(u53, epoch);
 export const osdIdCodec: Codec<OsdId> = checked(u32, (id) =>
   id < OSD_COUNT_MAX ? osdId(id) : undefined,
 );
+
+/** Undefined if the peer is not an OSD. */
+export function osdIdOfPeer(peer: PeerName): OsdId | undefined {
+  const id = Number(/^osd\.(\d+)$/.exec(peer)?.[1] ?? Number.NaN);
+  return id < OSD_COUNT_MAX ? osdId(id) : undefined;
+}
 
 /** How full its disk is, by the thresholds of the map. */
 export const FULLNESS = ["ok", "nearfull", "backfillfull", "full"] as const;

@@ -20,6 +20,7 @@ import {
   u53,
 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
+import { osdPort } from "./probe.ts";
 
 export const PGS_PER_REPORT_MAX = 4_096;
 const PG_ROW_MAX = 64;
@@ -72,6 +73,26 @@ export const osdStat = record({
 });
 export type OsdStat = TypeOf<typeof osdStat>;
 
+/** Maximum number of peers that a booting OSD checks its connectivity with. */
+export const CHECKED_PEERS_MAX = 64;
+
+/** A connection between a booting OSD and a peer that could not be established. */
+const failedCheck = record({
+  peer: osdIdCodec,
+  /** Seen from the booting OSD. */
+  direction: oneOf("inbound", "outbound"),
+  port: osdPort,
+});
+export type FailedCheck = TypeOf<typeof failedCheck>;
+
+/**
+ * - `silent`, `refused`: the peer's heartbeat port does not respond, or refuses connections.
+ * - `data`: the peer responds to heartbeats, but its data port is unreachable.
+ * - `reverse`: the peer is reachable, but says that it cannot reach the reporter.
+ */
+const failureKind = oneOf("silent", "refused", "data", "reverse");
+export type FailureKind = TypeOf<typeof failureKind>;
+
 const message = <const F extends Parameters<typeof record>[0]>(fields: F) =>
   versioned(1, record(fields));
 
@@ -100,6 +121,7 @@ export const OSD_REPORTS = {
       cleanTo: epochCodec,
       /** It was never down: a map that says so is wrong, and it comes back with the nonce that it had. */
       wasWronglyDown: bool,
+      failedChecks: list(failedCheck, { max: CHECKED_PEERS_MAX }),
     }),
   },
   /** A peer has been silent to the reporter for so long, or refuses connections. */
@@ -110,7 +132,7 @@ export const OSD_REPORTS = {
       osd: osdIdCodec,
       /** Of the incarnation that is reported. */
       upFrom: epochCodec,
-      kind: oneOf("silent", "refused"),
+      kind: failureKind,
       silentMs: u53,
     }),
   },

@@ -3,11 +3,13 @@
  * asked hands over what its asker lacks of the map, so that a change reaches everybody without a read of the tree by each.
  */
 import { epochCodec } from "../map/osd-info.ts";
-import { bytes, list, record, u53 } from "../wire/codec.ts";
+import { bytes, list, oneOf, optional, record, str, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 
 /** Increments that are handed over at once. */
 export const HANDOVER_MAX = 100;
+
+export const osdPort = oneOf("data", "heartbeat");
 
 export const PROBE_MESSAGES = {
   /** With the epoch of the map that the asker has. */
@@ -15,6 +17,18 @@ export const PROBE_MESSAGES = {
   /** By the process with that nonce; the records that come next, encoded. */
   probed: {
     id: 0x0311,
-    body: versioned(1, record({ nonce: u53, records: list(bytes, { max: HANDOVER_MAX }) })),
+    body: versioned(
+      1,
+      record({
+        nonce: u53,
+        records: list(bytes, { max: HANDOVER_MAX }),
+        /** Set if the responder cannot reach the sender of the probe: for how long. */
+        unreachableMs: optional(u53),
+      }),
+    ),
   },
+  /** A booting OSD asks a peer to connect to both of its ports. */
+  connectBack: { id: 0x0312, body: versioned(1, record({ address: str, heartbeatAddress: str })) },
+  /** Names the port that the peer could not connect to, if any. */
+  connectedBack: { id: 0x0313, body: versioned(1, record({ failedPort: optional(osdPort) })) },
 } as const;

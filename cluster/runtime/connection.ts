@@ -112,6 +112,10 @@ export class Connection<Message> {
     return this.#session !== undefined && !this.#isFinishing && !this.#frames.isClosed;
   }
 
+  get lastReceivedMs(): number {
+    return this.#frames.lastReceivedMs;
+  }
+
   /** So much waits to be sent that nothing should be added; `writable` will tell. */
   get isOverBudget(): boolean {
     return this.#frames.queuedBytes > OUTBOUND_BYTES_MAX;

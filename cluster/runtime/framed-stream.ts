@@ -87,6 +87,11 @@ export class FramedStream {
     return this.#gatheredBytes + this.#stream.queuedBytes;
   }
 
+  /** When bytes last arrived. Time during which this side was not reading is not silence. */
+  get lastReceivedMs(): number {
+    return this.#isReading ? this.#lastReceivedMs : this.#clock.nowMs();
+  }
+
   get isClosed(): boolean {
     return this.#isClosed;
   }

@@ -7,7 +7,7 @@
  */
 import { assert, present } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
-import { ClusterError } from "../base/error.ts";
+import { ClusterError, isClusterError } from "../base/error.ts";
 import type { PeerName } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import type { Prng } from "../base/prng.ts";
@@ -22,6 +22,7 @@ import { Connection, type ConnectionOwner, REQUEST_TIMEOUT_MS } from "./connecti
 import { PeerLink } from "./peer-link.ts";
 import type { ByteStream, Listener, StreamNetwork } from "./stream.ts";
 import type {
+  Connectivity,
   Outgoing,
   Received,
   RequestOptions,
@@ -56,7 +57,10 @@ export interface MessengerOptions<Message> {
   readonly fail: (error: unknown) => void;
 }
 
-export class Messenger<Message> implements Transport<Message> {
+/** Receives the events of an outgoing connection. */
+type Dialer<Message> = Pick<PeerLink<Message>, "opened" | "lost" | "release">;
+
+export class Messenger<Message> implements Transport<Message>, Connectivity {
   readonly #options: MessengerOptions<Message>;
   readonly #links = new Map<PeerName, PeerLink<Message>>();
   readonly #listeners: Listener[] = [];
@@ -142,6 +146,34 @@ export class Messenger<Message> implements Transport<Message> {
     return connection.request(outgoing, timed);
   }
 
+  keepConnected(peer: PeerName): number | undefined {
+    return this.#links.get(peer)?.keepConnected();
+  }
+
+  async canConnect(peer: PeerName, address: string, timeoutMs: number): Promise<boolean> {
+    const { identity, network, clock } = this.#options;
+    const timeout = new AbortController();
+    const timer = clock.after(timeoutMs, () => timeout.abort());
+    let connection: Connection<Message> | undefined;
+    try {
+      const stream = await network.connect(address, timeout.signal);
+      return await new Promise<boolean>((resolve) => {
+        timeout.signal.addEventListener("abort", () => resolve(false));
+        connection = this.#connect(stream, new HandshakeInitiator(identity, this.#nonce(), peer), {
+          opened: () => resolve(true),
+          lost: () => resolve(false),
+          release: () => {},
+        });
+      });
+    } catch (error) {
+      if (!isClusterError(error)) throw error;
+      return false;
+    } finally {
+      timer.cancel();
+      connection?.close("connectivity check ended");
+    }
+  }
+
   close(graceMs = GRACE_MS): Promise<void> {
     this.#closing ??= this.#finish(graceMs);
     return this.#closing;
@@ -193,7 +225,7 @@ export class Messenger<Message> implements Transport<Message> {
   #connect(
     stream: ByteStream,
     handshake: HandshakeInitiator | HandshakeAcceptor,
-    link?: PeerLink<Message>,
+    link?: Dialer<Message>,
   ): Connection<Message> {
     const { registry, clock, handler, fail } = this.#options;
     const owner: ConnectionOwner<Message> = {
@@ -209,7 +241,7 @@ export class Messenger<Message> implements Transport<Message> {
     return connection;
   }
 
-  #ready(connection: Connection<Message>, link: PeerLink<Message> | undefined): void {
+  #ready(connection: Connection<Message>, link: Dialer<Message> | undefined): void {
     const { peer } = present(connection.session, "the session of a ready connection");
     this.#unproven.delete(connection);
     const others = this.#proven.get(peer) ?? [];
@@ -222,7 +254,7 @@ export class Messenger<Message> implements Transport<Message> {
   #closed(
     connection: Connection<Message>,
     reason: string,
-    link: PeerLink<Message> | undefined,
+    link: Dialer<Message> | undefined,
   ): void {
     const { log, handler } = this.#options;
     this.#connections.delete(connection);

@@ -87,6 +87,15 @@ export class PeerLink<Message> {
     this.#startDial();
   }
 
+  /** See `Connectivity.keepConnected`. */
+  keepConnected(): number | undefined {
+    const connection = this.#connection;
+    if (connection?.isOpen) return connection.lastReceivedMs;
+    const isConnecting = connection !== undefined || this.#dial !== undefined;
+    if (!isConnecting && this.#stopped === undefined) this.#startDial();
+    return undefined;
+  }
+
   /** Called by the owner of the connection that `open` returned. */
   opened(connection: Connection<Message>): void {
     if (this.#stopped !== undefined || connection !== this.#connection) return;

@@ -70,3 +70,14 @@ export interface Transport<Message> {
    */
   close(graceMs?: number): Promise<void>;
 }
+
+/** Connectivity checks that work below the request queues, so back-pressure cannot fail them. */
+export interface Connectivity {
+  /**
+   * Returns when bytes last arrived on the outgoing connection to a routed peer. A peer that has
+   * stopped reading still sends keepalives. Without a connection, dials and returns undefined.
+   */
+  keepConnected(peer: PeerName): number | undefined;
+  /** Whether `peer` completes a handshake at `address` in time. Uses a temporary connection. */
+  canConnect(peer: PeerName, address: string, timeoutMs: number): Promise<boolean>;
+}

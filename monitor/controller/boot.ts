@@ -26,6 +26,7 @@ import {
   withOsds,
   withWeights,
 } from "./osd-rows.ts";
+import { checkReadmission } from "./readmission.ts";
 
 export type BootMessage = TypeOf<typeof OSD_REPORTS.boot.body>;
 
@@ -44,7 +45,8 @@ export function bootRequested(
   heard(state, ownMs);
   const info = present(draft.osds.get(boot.osd), `osd.${boot.osd}`);
   if (info.up && info.nonce === boot.nonce) return edit(draft, `osd.${boot.osd} is up already`);
-  const wait = waitOf(state, drafting, boot, ownMs);
+  const wait =
+    waitOf(state, drafting, boot, ownMs) ?? checkReadmission(state, drafting, boot, ownMs);
   if (wait !== undefined) return wait;
   const settled = withPlace(draft, boot, info, state.options.crushUpdateOnStart);
   if (settled.type === "refused") return settled;

@@ -3,6 +3,8 @@
  * connections it refuses; the controller's own failed probe. A session that is gone goes with any of the others; two peers
  * must be of two hosts, where there are two with an OSD up besides it; absence suffices when it is long, and the
  * coordinator is not in trouble. The word of one peer never suffices, not even where there is no other: its session will tell.
+ *
+ * These rules are for stalled and dead OSDs. broken-links.ts handles running ones.
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { FailureReport } from "./failure-reports.ts";
@@ -13,7 +15,7 @@ import type { ProbeFinding } from "./probes.ts";
 /** So many peers are named; the rest is counted. */
 const NAMED_MAX = 4;
 
-export interface PeerWord extends FailureReport {
+export interface PeerWord extends Pick<FailureReport, "kind" | "sinceMs"> {
   readonly osd: OsdId;
   readonly host: string;
 }

@@ -14,8 +14,10 @@ export const REPORTERS_MAX = 64;
 /** Nobody's silence is believed to be longer. */
 export const SILENT_MS_MAX = 3_600_000;
 
-/** OSDs repeat a report every 5 s. */
+/** OSDs repeat a report every second. */
 export const REPORT_LASTS_MS = 15_000;
+/** A report that was not repeated within this time is no evidence of a broken link. */
+export const REPORT_FRESH_MS = 2_000;
 
 export type FailureMessage = TypeOf<typeof OSD_REPORTS.failure.body>;
 export type AliveMessage = TypeOf<typeof OSD_REPORTS.alive.body>;
@@ -24,6 +26,8 @@ export interface FailureReport {
   readonly kind: FailureMessage["kind"];
   /** The reporter has heard nothing since. */
   readonly sinceMs: number;
+  /** When the current series of repeated reports began. */
+  readonly firstSaidMs: number;
   /** When it came last. */
   readonly saidMs: number;
 }
@@ -42,9 +46,12 @@ export function takeReport(
   if (problem !== undefined) return problem;
   const own = reports.get(osd) ?? new Map<OsdId, FailureReport>();
   if (own.size >= REPORTERS_MAX && !own.has(reporter)) return undefined;
+  const previous = own.get(reporter);
+  const isRepeated = previous !== undefined && nowMs - previous.saidMs <= REPORT_FRESH_MS;
   own.set(reporter, {
     kind,
     sinceMs: nowMs - Math.min(silentMs, SILENT_MS_MAX),
+    firstSaidMs: isRepeated ? previous.firstSaidMs : nowMs,
     saidMs: nowMs,
   });
   reports.set(osd, own);

@@ -30,6 +30,12 @@ export const HEALTH_CODES = {
       "Many OSDs lost their sessions at once, so the coordinator is suspected and not they: absence alone marks no OSD down.",
     command: "kelp quorum",
   },
+  OSD_UNREACHABLE: {
+    severity: WARN,
+    explanation:
+      "OSDs are running, but connections to or from their peers fail. They stay down until that is fixed: check firewalls and routes.",
+    command: "kelp health --detail",
+  },
   OSD_DOWN: {
     severity: WARN,
     explanation: "OSDs that should hold data are not running or cannot be reached.",

@@ -17,7 +17,10 @@ export interface HealthInput {
   readonly pgBoard: PgBoard;
   readonly pgs: PgSummary;
   readonly osdBoard: OsdBoard;
-  readonly membership: Pick<MembershipFacts, "isInTrouble" | "flapping" | "outBrake">;
+  readonly membership: Pick<
+    MembershipFacts,
+    "isInTrouble" | "flapping" | "unreachable" | "outBrake"
+  >;
   /** Empty on a tree that is not Kelp's own. */
   readonly monitors: readonly MonitorRow[];
   readonly advice: ReadonlyMap<PoolId, PgAdvice>;

@@ -112,7 +112,7 @@ function* fullChecks({ map, osdBoard }: HealthInput): Generator<HealthCheck> {
 }
 
 function* membershipChecks({ map, membership }: HealthInput): Generator<HealthCheck> {
-  const { isInTrouble, flapping, outBrake } = membership;
+  const { isInTrouble, flapping, unreachable, outBrake } = membership;
   if (isInTrouble) {
     const summary = "many OSDs lost their sessions at once";
     yield healthCheck("COORDINATOR_TROUBLE", { summary, count: 1, details: [] });
@@ -121,6 +121,11 @@ function* membershipChecks({ map, membership }: HealthInput): Generator<HealthCh
     const details = flapping.map((osd) => `osd.${osd} goes down and comes back too often`);
     const summary = `${flapping.length} osds flapping`;
     yield healthCheck("OSD_FLAPPING", { summary, count: flapping.length, details });
+  }
+  if (unreachable.length > 0) {
+    const details = unreachable.map(({ osd, reason }) => `osd.${osd}: ${reason}`);
+    const summary = `${unreachable.length} osds running but kept down by network failures`;
+    yield healthCheck("OSD_UNREACHABLE", { summary, count: unreachable.length, details });
   }
   if (outBrake.length > 0) {
     const details = outBrake.map(({ osd, why }) => `osd.${osd} is down and in: ${why}`);

@@ -16,6 +16,8 @@ export interface MembershipOptions {
   /** More downs than these within the period are flapping. */
   readonly markdownCountMax: number;
   readonly markdownPeriod: number;
+  /** Upper limit of the backoff before an OSD that was unreachable may boot again. */
+  readonly readmissionDelayMax: number;
   /** A booting OSD goes in CRUSH where its host is. */
   readonly crushUpdateOnStart: boolean;
 }

@@ -18,6 +18,29 @@ import type { Probes } from "./probes.ts";
 
 /** How long one sign of life of any OSD shows that the controller can hear. */
 const HEARING_MS = 10_000;
+/** OSDs send statistics every second. */
+const RESPONSIVE_MS = 3_000;
+/** An unreachable OSD that has not tried to boot for this long is considered simply down. */
+const UNREACHABLE_EXPIRY_MS = 30_000;
+
+/** A running OSD that is kept down because of broken links. */
+interface UnreachableOsd {
+  readonly reason: string;
+  /** The peers that prevent its boot. Empty while it could not boot anyway. */
+  readonly peers: readonly OsdId[];
+  /** The first and the latest boot request that these peers prevented. */
+  readonly sinceMs: number;
+  readonly seenMs: number;
+  /** Whether the failure has lasted long enough to raise a health check. */
+  readonly isConfirmed: boolean;
+}
+
+interface ReadmissionBackoff {
+  /** Identifies the incarnation that was marked down. */
+  readonly upFrom: Epoch;
+  readonly delayMs: number;
+  readonly untilMs: number;
+}
 
 /** As the map last showed it. */
 interface Incarnation {
@@ -48,6 +71,12 @@ export interface Membership {
   readonly judged: Map<OsdId, Epoch>;
   /** When it was last kept in because all of its rack was down. */
   readonly held: Map<OsdId, number>;
+  /** When each OSD last sent statistics. */
+  readonly statsMs: Map<OsdId, number>;
+  /** When each OSD last appeared to be stalled. */
+  readonly stalledMs: Map<OsdId, number>;
+  readonly unreachable: Map<OsdId, UnreachableOsd>;
+  readonly backoffs: Map<OsdId, ReadmissionBackoff>;
   /** When any OSD was heard of last. */
   heardMs: number | undefined;
 }
@@ -69,6 +98,10 @@ export function createMembership(options: MembershipOptions): Membership {
     stopped: new Map(),
     judged: new Map(),
     held: new Map(),
+    statsMs: new Map(),
+    stalledMs: new Map(),
+    unreachable: new Map(),
+    backoffs: new Map(),
     heardMs: undefined,
   };
 }
@@ -81,6 +114,9 @@ export function ownTime({ missedMs }: Membership, nowMs: number): number {
 /** `map` is the newest that is published or about to be. */
 export function observe(state: Membership, map: OsdMap, ownMs: number): void {
   forgetOldReports(state.reports, ownMs);
+  for (const [osd, { seenMs }] of state.unreachable) {
+    if (ownMs - seenMs > UNREACHABLE_EXPIRY_MS) state.unreachable.delete(osd);
+  }
   if (state.shown !== map.osds) {
     state.shown = map.osds;
     state.upCount = 0;
@@ -109,6 +145,12 @@ export function isHearing({ heardMs }: Membership, ownMs: number): boolean {
   return heardMs !== undefined && ownMs - heardMs <= HEARING_MS;
 }
 
+/** Whether the OSD is known to be running, whatever its peers report. */
+export function isResponsive({ statsMs, options }: Membership, osd: OsdId, ownMs: number): boolean {
+  const silentMs = ownMs - (statsMs.get(osd) ?? Number.NEGATIVE_INFINITY);
+  return silentMs < Math.min(RESPONSIVE_MS, options.heartbeatGrace);
+}
+
 function observeOne(state: Membership, osd: OsdId, info: OsdInfo, ownMs: number): void {
   const known = state.incarnations.get(osd);
   const { up: isUp, upFrom } = info;
@@ -117,6 +159,7 @@ function observeOne(state: Membership, osd: OsdId, info: OsdInfo, ownMs: number)
     fell(state.flaps, { osd, upForMs: ownMs - known.sinceMs }, state.options, ownMs);
   }
   if (known !== undefined) forget(state, osd);
+  if (isUp) state.unreachable.delete(osd);
   state.incarnations.set(osd, { isUp, upFrom, sinceMs: ownMs });
   state.touched.add(osd);
 }
@@ -128,6 +171,8 @@ function forget(state: Membership, osd: OsdId): void {
   // Another incarnation's absence is another one.
   state.presence.absences.delete(osd);
   state.held.delete(osd);
+  state.statsMs.delete(osd);
+  state.stalledMs.delete(osd);
 }
 
 function forgetPurged(state: Membership, { osds }: OsdMap): void {
@@ -136,5 +181,6 @@ function forgetPurged(state: Membership, { osds }: OsdMap): void {
     forget(state, osd);
     for (const own of [state.incarnations, state.graces, state.flaps]) own.delete(osd);
     for (const own of [state.stopped, state.judged, state.held]) own.delete(osd);
+    for (const own of [state.unreachable, state.backoffs]) own.delete(osd);
   }
 }

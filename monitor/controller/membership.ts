@@ -4,6 +4,7 @@
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { findUnreachable } from "./broken-links.ts";
 import { hostOf } from "./crush-ancestry.ts";
 import { type Outs, outsOf } from "./down-out.ts";
 import { verdictOf } from "./down-verdict.ts";
@@ -16,10 +17,18 @@ import {
 } from "./failure-reports.ts";
 import { pauseEnd } from "./flapping.ts";
 import { graceOf } from "./grace.ts";
-import { heard, isHearing, type Membership, observe, ownTime } from "./membership-state.ts";
+import {
+  heard,
+  isHearing,
+  isResponsive,
+  type Membership,
+  observe,
+  ownTime,
+} from "./membership-state.ts";
 import { changesState, downIn, type EpochDraft, type OsdChange, withOsds } from "./osd-rows.ts";
 import { burstCount } from "./presence.ts";
 import { askDue, findingOf, type ProbeResult, takeResult } from "./probes.ts";
+import { noteUnreachable } from "./readmission.ts";
 
 /** Of OSDs that go down together so many are explained; the rest is counted. */
 const EXPLAINED_MAX = 8;
@@ -84,9 +93,14 @@ export function aliveReported(
   return problem;
 }
 
-/** Any other message of an OSD came, statistics for example. */
+/** Any other message of an OSD came. */
 export function osdHeard(state: Membership, nowMs: number): void {
   heard(state, ownTime(state, nowMs));
+}
+
+export function statsReceived(state: Membership, osd: OsdId, nowMs: number): void {
+  osdHeard(state, nowMs);
+  state.statsMs.set(osd, ownTime(state, nowMs));
 }
 
 export function probed(state: Membership, osd: OsdId, result: ProbeResult, nowMs: number): void {
@@ -132,6 +146,8 @@ export interface MembershipFacts {
   readonly absent: number;
   /** Who has to wait before it boots. */
   readonly flapping: readonly OsdId[];
+  /** Running OSDs that are kept down because of broken links. */
+  readonly unreachable: readonly { readonly osd: OsdId; readonly reason: string }[];
   /** Who would have been marked out by now, and why it is not. */
   readonly outBrake: readonly { readonly osd: OsdId; readonly why: string }[];
 }
@@ -149,6 +165,9 @@ export function membershipFacts(state: Membership, map: OsdMap, nowMs: number): 
     flapping: [...state.flaps.keys()].filter((osd) => {
       return map.osds.get(osd)?.up === false && pauseEnd(state.flaps, osd, ownMs) !== undefined;
     }),
+    unreachable: [...state.unreachable]
+      .filter(([, { isConfirmed }]) => isConfirmed)
+      .map(([osd, { reason }]) => ({ osd, reason })),
     outBrake: [
       ...because(noout, "noout is set"),
       ...because(ratio, `less than ${minInRatio} of all OSDs would stay in`),
@@ -176,6 +195,13 @@ function downsOf(state: Membership, { base, draft }: EpochDraft, ownMs: number):
     whys.push(`osd.${osd} down: ${why}`);
     state.judged.set(osd, info.upFrom);
   }
+  const remaining = changes.length === 0 ? draft : withOsds(draft, changes);
+  for (const [osd, reason] of findUnreachable(state, remaining, ownMs)) {
+    if (changesState({ base, draft }, osd)) continue;
+    changes.push([osd, downIn(draft)]);
+    whys.push(`osd.${osd} down: ${reason}`);
+    noteUnreachable(state, osd, reason, ownMs);
+  }
   if (changes.length === 0) return undefined;
   const rest = whys.length - EXPLAINED_MAX;
   const said = whys.slice(0, EXPLAINED_MAX).join("; ");
@@ -199,10 +225,12 @@ function verdictOn(
   const words = [...(reports.get(osd) ?? [])].map(([reporter, report]) => {
     return { ...report, osd: reporter, host: hostOf(base, reporter) };
   });
+  const isRunning = isResponsive(state, osd, ownMs);
   const evidence = {
     absence: presence.absences.get(osd),
     isInTrouble,
-    words,
+    // Other reports are about a running process, which broken-links.ts deals with.
+    words: words.filter(({ kind }) => kind === "refused" || (kind === "silent" && !isRunning)),
     probe: findingOf(probes, osd, ownMs),
     graceMs: graceOf(graces, osd, options, ownMs),
     isHearing,

@@ -7,7 +7,7 @@ import type { ControllerState, PendingBoot, Term } from "./controller-state.ts";
 import { draftOf, hasRoom, propose } from "./drafting.ts";
 import { edit, type Refusal, refused } from "./edit.ts";
 import { answerRefusal, proposeEdit, taken, viewOf } from "./edits.ts";
-import { aliveReported, failureReported, osdHeard } from "./membership.ts";
+import { aliveReported, failureReported, osdHeard, statsReceived } from "./membership.ts";
 import { takeOsdStat } from "./osd-board.ts";
 import { osdCreateRequested } from "./osd-create.ts";
 import {
@@ -197,7 +197,7 @@ function stats(
     );
     return;
   }
-  osdHeard(term.membership, nowMs);
+  statsReceived(term.membership, message.osd, nowMs);
   if ("work" in rest) worked(term.progress, rest.work, nowMs);
   takeOsdStat(term.osds, published, message, nowMs);
   const fullness = fullnessReported(draftOf(term.drafting), message);

@@ -1,21 +1,31 @@
 /**
- * What an OSD knows of its peers by pinging them, and what it tells the controller (C4). It reports silence and refused
- * connections, for one incarnation each, again while they last; and takes it back when the peer answers. What comes of it
- * the controller decides: one peer's word marks nobody down.
+ * Failure detection between OSDs (invariant C4).
+ *
+ * An OSD pings each peer's heartbeat port and watches the keepalives on its connection to the
+ * peer's data port. It reports a failure of either path to the controller, repeats the report while
+ * the failure lasts, and withdraws it afterwards. The controller decides which OSD to mark down.
  */
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { FailureKind } from "../../cluster/message/osd-report.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
+import { SILENCE_MS } from "../../cluster/runtime/framed-stream.ts";
 import { heartbeatPeers } from "./peers.ts";
 
 export const PING_MS = 1_000;
-/** A report lasts at the controller for a while only. */
-export const REPORT_AGAIN_MS = 5_000;
+/** The controller acts on a broken link only after repeated reports. */
+export const REPORT_AGAIN_MS = 1_000;
+/** A longer gap between two answered pings means that the peer may have been stalled. */
+const PONG_GAP_MS_MAX = 2 * PING_MS;
 
 interface Peer {
   readonly upFrom: Epoch;
   /** When what we last had an answer to was sent: it was alive after that. */
   heardMs: number;
+  /** When bytes last arrived on the data connection. */
+  dataHeardMs: number;
+  /** How long the peer has been unable to reach this OSD, according to its last response. */
+  unreachableMs: number | undefined;
   isRefusing: boolean;
   /** -Infinity: nothing is reported. */
   reportedMs: number;
@@ -23,6 +33,8 @@ interface Peer {
 
 export interface HeartbeatState {
   readonly self: OsdId;
+  /** The epoch in which this OSD last booted. */
+  upFrom: Epoch | undefined;
   graceMs: number;
   readonly peers: Map<OsdId, Peer>;
   pingDueMs: number;
@@ -37,6 +49,9 @@ export type HeartbeatEvent =
       readonly peer: OsdId;
       readonly upFrom: Epoch;
       readonly sentMs: number;
+      /** Undefined if there is no data connection. */
+      readonly dataHeardMs: number | undefined;
+      readonly unreachableMs?: number | undefined;
     }
   /** The peer's host says that nobody listens there, or another process of it does. */
   | { readonly type: "refused"; readonly peer: OsdId; readonly upFrom: Epoch }
@@ -46,7 +61,7 @@ export type HeartbeatEvent =
 export interface FailureReport {
   readonly osd: OsdId;
   readonly upFrom: Epoch;
-  readonly kind: "silent" | "refused";
+  readonly kind: FailureKind;
   readonly silentMs: number;
 }
 
@@ -56,7 +71,13 @@ export type HeartbeatEffect =
   | { readonly type: "reportAlive"; readonly osd: OsdId; readonly upFrom: Epoch };
 
 export function createHeartbeats(self: OsdId, graceMs: number): HeartbeatState {
-  return { self, graceMs, peers: new Map(), pingDueMs: Number.NEGATIVE_INFINITY };
+  return {
+    self,
+    upFrom: undefined,
+    graceMs,
+    peers: new Map(),
+    pingDueMs: Number.NEGATIVE_INFINITY,
+  };
 }
 
 export function stepHeartbeats(
@@ -69,7 +90,7 @@ export function stepHeartbeats(
       follow(state, event, nowMs);
       return [];
     case "ponged":
-      return ponged(state, event);
+      return ponged(state, event, nowMs);
     case "refused":
       return refused(state, event, nowMs);
     case "graceChanged":
@@ -82,29 +103,48 @@ export function stepHeartbeats(
 
 /** A peer that is new, or another incarnation of itself, has its full time. */
 function follow(
-  { self, peers }: HeartbeatState,
+  state: HeartbeatState,
   { map, sharing }: { readonly map: OsdMap; readonly sharing: ReadonlySet<OsdId> },
   nowMs: number,
 ): void {
+  const { self, peers } = state;
+  const ownUpFrom = map.osds.get(self)?.upFrom;
+  // Failures observed before this OSD booted again are out of date.
+  if (ownUpFrom !== state.upFrom) peers.clear();
+  state.upFrom = ownUpFrom;
   const chosen = new Set(heartbeatPeers(map, self, sharing));
   for (const id of peers.keys()) if (!chosen.has(id)) peers.delete(id);
   for (const id of chosen) {
     const upFrom = map.osds.get(id)?.upFrom;
     if (upFrom === undefined || peers.get(id)?.upFrom === upFrom) continue;
     const reportedMs = Number.NEGATIVE_INFINITY;
-    peers.set(id, { upFrom, heardMs: nowMs, isRefusing: false, reportedMs });
+    peers.set(id, {
+      upFrom,
+      heardMs: nowMs,
+      dataHeardMs: nowMs,
+      unreachableMs: undefined,
+      isRefusing: false,
+      reportedMs,
+    });
   }
 }
 
 function ponged(
-  { peers }: HeartbeatState,
-  { peer: osd, upFrom, sentMs }: HeartbeatEvent & { readonly type: "ponged" },
+  { peers, graceMs }: HeartbeatState,
+  pong: HeartbeatEvent & { readonly type: "ponged" },
+  nowMs: number,
 ): HeartbeatEffect[] {
+  const { peer: osd, upFrom, sentMs, dataHeardMs = Number.NEGATIVE_INFINITY } = pong;
   const peer = peers.get(osd);
   if (peer?.upFrom !== upFrom) return [];
+  // A stalled process is silent on both ports. That time does not count against the data port.
+  const stalledMs = Math.max(0, sentMs - peer.heardMs - PONG_GAP_MS_MAX);
+  peer.dataHeardMs = Math.max(peer.dataHeardMs + stalledMs, dataHeardMs);
   peer.heardMs = Math.max(peer.heardMs, sentMs);
+  peer.unreachableMs = pong.unreachableMs;
   peer.isRefusing = false;
   if (peer.reportedMs === Number.NEGATIVE_INFINITY) return [];
+  if (failureOf(peer, graceMs, nowMs) !== undefined) return [];
   peer.reportedMs = Number.NEGATIVE_INFINITY;
   return [{ type: "reportAlive", osd, upFrom: peer.upFrom }];
 }
@@ -118,7 +158,7 @@ function refused(
   const peer = peers.get(osd);
   if (peer?.upFrom !== upFrom || peer.isRefusing) return [];
   peer.isRefusing = true;
-  return [report(osd, peer, nowMs)];
+  return [report(osd, peer, failure("refused", nowMs - peer.heardMs), nowMs)];
 }
 
 function tick(state: HeartbeatState, lateMs: number, nowMs: number): HeartbeatEffect[] {
@@ -126,9 +166,10 @@ function tick(state: HeartbeatState, lateMs: number, nowMs: number): HeartbeatEf
   for (const [osd, peer] of state.peers) {
     // We stood still, so their answers wait in our queue (R6).
     peer.heardMs += lateMs;
-    const isFailing = peer.isRefusing || nowMs - peer.heardMs >= state.graceMs;
-    if (isFailing && nowMs - peer.reportedMs >= REPORT_AGAIN_MS) {
-      effects.push(report(osd, peer, nowMs));
+    peer.dataHeardMs += lateMs;
+    const found = failureOf(peer, state.graceMs, nowMs);
+    if (found !== undefined && nowMs - peer.reportedMs >= REPORT_AGAIN_MS) {
+      effects.push(report(osd, peer, found, nowMs));
     }
   }
   if (nowMs < state.pingDueMs) return effects;
@@ -137,10 +178,39 @@ function tick(state: HeartbeatState, lateMs: number, nowMs: number): HeartbeatEf
   return effects;
 }
 
-function report(osd: OsdId, peer: Peer, nowMs: number): HeartbeatEffect {
+/**
+ * How long this OSD has been unable to reach a peer, or undefined. The peer relays it to the
+ * controller, which an OSD that cannot open connections is unable to do itself.
+ */
+export function unreachableFor(
+  { peers, graceMs }: HeartbeatState,
+  osd: OsdId,
+  nowMs: number,
+): number | undefined {
+  const peer = peers.get(osd);
+  if (peer === undefined || peer.reportedMs === Number.NEGATIVE_INFINITY) return undefined;
+  const found = failureOf(peer, graceMs, nowMs);
+  // Echoing the peer's own failure back to it would keep both reports alive forever.
+  return found?.kind === "reverse" ? undefined : found?.silentMs;
+}
+
+type Failure = Pick<FailureReport, "kind" | "silentMs">;
+
+function failureOf(peer: Peer, graceMs: number, nowMs: number): Failure | undefined {
+  const { heardMs, dataHeardMs, unreachableMs, isRefusing } = peer;
+  if (isRefusing) return failure("refused", nowMs - heardMs);
+  if (nowMs - heardMs >= graceMs) return failure("silent", nowMs - heardMs);
+  // Measured up to the last answered ping: the peer was running, yet sent no keepalive.
+  const dataSilentMs = heardMs - dataHeardMs;
+  if (dataSilentMs >= Math.max(graceMs, SILENCE_MS)) return failure("data", dataSilentMs);
+  return unreachableMs === undefined ? undefined : failure("reverse", unreachableMs);
+}
+
+function failure(kind: FailureKind, silentMs: number): Failure {
+  return { kind, silentMs: Math.max(0, Math.floor(silentMs)) };
+}
+
+function report(osd: OsdId, peer: Peer, found: Failure, nowMs: number): HeartbeatEffect {
   peer.reportedMs = nowMs;
-  const { upFrom, heardMs, isRefusing } = peer;
-  const silentMs = Math.max(0, Math.floor(nowMs - heardMs));
-  const kind = isRefusing ? "refused" : "silent";
-  return { type: "reportFailure", osd, upFrom, kind, silentMs };
+  return { type: "reportFailure", osd, upFrom: peer.upFrom, ...found };
 }

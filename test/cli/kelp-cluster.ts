@@ -168,6 +168,7 @@ export class KelpCluster {
       epoch: this.map.epoch,
       cleanFrom: this.map.epoch,
       cleanTo: this.map.epoch,
+      failedChecks: [],
       wasWronglyDown: false,
     });
   }

@@ -21,6 +21,7 @@ import { Controller, type ControllerOptions } from "../../monitor/controller.ts"
 import { OsdMember, type OsdMemberOptions } from "../../osd/member.ts";
 import { ACL, KEY, MapWorld } from "../cluster/coordination/map-world.ts";
 import { ADDRESSES } from "../cluster/zookeeper/client-world.ts";
+import { lazyConnectivity } from "../support/lazy-connectivity.ts";
 import { uuidOf } from "../support/uuid-of.ts";
 import { SETTINGS } from "./controller/controller-desk.ts";
 
@@ -177,6 +178,7 @@ export class ControllerWorld extends MapWorld {
         messengers.push(messenger);
         return messenger;
       },
+      connectivity: lazyConnectivity(() => messengers[0]),
       sharing: () => new Set(),
       onMap: () => {},
       fail: (error) => failures.push(error),

@@ -85,6 +85,11 @@ describe("an OSD that starts", () => {
     expect(infoOf(0)).toMatchObject({ nonce: 777, upFrom: upFrom + 2, downAt: upFrom + 1 });
   });
 
+  test("boots when its stored map is already the newest", async () => {
+    const known = leader.controller.state.term?.drafting.published;
+    expect((await up(0, { known })).member.isUp).toBe(true);
+  });
+
   test("waits for a controller, and asks again for as long as there is none", async () => {
     await world.until(leader.controller.close());
     const running = await world.osd(0);

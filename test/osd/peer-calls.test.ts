@@ -47,7 +47,10 @@ test("an OSD that is down is dialled no more", () => {
   const peers = new PeerCalls({ ...place, transport, maps });
   peers.send(osdId(1), { type: "done" });
   peers.follow(restarted(MAP, 1, false));
-  expect(routes).toEqual(["osd.1 127.0.0.1:6802", "osd.1 -"]);
+  expect(routes.filter((route) => route.startsWith("osd.1"))).toEqual([
+    "osd.1 127.0.0.1:6802",
+    "osd.1 -",
+  ]);
 });
 
 describe("a question is asked until", () => {

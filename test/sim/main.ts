@@ -8,6 +8,7 @@
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../support/run-options.ts";
 import { cluster } from "./cluster/cluster.ts";
+import { grayFailure } from "./cluster/gray-failure.ts";
 import { ensemble } from "./consensus/ensemble.ts";
 import { controllers } from "./controller/controllers.ts";
 import { PLANTS } from "./demo/plant.ts";
@@ -27,6 +28,7 @@ const SCENARIOS: readonly Scenario[] = [
   monitors(),
   controllers(),
   cluster(),
+  grayFailure(),
   gateway(),
   gatewayInMemory(),
 ];

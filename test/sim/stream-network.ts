@@ -43,6 +43,20 @@ export const NO_STREAM_FAULTS: StreamFaults = {
   pieceBytesMax: 64 << 10,
 };
 
+/** A TCP connection that `from` opened to `port` of `to`. */
+export interface Flow {
+  readonly from: PeerName;
+  readonly to: PeerName;
+  readonly port: number;
+}
+
+/** Dropping the packets of one direction stalls both, because acknowledgements are lost too. */
+export interface FirewallRule {
+  readonly name: string;
+  readonly action: "drop" | "reject";
+  readonly matches: (flow: Flow) => boolean;
+}
+
 interface Host {
   readonly name: PeerName;
   /** Runs what calls the process: late if it is stopped, never if it is dead. */
@@ -67,6 +81,8 @@ export class SimStreamNetwork {
   readonly #silent: Map<PeerName, readonly SimStream[]> | undefined;
   /** Until when what one name sends to another waits, by both names. */
   readonly #clogs = new Map<string, number>();
+  readonly #rules = new Set<FirewallRule>();
+  readonly #flows = new WeakMap<SimStream, Flow>();
   #faults: StreamFaults;
   #lastFaultMs = Number.NEGATIVE_INFINITY;
   #nextPort = EPHEMERAL_PORT_MIN;
@@ -127,8 +143,24 @@ export class SimStreamNetwork {
     this.#resumeAll();
   }
 
-  /** Ends partitions and clogs. */
+  /** Applies to existing and new connections. Returns a function that removes the rule. */
+  addRule(rule: FirewallRule): () => void {
+    this.#record(`firewall ${rule.action} ${rule.name}`);
+    this.#rules.add(rule);
+    for (const stream of [...this.#hosts.values()].flatMap(({ streams }) => [...streams])) {
+      const flow = this.#flows.get(stream);
+      if (flow !== undefined && this.#actionOn(flow) === "reject") stream.reset();
+    }
+    return () => {
+      if (!this.#rules.delete(rule)) return;
+      this.#record(`firewall allow ${rule.name}`);
+      this.#resumeAll();
+    };
+  }
+
+  /** Ends partitions, clogs and firewall rules. */
   heal(): void {
+    this.#rules.clear();
     this.#partition.clear();
     this.#clogs.clear();
     this.#record("heal");
@@ -206,7 +238,11 @@ export class SimStreamNetwork {
     this.#scheduler.after(this.#drawDelayMs(), () => {
       if (outcome.isOver() || !host.isAlive) return;
       const target = this.#listening.get(address);
-      if (target !== undefined && this.#isBlocked(host.name, target.host.name)) {
+      const action = target && this.#actionOn(flowOf(host, target, address));
+      if (
+        target !== undefined &&
+        (action === "drop" || this.#isBlocked(host.name, target.host.name))
+      ) {
         if (count === CONNECT_ATTEMPTS_MAX) outcome.refuse("no answer");
         else
           this.#scheduler.after(CONNECT_RETRY_MS, () =>
@@ -214,7 +250,7 @@ export class SimStreamNetwork {
           );
         return;
       }
-      if (target === undefined) {
+      if (target === undefined || action === "reject") {
         this.#scheduler.after(this.#drawDelayMs(), () => outcome.refuse(REFUSED));
         return;
       }
@@ -226,8 +262,10 @@ export class SimStreamNetwork {
   /** Makes both ends, gives one to the listener and returns the other. */
   #join(host: Host, target: Listening, address: string): SimStream {
     const nearAddress = formatAddress(host.name, this.#takePort());
-    const near = new SimStream(this.#worldOf(host, target.host), target.host.name, address);
-    const far = new SimStream(this.#worldOf(target.host, host), host.name, nearAddress);
+    const flow = flowOf(host, target, address);
+    const near = new SimStream(this.#worldOf(host, target.host, flow), target.host.name, address);
+    const far = new SimStream(this.#worldOf(target.host, host, flow), host.name, nearAddress);
+    this.#flows.set(near, flow);
     near.join(far);
     far.join(near);
     host.streams.add(near);
@@ -236,15 +274,20 @@ export class SimStreamNetwork {
     return near;
   }
 
-  #worldOf(local: Host, remote: Host): StreamWorld {
+  #worldOf(local: Host, remote: Host, flow: Flow): StreamWorld {
     return {
       scheduler: this.#scheduler,
       run: local.run,
       drawDelayMs: () => this.#drawDelayMs(),
       drawPieceBytes: () => randomBetween(this.#prng, 1, this.#faults.pieceBytesMax),
-      isBlocked: () => this.#blocks(local.name, remote.name),
+      isBlocked: () => this.#blocks(local.name, remote.name) || this.#actionOn(flow) === "drop",
       closed: (stream) => local.streams.delete(stream),
     };
+  }
+
+  #actionOn(flow: Flow): FirewallRule["action"] | undefined {
+    for (const { matches, action } of this.#rules) if (matches(flow)) return action;
+    return undefined;
   }
 
   #isBlocked(left: PeerName, right: PeerName): boolean {
@@ -276,6 +319,10 @@ export class SimStreamNetwork {
     this.#lastFaultMs = this.#scheduler.nowMs;
     this.#trace.record(this.#scheduler.nowMs, "streams", "fault", detail);
   }
+}
+
+function flowOf(from: Host, target: Listening, address: string): Flow {
+  return { from: from.name, to: target.host.name, port: parseAddress(address).port };
 }
 
 function wayOf(from: PeerName, to: PeerName): string {

@@ -112,6 +112,7 @@ const member: OsdMember = new OsdMember({
     attached(given);
     return messenger;
   },
+  connectivity: messenger,
   sharing: () => new Set(),
   onMap: (map) => {
     process.stdout.write(`epoch ${map.epoch} ${performance.timeOrigin + performance.now()}\n`);

@@ -100,6 +100,7 @@ export class ObjectCluster {
       epoch,
       cleanFrom: epoch,
       cleanTo: epoch,
+      failedChecks: [],
       wasWronglyDown: false,
     });
   }

@@ -24,7 +24,7 @@ async function probed(): Promise<{ outcome: ProbeOutcome; tookMs: number }> {
       address: addressOf(PEER),
       nonce: 5,
       epoch: epoch(3),
-      onRecords: (records) => handed.push(...records),
+      onResponse: ({ records }) => handed.push(...records),
       network: world.host(SELF),
       clock: world.clock,
       transport: world.messenger(SELF),

@@ -1,6 +1,8 @@
 import { expect, test } from "vitest";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { KEEPALIVE_MS } from "../../../cluster/runtime/framed-stream.ts";
 import { UNPROVEN_MAX } from "../../../cluster/runtime/messenger.ts";
+import { RUNNING_MAX } from "../../../cluster/runtime/serving.ts";
 import { A, B, B_ADDRESS, MessengerWorld, note } from "./messenger-world.ts";
 
 test("a request is answered by the peer", async () => {
@@ -220,4 +222,35 @@ test("a handler that throws what is no ClusterError ends the process", async () 
   void world.settle(a.messenger.request(B, note("x")));
   await world.passMs(10);
   expect(b.events.at(-1)).toBe("bug: TypeError: oops");
+});
+
+test("keepConnected keeps hearing a back-pressured peer that reads no requests", async () => {
+  const world = new MessengerWorld();
+  const { a, b } = await world.pair();
+  let started = 0;
+  b.answer = () =>
+    new Promise(() => {
+      started += 1;
+    });
+  expect(a.messenger.keepConnected(B)).toBeUndefined();
+  for (let index = 0; index < 2 * RUNNING_MAX; index++) {
+    a.messenger.request(B, note("stuck"), { timeoutMs: 120_000 }).catch(() => {});
+  }
+  for (let second = 0; second < 60; second++) {
+    await world.passMs(1_000);
+    expect(a.messenger.keepConnected(B)).toBeGreaterThan(world.scheduler.nowMs - KEEPALIVE_MS);
+  }
+  expect(started).toBe(RUNNING_MAX);
+});
+
+test("canConnect requires a handshake with the named peer and closes its connection", async () => {
+  const world = new MessengerWorld();
+  const { a, b } = await world.pair();
+  expect(await world.settle(a.messenger.canConnect(B, B_ADDRESS, 1_000))).toBe(true);
+  await world.passMs(100);
+  expect(b.messenger.send(A, note("no connection is left"))).toBe(false);
+  expect(await world.settle(a.messenger.canConnect(B, "b:1", 1_000))).toBe(false);
+  expect(await world.settle(a.messenger.canConnect(peerName("osd.7"), B_ADDRESS, 1_000))).toBe(
+    false,
+  );
 });

@@ -182,6 +182,7 @@ export class ControllerDesk {
       epoch: this.map.epoch,
       cleanFrom: epoch(0),
       cleanTo: epoch(0),
+      failedChecks: [],
       wasWronglyDown: false,
       ...given,
     });

@@ -141,6 +141,7 @@ test("what membership knows is told with its reasons", () => {
   const membership = {
     isInTrouble: false,
     flapping: [osdId(1), osdId(2)],
+    unreachable: [],
     outBrake: [{ osd: osdId(4), why: "too few would be left in" }],
   };
   expect(checkOf({ membership }, "OSD_FLAPPING")?.summary).toBe("2 osds flapping");

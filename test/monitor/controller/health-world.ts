@@ -54,7 +54,7 @@ export function healthInput(given: GivenHealth = {}): HealthInput {
     pgBoard,
     pgs: pgSummary(pgBoard, map),
     osdBoard,
-    membership: { isInTrouble: false, flapping: [], outBrake: [] },
+    membership: { isInTrouble: false, flapping: [], unreachable: [], outBrake: [] },
     monitors: [],
     advice: new Map(),
     jobAlerts: [],

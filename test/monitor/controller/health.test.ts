@@ -15,7 +15,7 @@ const advised = (given: Partial<PgAdvice>): Required<GivenHealth>["advice"] =>
   new Map([
     [poolId(1), { pgNum: 64, target: 64, ratio: 0, isFarOff: true, isRootCrowded: true, ...given }],
   ]);
-const facts = { isInTrouble: false, flapping: [], outBrake: [] };
+const facts = { isInTrouble: false, flapping: [], unreachable: [], outBrake: [] };
 const monitors = [
   { name: "a", isInQuorum: true, isLeader: true },
   { name: "b", isInQuorum: false, isLeader: false },
@@ -33,6 +33,9 @@ const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
   OSD_BACKFILLFULL: { map: withOsd(MAP, 0, { fullness: "backfillfull" }) },
   OSD_FULL: { map: withOsd(MAP, 0, { fullness: "full" }) },
   OSD_FLAPPING: { membership: { ...facts, flapping: [osdId(1)] } },
+  OSD_UNREACHABLE: {
+    membership: { ...facts, unreachable: [{ osd: osdId(1), reason: "cannot reach osd.2" }] },
+  },
   OSD_OUT_BRAKE: { membership: { ...facts, outBrake: [{ osd: osdId(1), why: "noout is set" }] } },
   OSD_NO_STATS: { silent: [3], nowMs: 60_000 },
   OSD_SCRUB_ERRORS: { pgStat: () => ({ scrubErrors: 1 }) },

@@ -285,6 +285,7 @@ export class MembershipChaos {
       epoch: this.map.epoch,
       cleanFrom: epoch(0),
       cleanTo: epoch(0),
+      failedChecks: [],
       wasWronglyDown: wasUp,
     };
     const drafting = { base: this.map, draft: this.#draft };

@@ -3,6 +3,7 @@ import { present } from "../../../cluster/base/assert.ts";
 import { type Epoch, epoch, osdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { MapFlag, OsdMap } from "../../../cluster/map/osd-map.ts";
+import type { FailureKind } from "../../../cluster/message/osd-report.ts";
 import { type BootMessage, bootRequested } from "../../../monitor/controller/boot.ts";
 import type { EditResult, Refusal } from "../../../monitor/controller/edit.ts";
 import {
@@ -15,6 +16,7 @@ import {
   probesDue,
   registrationsListed,
   sessionSeen,
+  statsReceived,
   timeMissed,
 } from "../../../monitor/controller/membership.ts";
 import type { MembershipOptions } from "../../../monitor/controller/membership-options.ts";
@@ -40,6 +42,7 @@ export const DEFAULTS: MembershipOptions = {
   downOutSubtreeLimit: "rack",
   markdownCountMax: 5,
   markdownPeriod: 600_000,
+  readmissionDelayMax: 300_000,
   crushUpdateOnStart: true,
 };
 
@@ -103,7 +106,7 @@ export class MembershipRun {
   report(
     reporter: number,
     osd: number,
-    given: { readonly kind?: "silent" | "refused"; silentMs?: number; upFrom?: Epoch } = {},
+    given: { readonly kind?: FailureKind; silentMs?: number; upFrom?: Epoch } = {},
   ): Refusal | undefined {
     const { kind = "silent", silentMs = 6_000, upFrom = this.info(osd).upFrom } = given;
     const ids = { reporter: osdId(reporter), osd: osdId(osd) };
@@ -150,6 +153,28 @@ export class MembershipRun {
     return done;
   }
 
+  /** Every second, each OSD except the `stalled` ones sends statistics, and `act` runs. */
+  passRunning(
+    seconds: number,
+    act: (second: number) => void,
+    stalled: readonly number[] = [],
+  ): string[] {
+    return Array.from({ length: seconds }, (_, second) => {
+      for (const [osd, { up }] of this.map.osds) {
+        if (up && !stalled.includes(osd)) statsReceived(this.state, osd, this.nowMs);
+      }
+      act(second);
+      return this.pass(1_000);
+    }).flat();
+  }
+
+  /** Reports each link for four seconds, starting at the end of the grace period. */
+  breakLinks(kind: FailureKind, ...links: (readonly [reporter: number, osd: number])[]): string[] {
+    return this.passRunning(4, (second) => {
+      for (const link of links) this.report(...link, { kind, silentMs: 5_000 + second * 1_000 });
+    });
+  }
+
   /** The process is stopped; its first tick says so. */
   stall(ms: number): void {
     this.nowMs += ms;
@@ -171,6 +196,7 @@ export class MembershipRun {
       epoch: this.map.epoch,
       cleanFrom: epoch(0),
       cleanTo: epoch(0),
+      failedChecks: [],
       wasWronglyDown: false,
       ...given,
     };

@@ -8,6 +8,7 @@ import {
   PING_MS,
   REPORT_AGAIN_MS,
   stepHeartbeats,
+  unreachableFor,
 } from "../../../osd/heartbeat/heartbeats.ts";
 import { osdMapWorld } from "../../cluster/map/osd-map-world.ts";
 
@@ -34,13 +35,25 @@ class Heart {
   }
 
   /** Peers that answer do so at once. What is not a ping is returned. */
-  run(durationMs: number, answering: readonly number[]): HeartbeatEffect[] {
+  run(
+    durationMs: number,
+    answering: readonly number[],
+    pong: { dataHeardMs?: number | undefined; unreachableMs?: number } = {},
+  ): HeartbeatEffect[] {
     const others: HeartbeatEffect[] = [];
     for (const endMs = this.nowMs + durationMs; this.nowMs < endMs; this.nowMs += TICK_MS) {
       for (const effect of this.step({ type: "tick", lateMs: 0 })) {
         if (effect.type !== "ping") others.push(effect);
         else if (answering.includes(effect.peer)) {
-          others.push(...this.step({ ...effect, type: "ponged", upFrom: UP_FROM }));
+          others.push(
+            ...this.step({
+              ...effect,
+              type: "ponged",
+              upFrom: UP_FROM,
+              dataHeardMs: this.nowMs,
+              ...pong,
+            }),
+          );
         }
       }
     }
@@ -78,13 +91,17 @@ describe("heartbeats", () => {
   test("that are answered again take the report back, once", () => {
     const heart = new Heart();
     heart.run(GRACE_MS + PING_MS, [1]);
-    expect(heart.run(3 * PING_MS, [1, 2])).toEqual([{ type: "reportAlive", osd: 2, upFrom: 1 }]);
+    // The report is repeated in the tick that sends the first answered ping.
+    expect(heart.run(3 * PING_MS, [1, 2])).toMatchObject([
+      silent(2),
+      { type: "reportAlive", osd: 2, upFrom: 1 },
+    ]);
   });
 
   test("of which an old answer comes late do not count as heard", () => {
     const heart = new Heart();
     heart.run(GRACE_MS, [1]);
-    heart.step({ type: "ponged", peer: osdId(2), upFrom: UP_FROM, sentMs: 0 });
+    heart.step({ type: "ponged", peer: osdId(2), upFrom: UP_FROM, sentMs: 0, dataHeardMs: 0 });
     expect(heart.run(TICK_MS, [1])).toMatchObject([silent(2)]);
   });
 });
@@ -106,14 +123,20 @@ describe("a refused connection", () => {
     const upFrom = epoch(UP_FROM - 1);
     expect(heart.step({ type: "refused", peer: osdId(1), upFrom })).toEqual([]);
     heart.run(GRACE_MS, [1]);
-    heart.step({ type: "ponged", peer: osdId(2), upFrom, sentMs: heart.nowMs });
+    heart.step({ type: "ponged", peer: osdId(2), upFrom, sentMs: heart.nowMs, dataHeardMs: 0 });
     expect(heart.run(TICK_MS, [1])).toMatchObject([silent(2)]);
   });
 
   test("is nobody's if it is no peer's", () => {
     expect(new Heart().step({ type: "refused", peer: osdId(7), upFrom: UP_FROM })).toEqual([]);
     expect(
-      new Heart().step({ type: "ponged", peer: osdId(7), upFrom: UP_FROM, sentMs: 0 }),
+      new Heart().step({
+        type: "ponged",
+        peer: osdId(7),
+        upFrom: UP_FROM,
+        sentMs: 0,
+        dataHeardMs: 0,
+      }),
     ).toEqual([]);
   });
 });
@@ -150,4 +173,34 @@ test("who is down in the map is pinged no more", () => {
   const info = { ...MAP.osds.get(osdId(2)), up: false };
   heart.follow({ ...MAP, osds: new Map(MAP.osds).set(osdId(2), info as never) });
   expect(heart.step({ type: "tick", lateMs: 0 })).toEqual([{ type: "ping", peer: 1, sentMs: 0 }]);
+});
+
+describe("the data port", () => {
+  const disconnected = { dataHeardMs: undefined };
+
+  test("is reported while it is silent although heartbeats are answered", () => {
+    const heart = new Heart();
+    expect(heart.run(GRACE_MS, [1, 2], disconnected)).toEqual([]);
+    const reports = heart.run(3 * REPORT_AGAIN_MS, [1, 2], disconnected);
+    expect(reports).toMatchObject([1, 2, 1, 2, 1, 2].map((osd) => ({ osd, kind: "data" })));
+    expect(unreachableFor(heart.state, osdId(1), heart.nowMs)).toBe(7_000);
+    expect(heart.run(PING_MS, [1, 2]).map(({ type }) => type)).toEqual([
+      "reportAlive",
+      "reportAlive",
+    ]);
+  });
+
+  test("is not reported while it reconnects after the peer was stalled", () => {
+    const heart = new Heart();
+    heart.run(20_000, []);
+    const effects = heart.run(2 * PING_MS, [1, 2], disconnected);
+    expect(effects).not.toContainEqual(expect.objectContaining({ kind: "data" }));
+  });
+});
+
+test("relays a peer's failure to reach this OSD to the controller, but not back to the peer", () => {
+  const heart = new Heart();
+  const effects = heart.run(PING_MS, [1], { unreachableMs: 6_000 });
+  expect(effects).toMatchObject([{ osd: 1, kind: "reverse", silentMs: 6_000 }]);
+  expect(unreachableFor(heart.state, osdId(1), heart.nowMs)).toBeUndefined();
 });

@@ -150,7 +150,7 @@ class Cluster implements Workload {
   #drawHardships(isFragile: boolean): readonly Hardship[] {
     const simulation = this.#simulation;
     const kinds: Hardship[] = [];
-    if (simulation.has("partition")) kinds.push("rift", "island");
+    if (simulation.has("partition")) kinds.push("rift", "island", "gray");
     if (simulation.has("crash")) kinds.push("outage", "flapping", "relay", "tornWrite");
     if (simulation.has("full-disk")) kinds.push("full");
     if (isFragile) return kinds;

@@ -22,6 +22,7 @@ const CONTROLLER_SETTINGS: ControllerSettings = {
   minInRatio: 0.5,
   // So that nobody has to wait when all is healed.
   markdownCountMax: 1_000,
+  readmissionDelayMax: 1_000,
   balancerInterval: 5_000,
 };
 
@@ -42,13 +43,14 @@ export interface DaemonsPlace {
 export function startController(
   simulation: Simulation,
   { streams, coordinator }: DaemonsPlace,
-): void {
+  settings = CONTROLLER_SETTINGS,
+): Victim {
   const boot = (env: SimEnv<never>) =>
     runController(env, {
       client: treeOf(env, coordinator),
-      settings: CONTROLLER_SETTINGS,
+      settings,
     });
-  simulation.process<never>({ name: CONTROLLER, streams, boot });
+  return simulation.process<never>({ name: CONTROLLER, streams, boot });
 }
 
 export interface OsdsOptions
@@ -61,11 +63,12 @@ export interface OsdsOptions
 export function startOsds(
   simulation: Simulation,
   { streams, scrubInterval, ...options }: OsdsOptions,
+  baseSettings = OSD_SETTINGS,
 ): Map<Seat, Victim> {
   const seats = new Map<Seat, Victim>();
   const osdCount = simulation.choose("OSDs", 5, 9);
   const hostCount = simulation.choose("hosts", 4, osdCount);
-  const settings = { ...OSD_SETTINGS, scrubInterval, deepScrubInterval: scrubInterval };
+  const settings = { ...baseSettings, scrubInterval, deepScrubInterval: scrubInterval };
   for (let id = 0; id < osdCount; id++) {
     const host = `h${id % hostCount}`;
     const seat: Seat = { osd: osdId(id), host, diskCount: 0, usedRatio: 0, running: undefined };

@@ -17,11 +17,13 @@ import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import type { Victim } from "../process.ts";
 import type { Simulation } from "../simulation.ts";
 import type { SimStreamNetwork } from "../stream-network.ts";
+import { drawGrayFault } from "./gray-faults.ts";
 import { EXTENTS, journalOffsetOf, META, type Seat } from "./seat.ts";
 
 /** Mean times between two of a kind. */
 const INTERVALS_MS = {
   rift: 5_000,
+  gray: 15_000,
   island: 9_000,
   outage: 9_000,
   flapping: 20_000,
@@ -34,6 +36,8 @@ const INTERVALS_MS = {
 export type Hardship = keyof typeof INTERVALS_MS;
 /** Until others have been told to lead what the one that is cut off led, and have served it. */
 const ISLAND_MS = 7_000;
+/** Mean duration of a gray failure. Detecting one takes up to 9 s. */
+const GRAY_MS = 12_000;
 /** Longer than it takes to be marked down; the longest ones also until it is marked out. */
 const LASTS_MS = 3_500;
 /** So often it is marked down and up again, one after the other. */
@@ -107,6 +111,10 @@ export class Hardships {
       for (const client of clients) (randomChance(simulation.prng, 0.5) ? near : far).push(client);
       streams.partition([near, far], "symmetric");
       this.#later(ISLAND_MS, () => streams.heal());
+    },
+    gray: () => {
+      const { streams, simulation, victims } = this.#options;
+      this.#later(GRAY_MS, streams.addRule(drawGrayFault(simulation.prng, [...victims.keys()])));
     },
     outage: () => {
       const seat = this.#anySeat();

@@ -7,7 +7,11 @@ import { isClusterError } from "../../../cluster/base/error.ts";
 import type { OsdId, PeerName } from "../../../cluster/base/ids.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { Messenger } from "../../../cluster/runtime/messenger.ts";
-import type { Transport, TransportHandler } from "../../../cluster/runtime/transport.ts";
+import type {
+  Connectivity,
+  Transport,
+  TransportHandler,
+} from "../../../cluster/runtime/transport.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { Osd } from "../../../osd/osd.ts";
@@ -28,7 +32,7 @@ import {
 import { keyRangeStore } from "../key-range-store.ts";
 import type { SimEnv } from "../process.ts";
 
-const DATA_PORT = 6801;
+export const DATA_PORT = 6801;
 const DISK_BYTES = 2 ** 40;
 const AGAIN_MS = 300;
 /** Of the parts of an OSD's disk. */
@@ -71,7 +75,7 @@ export async function runOsd(env: SimEnv<never>, options: SeatOptions): Promise<
   if (store === undefined) return;
   const [heartbeatAddress, address] = [addressOf(env.name), `${env.name}:${DATA_PORT}`];
   const listening: Promise<string>[] = [];
-  const serving = <Message>(messenger: Messenger<Message>, at: string): Transport<Message> => {
+  const serving = <Message>(messenger: Messenger<Message>, at: string): Messenger<Message> => {
     listening.push(messenger.listen(at));
     return messenger;
   };
@@ -113,9 +117,9 @@ export function journalOffsetOf(key: Uint8Array): number | undefined {
 }
 
 function observeSends(
-  transport: Transport<OsdMessage>,
+  transport: Messenger<OsdMessage>,
   onSend: (message: OsdMessage) => void,
-): Transport<OsdMessage> {
+): Transport<OsdMessage> & Connectivity {
   return {
     self: transport.self,
     route: (peer, address) => transport.route(peer, address),
@@ -127,6 +131,8 @@ function observeSends(
       onSend(outgoing.message);
       return transport.request(peer, outgoing, options);
     },
+    keepConnected: (peer) => transport.keepConnected(peer),
+    canConnect: (...parameters) => transport.canConnect(...parameters),
     close: (graceMs) => transport.close(graceMs),
   };
 }

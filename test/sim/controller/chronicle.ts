@@ -88,8 +88,14 @@ export class Chronicle {
   heard(transport: Transport<ControllerMessage>): Transport<ControllerMessage> {
     return listening(transport, {
       asked: (message) => {
+        if (message.type === "boot") {
+          for (const { peer } of message.failedChecks) {
+            this.witnesses.linkFailed([message.osd, peer], this.#options.nowMs());
+          }
+        }
         if (message.type !== "failure") return;
         const { reporter } = message;
+        this.witnesses.linkFailed([reporter, message.osd], this.#options.nowMs());
         this.witnesses.reported(message, { reporter, saidMs: this.#options.nowMs() });
       },
     });

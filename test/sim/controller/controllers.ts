@@ -51,6 +51,7 @@ const SETTINGS: ControllerSettings = {
   downOutInterval: 5_000,
   // So that nobody has to wait when all is healed.
   markdownCountMax: 1_000,
+  readmissionDelayMax: 1_000,
   balancerInterval: 5_000,
   epochsKept: 1_000_000,
 };

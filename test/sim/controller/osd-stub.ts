@@ -18,6 +18,7 @@ import type { Messenger } from "../../../cluster/runtime/messenger.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/zookeeper-error.ts";
 import { OsdMember } from "../../../osd/member.ts";
+import { lazyConnectivity } from "../../support/lazy-connectivity.ts";
 import { uuidOf } from "../../support/uuid-of.ts";
 import type { SimEnv } from "../process.ts";
 import type { Chronicle } from "./chronicle.ts";
@@ -68,6 +69,7 @@ export async function runStub(env: SimEnv<never>, options: StubOptions): Promise
       messenger = messengerOf(env, handler);
       return chronicle.heard(messenger);
     },
+    connectivity: lazyConnectivity(() => messenger),
     sharing: () => new Set(),
     onMap: (map) => chronicle.shown(env.name, map),
     fail: (error) => {

@@ -9,6 +9,8 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 const COUNTS_MS = 30_000;
 /** Clocks drift, and what is read from the tree is read later than it was written. */
 const DRIFT_MS = 100;
+/** Either end of a link may be marked down once one OSD has reported the link this often. */
+const LINK_REPORTS_MIN = 3;
 
 interface Word {
   readonly reporter: OsdId;
@@ -29,6 +31,8 @@ export class Witnesses {
   readonly #hostOf: (osd: OsdId) => string;
   readonly #absenceMs: number;
   readonly #words = new Map<string, Word[]>();
+  /** By OSD: the failure reports about links that it is an end of. */
+  readonly #links = new Map<OsdId, { readonly link: string; readonly saidMs: number }[]>();
   readonly #silences = new Map<string, number[]>();
   readonly #absences = new Map<OsdId, Absence[]>();
 
@@ -43,6 +47,10 @@ export class Witnesses {
 
   reported(target: Incarnation, word: Word): void {
     appended(this.#words, keyOf(target), word);
+  }
+
+  linkFailed(ends: readonly [reporter: OsdId, peer: OsdId], saidMs: number): void {
+    for (const osd of ends) appended(this.#links, osd, { link: ends.join(), saidMs });
   }
 
   foundSilent(target: Incarnation, nowMs: number): void {
@@ -81,6 +89,11 @@ export class Witnesses {
     const wasSilent = (this.#silences.get(key) ?? []).some((atMs) => atMs >= sinceMs);
     const count = peers + Number(wasGone) + Number(wasSilent);
     if (count >= 2) return undefined;
+    const reports = new Map<string, number[]>();
+    for (const { link, saidMs } of this.#links.get(osd) ?? []) {
+      if (saidMs >= Math.max(sinceMs, upMs) && saidMs <= downMs) appended(reports, link, saidMs);
+    }
+    if ([...reports.values()].some(({ length }) => length >= LINK_REPORTS_MIN)) return undefined;
     // Another process of the same OSD may hold a registration meanwhile: that ends no absence of this one.
     const first = absences.find(({ untilMs }) => untilMs >= upMs);
     const goneMs = first === undefined ? 0 : downMs - Math.max(first.fromMs, upMs);

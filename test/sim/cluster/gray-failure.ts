@@ -1,0 +1,161 @@
+/**
+ * Liveness under a single gray failure, with default settings. While the fault lasts:
+ *
+ * - no write waits longer than 15 s;
+ * - only OSDs at one end of the fault are marked down;
+ * - those stay down, even if they or the controller restart.
+ *
+ * Afterwards they must come back by themselves. The `cluster` scenario checks safety under the same
+ * faults, mixed with all others.
+ */
+import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
+import { randomBetween, randomPick } from "../../../cluster/base/prng.ts";
+import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
+import { loadConfig } from "../../../cluster/runtime/config.ts";
+import { controllerConfig } from "../../../monitor/controller-config.ts";
+import { osdConfig } from "../../../osd/osd-config.ts";
+import { startMonitors } from "../controller/coordination.ts";
+import { pause } from "../controller/daemon.ts";
+import { Journal } from "../monitor/journal.ts";
+import { addressOf } from "../monitor/member.ts";
+import type { SimEnv, Victim } from "../process.ts";
+import type { Scenario, Simulation, Workload } from "../simulation.ts";
+import type { SimStreamNetwork } from "../stream-network.ts";
+import { connect, poolOf } from "./client.ts";
+import { startController, startOsds } from "./daemons.ts";
+import { drawGrayFault, type GrayFault, type GrayFaultChoice } from "./gray-faults.ts";
+import { runOperator } from "./operator.ts";
+import type { Seat } from "./seat.ts";
+
+const COORDINATOR = addressOf(1);
+const POOL = { type: "poolCreate", name: "data", pgNum: 16, size: 3, minSize: 2 } as const;
+const OBJECT_COUNT = 16;
+const WRITE_INTERVAL_MS = 2_000;
+const WRITE_MS_MAX = 15_000;
+const RESTART_AFTER_MS = 16_000;
+/** The fault begins within the first seconds and ends at this time. */
+const HEAL_AT_MS = 40_000;
+
+export function grayFailure(choice: GrayFaultChoice = {}): Scenario {
+  return {
+    name: "gray-failure",
+    about: "writes resume while an OSD is partly unreachable",
+    tolerates: [],
+    faultyMs: { min: HEAL_AT_MS, max: HEAL_AT_MS },
+    intervalMs: { min: 1_000, max: 1_000 },
+    driftPpm: [100, 100, 100],
+    build: (simulation) => new GrayFailure(simulation, choice),
+  };
+}
+
+class GrayFailure implements Workload {
+  readonly #simulation: Simulation;
+  readonly #streams: SimStreamNetwork;
+  readonly #controller: Victim;
+  readonly #seats: ReadonlyMap<Seat, Victim>;
+  readonly #fault: GrayFault;
+  #down: readonly OsdId[] = [];
+  #isHealed = false;
+  #isDone = false;
+
+  constructor(simulation: Simulation, choice: GrayFaultChoice) {
+    const streams = simulation.streamNetwork({ pieceBytesMax: 64 << 10 });
+    const place = { streams, coordinator: COORDINATOR };
+    const journal = new Journal((reason) => simulation.violated(reason), { hasTokens: false });
+    this.#simulation = simulation;
+    this.#streams = streams;
+    startMonitors(simulation, { streams, members: [1], journal });
+    this.#controller = startController(simulation, place, loadConfig(controllerConfig, {}).values);
+    this.#seats = startOsds(
+      simulation,
+      {
+        ...place,
+        scrubInterval: 0,
+        heard: (_, handler) => handler,
+        refused: (_, error) => simulation.crashed(error),
+      },
+      loadConfig(osdConfig, {}).values,
+    );
+    this.#fault = drawGrayFault(simulation.prng, [...this.#seats.keys()], choice);
+    simulation.process<never>({
+      name: peerName("client.1"),
+      streams,
+      boot: (env) => this.#run(env),
+    });
+  }
+
+  finish(): void {
+    this.#isHealed = true;
+  }
+
+  isConverged(): boolean {
+    return this.#isDone && this.#down.length === 0;
+  }
+
+  check(): void {}
+
+  async #run(env: SimEnv<never>): Promise<void> {
+    const cluster = connect(env, COORDINATOR);
+    while ((await this.#downOsds(cluster)).length > 0) await pause(env, 100);
+    await runOperator(env, {
+      coordinator: COORDINATOR,
+      osds: [],
+      pools: [{ ...POOL, rule: undefined, application: "", confirm: true }],
+      thinkMsMean: Number.POSITIVE_INFINITY,
+      isOver: () => true,
+      rests: () => {},
+    });
+    const pool = await poolOf(env, cluster, POOL.name);
+    await this.#writeAll(cluster, pool);
+    await pause(env, randomBetween(env.prng, 0, 3_000));
+    this.#streams.addRule(this.#fault);
+    this.#simulation.scheduler.after(RESTART_AFTER_MS, () => this.#restartOne());
+    void this.#watchMaps(cluster);
+    while (!this.#isHealed || this.#down.length > 0) {
+      await this.#writeAll(cluster, pool);
+      await pause(env, WRITE_INTERVAL_MS);
+    }
+    this.#isDone = true;
+  }
+
+  async #writeAll(cluster: ClusterClient, pool: ObjectAddress["pool"]): Promise<void> {
+    const options = { data: Buffer.from("x"), timeoutMs: WRITE_MS_MAX };
+    const writes = Array.from({ length: OBJECT_COUNT }, (_, index) =>
+      cluster.operate({ pool, object: `${index}` }, [{ type: "writeFull", length: 1 }], options),
+    );
+    await Promise.all(writes).catch((error: unknown) => this.#fail(String(error)));
+  }
+
+  async #watchMaps(cluster: ClusterClient): Promise<void> {
+    for (;;) {
+      await cluster.nextMap();
+      const down = await this.#downOsds(cluster);
+      const readmitted = this.#down.filter((osd) => !down.includes(osd));
+      if (readmitted.length > 0 && !this.#isHealed) this.#fail(`OSDs [${readmitted}] came back up`);
+      if (!this.#fault.remedies.some((osds) => down.every((osd) => osds.includes(osd)))) {
+        this.#fail(`the wrong OSDs are down: [${down}]`);
+      }
+      this.#down = down;
+    }
+  }
+
+  async #downOsds(cluster: ClusterClient): Promise<OsdId[]> {
+    const { osds } = await cluster.ready();
+    return [...this.#seats.keys()].map(({ osd }) => osd).filter((osd) => !osds.get(osd)?.up);
+  }
+
+  #restartOne(): void {
+    // A link between OSDs that share no PG may go unnoticed, and harms no write.
+    const isLink = this.#fault.remedies.length > 1;
+    if (this.#down.length === 0 && !isLink) this.#fail("no OSD was marked down");
+    const down = [...this.#seats].filter(([{ osd }]) => this.#down.includes(osd));
+    const processes = [this.#controller, ...down.map(([, process]) => process)];
+    const process = randomPick(this.#simulation.prng, processes);
+    process.crash("reset");
+    process.start();
+  }
+
+  #fail(problem: string): void {
+    this.#simulation.late(`${this.#fault.action} ${this.#fault.name}: ${problem}`);
+  }
+}
