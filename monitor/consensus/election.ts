@@ -205,9 +205,9 @@ function promisedBy(
   role.promises.set(from, entries);
   if (role.promises.size < state.majority || !role.promises.has(state.self)) return;
   const { commit, log } = state;
-  // Meanwhile more may have turned out to be chosen, and have left the front of our log.
-  const accepted = [log.slice(commit + 1, log.last, Number.POSITIVE_INFINITY)];
-  for (const promised of role.promises.values()) accepted.push(promised.slice(commit - role.base));
+  assert(commit === role.base, "a candidate's commit index must not change");
+  const own = log.slice(commit + 1, log.last, Number.POSITIVE_INFINITY);
+  const accepted = [own, ...role.promises.values()];
   const { round, sinceMs } = role;
   becomeLeader(state, { round, sinceMs, values: latestOf(accepted) }, nowMs, out);
 }

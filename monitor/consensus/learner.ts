@@ -1,6 +1,6 @@
 /**
  * Learning what is chosen from whoever knows it, leader or not: entries of the log, or, where the log does not reach
- * back, the rows of one applied slot (M6). What is chosen is a fact, so no round has to be checked.
+ * back, the rows of one applied slot (M6).
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";
@@ -21,6 +21,20 @@ import {
 type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage & { readonly type: Type };
 
 const FETCH_MS = 100;
+
+/**
+ * A leader must ignore a delayed fetch response, which may hold values chosen in a later round. Its
+ * commit index tells followers that its own proposals were chosen, so adopting a later round's
+ * index would make them commit values that have been superseded.
+ */
+function canLearn({ role }: ConsensusState): boolean {
+  return role.type !== "leader";
+}
+
+/** Whether a snapshot taken at `slot` may replace this member's state. */
+export function canInstallRows(state: ConsensusState, slot: number): boolean {
+  return canLearn(state) && slot > state.commit;
+}
 
 export function fetchFrom(
   state: ConsensusState,
@@ -69,6 +83,7 @@ export function onChosen(
   nowMs: number,
   out: Effects,
 ): void {
+  if (!canLearn(state)) return;
   const { prev, entries } = message;
   const values = splitPayload(
     entries.map(({ size }) => size),
@@ -104,7 +119,7 @@ export function installRows(state: ConsensusState, slot: number): Write[] {
   for (let old = log.first; old <= Math.min(slot, log.last); old++) deletes.push(entryDelete(old));
   if (log.last > slot) log.trimTo(slot);
   else log.restart(slot + 1);
-  state.commit = slot;
+  advanceCommit(state, slot);
   state.rowsSlot = slot;
   state.accepting.to = Math.max(state.accepting.to, slot);
   return deletes;
@@ -120,6 +135,17 @@ export function trimLog(state: ConsensusState, slot: number): Write[] {
   return deletes;
 }
 
+/**
+ * A candidate that learns a slot restarts its election on the next tick. The value may be from a
+ * round above the candidate's, and must not be replicated again under the lower round.
+ */
+function advanceCommit(state: ConsensusState, slot: number): void {
+  state.commit = slot;
+  if (state.role.type !== "candidate") return;
+  state.electionDueMs = state.role.sinceMs;
+  state.role = { type: "follower" };
+}
+
 function learn(
   state: ConsensusState,
   slot: number,
@@ -132,5 +158,5 @@ function learn(
   }
   state.log.put(slot, chosen);
   writes.push(entryWrite(slot, chosen));
-  state.commit = slot;
+  advanceCommit(state, slot);
 }

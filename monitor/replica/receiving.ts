@@ -8,7 +8,7 @@ import type { Write } from "../../cluster/kv/store.ts";
 import type { Persist } from "../../cluster/runtime/core.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { isPeer } from "../consensus/formation.ts";
-import { installRows } from "../consensus/learner.ts";
+import { canInstallRows, installRows } from "../consensus/learner.ts";
 import { complain } from "../consensus/sense.ts";
 import type { ConsensusState, LogEffect, NodeId } from "../consensus/state.ts";
 import { decodeRows } from "../message/rows.ts";
@@ -134,8 +134,8 @@ function finishReceiving(
   const { consensus } = state;
   state.receiving = undefined;
   const { slot } = loader;
-  if (slot <= consensus.commit) {
-    // The log was faster, or the sender is behind us.
+  if (!canInstallRows(consensus, slot)) {
+    // This member already has the slot, or became leader during the transfer.
     out.push({ type: "dropRows", generation });
     return [];
   }

@@ -211,9 +211,10 @@ describe("a candidate", () => {
     script.endTransfer(1, 3);
     script.crash(1);
     script.sync(2);
-    promised(script, 2, 3, []);
-    expect(script.state(2).role.type).toBe("leader");
-    expect(script.logOf(2)).toEqual([`c@${script.state(2).promise.round}`]);
+    expect(script.state(2).role.type).toBe("follower");
+    script.elect(2);
+    expect(script.logOf(2)).toEqual(["c@3", "leader 2@3"]);
+    script.endTransfer(2, 3);
     script.settle();
     expect(script.chosen.get(4)).toBe("c");
     expect(script.violations).toEqual([]);

@@ -117,6 +117,44 @@ describe("who hears what is chosen", () => {
   });
 });
 
+describe("a delayed fetch", () => {
+  /** Members 1 and 2 still hold "stale" in slot 2, where a later round has committed "leader 3". */
+  function deposeLeader(): Script {
+    const script = Script.formed([1, 2, 3, 4, 5]);
+    script.elect(1);
+    script.cutOff(1, 2);
+    script.propose(1, "stale");
+    script.deliver({ type: "accept", to: 2 });
+    script.elect(3);
+    return script;
+  }
+
+  test.each(["log entries", "a snapshot"])(
+    "that returns %s does not make a deposed leader commit its own proposal",
+    (response) => {
+      const script = deposeLeader();
+      if (response === "a snapshot") script.checkpoint(3);
+      // Member 1 sent this request before it was elected.
+      const message = { type: "fetch", from: 1, want: 0 } as const;
+      script.arrive({ from: 1, to: 3, message, payload: EMPTY });
+      script.sync(3);
+      if (response === "a snapshot") script.endTransfer(3, 2);
+      else expect(script.deliver({ type: "chosen", to: 1 })).toBe(1);
+      script.requestConfirmation(1);
+      script.deliver({ from: 1, to: 2 });
+      expect(script.violations).toEqual([]);
+    },
+  );
+
+  test("makes a candidate restart its election", () => {
+    const script = behind();
+    script.arrive({ from: 1, to: 3, message: { type: "takeOver", round: 1 }, payload: EMPTY });
+    script.arrive(chosen(1, 4, ["a", "b"]));
+    script.tick(3);
+    expect(script.state(3)).toMatchObject({ role: { type: "preCandidate", round: 3 }, commit: 3 });
+  });
+});
+
 describe("rows that replace the log's front", () => {
   test("take the log's place as far as they go", () => {
     const script = behind();

@@ -19,7 +19,7 @@ import {
   readPromise,
 } from "../../../monitor/consensus/keys.ts";
 import { propose, requestConfirmation, resign } from "../../../monitor/consensus/leader.ts";
-import { installRows, trimLog } from "../../../monitor/consensus/learner.ts";
+import { canInstallRows, installRows, trimLog } from "../../../monitor/consensus/learner.ts";
 import {
   type ConsensusEffect,
   type ConsensusEvent,
@@ -295,7 +295,7 @@ export class Script {
     const source = this.#host(from);
     const to = present(source.transfers.shift(), `a transfer from ${from}`);
     const target = this.#host(to);
-    if (slot !== undefined && target.isUp && slot > target.state.commit) {
+    if (slot !== undefined && target.isUp && canInstallRows(target.state, slot)) {
       const writes = installRows(target.state, slot);
       target.seen = slot;
       target.persists.push({ type: "persist", writes, then: [], rowsSlot: slot });
