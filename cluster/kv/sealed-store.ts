@@ -22,7 +22,7 @@ import {
   rowsOfBatch,
 } from "./batch-rows.ts";
 import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
-import { sealValue, unsealValue, withoutSeal } from "./row-seal.ts";
+import { sealValue, unsealValue } from "./row-seal.ts";
 import type { KeyRange, KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
 
 export interface SealedStoreOptions {
@@ -30,10 +30,6 @@ export interface SealedStoreOptions {
   readonly name: string;
   /** What somebody is to do about damage, as the end of a sentence: "run kelp monitor rejoin". */
   readonly remedy: string;
-  /**
-   * For tests, which show with it what the rule is good for: nothing is checked. Off by default.
-   */
-  readonly trustRows?: boolean;
 }
 
 export type SurveyedRow = readonly [key: Uint8Array, value: Uint8Array | undefined];
@@ -128,10 +124,9 @@ export class SealedStore implements KvStore {
   }
 
   async *#surveyed(inner: AsyncIterable<KeyValue>): AsyncIterableIterator<SurveyedRow> {
-    const { trustRows = false } = this.#options;
     for await (const [key, sealed] of inner) {
       this.#requireOpen();
-      yield [outerKey(key), trustRows ? withoutSeal(sealed) : unsealValue(key, sealed)];
+      yield [outerKey(key), unsealValue(key, sealed)];
     }
   }
 
@@ -170,7 +165,7 @@ export async function openSealedStore(
     return new SealedStore(inner, options, KEPT_BATCHES);
   }
   const { newest, flaw } = judgeBatchRows(rows);
-  if (flaw !== undefined && options.trustRows !== true) throw corrupt(flaw, options);
+  if (flaw !== undefined) throw corrupt(flaw, options);
   return new SealedStore(inner, options, newest);
 }
 
@@ -195,7 +190,6 @@ function checkedValue(
   sealed: Uint8Array,
   options: SealedStoreOptions,
 ): Uint8Array {
-  if (options.trustRows === true) return withoutSeal(sealed);
   const value = unsealValue(key, sealed);
   if (value === undefined) throw corrupt(`the row ${printable(key)} is damaged`, options);
   return value;

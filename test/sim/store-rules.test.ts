@@ -1,7 +1,4 @@
-/**
- * The rule that a store trusts no row, with the events that go wrong without it: switched off, the
- * same events end with batch n + 1 and without n, or with a value that nobody wrote.
- */
+/** The sealed store must detect lost batches and corrupt values on a simulated disk. */
 import { describe, expect, test } from "vitest";
 import { textOf, utf8 } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
@@ -19,9 +16,8 @@ const OPTIONS = { name: "the store", remedy: "rejoin" };
 class Machine {
   readonly scheduler = new Scheduler();
   readonly disk: SimDisk;
-  readonly #options: Parameters<typeof openSealedStore>[1];
 
-  constructor(seed: number, rule: "on" | "off", faults: Partial<DiskFaults> = {}) {
+  constructor(seed: number, faults: Partial<DiskFaults> = {}) {
     this.disk = new SimDisk({
       scheduler: this.scheduler,
       prng: createPrng(seed),
@@ -29,7 +25,6 @@ class Machine {
       faults: { ...NO_DISK_FAULTS, ...faults },
       name: "monitor.0",
     });
-    this.#options = { ...OPTIONS, trustRows: rule === "off" };
   }
 
   async settle<T>(promise: Promise<T>): Promise<T> {
@@ -44,7 +39,7 @@ class Machine {
 
   async open(): Promise<SealedStore> {
     const inner = await this.settle(this.disk.open());
-    return this.settle(openSealedStore(inner, this.#options));
+    return this.settle(openSealedStore(inner, OPTIONS));
   }
 
   /** The code of the refusal, or what the store holds. */
@@ -73,8 +68,8 @@ function put(key: string): Write {
 }
 
 /** Three batches, and then one durable record of the log turns out to be damaged. */
-async function afterLostRecord(seed: number, rule: "on" | "off"): Promise<string> {
-  const machine = new Machine(seed, rule);
+async function afterLostRecord(seed: number): Promise<string> {
+  const machine = new Machine(seed);
   const store = await machine.open();
   for (const key of ["1", "2", "3"]) await machine.settle(store.batch([put(key)], DURABLE));
   expect(machine.disk.damageRecord()).toBe(true);
@@ -83,19 +78,14 @@ async function afterLostRecord(seed: number, rule: "on" | "off"): Promise<string
 
 describe("a synced batch that is lost from the middle", () => {
   test("is noticed at the next open, but for the newest", async () => {
-    const outcomes = await Promise.all(EVERY_SEED.map((seed) => afterLostRecord(seed, "on")));
+    const outcomes = await Promise.all(EVERY_SEED.map((seed) => afterLostRecord(seed)));
     expect(new Set(outcomes)).toEqual(new Set(["STORE_CORRUPT", "1 2"]));
-  });
-
-  test("without the rule leaves the later ones without it", async () => {
-    const outcomes = await Promise.all(EVERY_SEED.map((seed) => afterLostRecord(seed, "off")));
-    expect(new Set(outcomes)).toEqual(new Set(["1 2 3", "1 2", "1 3", "2 3"]));
   });
 });
 
 describe("a value that comes back changed", () => {
-  const read = async (rule: "on" | "off", faults: Partial<DiskFaults>): Promise<string> => {
-    const machine = new Machine(1, rule);
+  const read = async (faults: Partial<DiskFaults>): Promise<string> => {
+    const machine = new Machine(1);
     const store = await machine.open();
     await machine.settle(store.batch([put("a")], DURABLE));
     machine.disk.setFaults({ ...NO_DISK_FAULTS, ...faults });
@@ -110,23 +100,17 @@ describe("a value that comes back changed", () => {
   test.each([
     ["flipped on its way", { bitFlipChance: 1 }],
     ["rotten on the platter", { bitRotChance: 1 }],
-  ])("%s is refused, and given out without the rule", async (_, faults) => {
-    expect(await read("on", faults)).toBe(
-      'STORE_CORRUPT: the store: the row "a" is damaged; rejoin',
-    );
-    const given = await read("off", faults);
-    expect(given).toHaveLength("value of a".length);
-    expect(await read("off", {})).toBe("value of a");
+  ])("%s is refused", async (_, faults) => {
+    expect(await read(faults)).toBe('STORE_CORRUPT: the store: the row "a" is damaged; rejoin');
+    expect(await read({})).toBe("value of a");
   });
 
   test("is refused at open if it is one of the store's own rows", async () => {
-    for (const rule of ["on", "off"] as const) {
-      const machine = new Machine(1, rule);
-      await machine.open();
-      // There are no others yet.
-      expect(machine.disk.rotValue()).toBe(true);
-      expect(await machine.restart()).toBe(rule === "on" ? "STORE_CORRUPT" : "");
-    }
+    const machine = new Machine(1);
+    await machine.open();
+    // There are no others yet.
+    expect(machine.disk.rotValue()).toBe(true);
+    expect(await machine.restart()).toBe("STORE_CORRUPT");
   });
 });
 
@@ -186,7 +170,7 @@ class History {
 
 async function run(seed: number, damageChance: number): Promise<string[]> {
   const prng = createPrng(seed);
-  const machine = new Machine(seed + 1000, "on");
+  const machine = new Machine(seed + 1000);
   const history = new History(machine, prng, await machine.open());
   const fates: string[] = [];
   for (let life = 0; life < 6; life++) {

@@ -15,7 +15,6 @@ import { NO_DISK_FAULTS } from "../../sim/disk-faults.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 
 const OPTIONS = { name: "the store under test", remedy: "get another one" };
-const TRUSTING = { ...OPTIONS, trustRows: true };
 const DURABLE = { durable: true };
 const QUICK = { durable: false };
 
@@ -159,7 +158,6 @@ describe("damage", () => {
     await expect(entriesOf(store, {})).rejects.toMatchObject(refusal);
     await expect(entriesOf(store, { reverse: true })).rejects.toMatchObject(refusal);
     expect(await store.get(utf8("good"))).toEqual(utf8("1"));
-    expect(await (await openSealedStore(inner, TRUSTING)).get(key)).toEqual(utf8('"'));
   });
 
   test("a long key is shown in part", async () => {
@@ -188,7 +186,6 @@ describe("damage", () => {
     if (key === undefined) throw new Error("the newest batch row is missing");
     await inner.batch([{ type: "put", key, value: new Uint8Array(8) }]);
     await expect(openSealedStore(inner, OPTIONS)).rejects.toMatchObject({ code: "STORE_CORRUPT" });
-    await openSealedStore(inner, TRUSTING);
   });
 });
 
@@ -229,7 +226,7 @@ describe("a bit flipped in LevelDB's log", () => {
     ["its first block, behind that", () => 20_000],
     ["a block in the middle", () => 4 * BLOCK_BYTES + 5000],
     ["the last block but one", (size) => (Math.floor(size / BLOCK_BYTES) - 1) * BLOCK_BYTES + 50],
-  ])("%s: the hole is found, and kept without the rule", async (_, where) => {
+  ])("%s: detects the batches that LevelDB skipped", async (_, where) => {
     await withDirectory(async (directory) => {
       await written(directory);
       await flipInLog(directory, where);
@@ -238,11 +235,10 @@ describe("a bit flipped in LevelDB's log", () => {
         code: "STORE_CORRUPT",
         message: expect.stringMatching(/missing.*; get another one$/),
       });
-      const trusting = await openSealedStore(level, TRUSTING);
-      const left = await keysOf(trusting);
+      const left = (await keysOf(level)).filter((key) => key.startsWith(toHex(utf8("key "))));
       expect(left).toContain(toHex(utf8(`key ${BATCHES - 1}`)));
       expect(left.length).toBeLessThan(BATCHES);
-      await trusting.close();
+      await level.close();
     });
   });
 
