@@ -66,7 +66,7 @@ export function readEntry(key: Uint8Array, row: Uint8Array): { slot: number; ent
   };
 }
 
-function logKey(slot: number): Uint8Array {
+export function logKey(slot: number): Uint8Array {
   const key = new Uint8Array(LOG_KEY_SIZE);
   key[0] = C;
   key[1] = L;

@@ -43,7 +43,7 @@ export function splitRowKey(key: Uint8Array): { generation: number; key: Uint8Ar
   return { generation: view.getUint32(1), key: key.subarray(PREFIX_SIZE) };
 }
 
-function rowKey(generation: number, key: Uint8Array): Uint8Array {
+export function rowKey(generation: number, key: Uint8Array): Uint8Array {
   const full = new Uint8Array(PREFIX_SIZE + key.byteLength);
   full[0] = R;
   new DataView(full.buffer).setUint32(1, generation);

@@ -7,18 +7,20 @@
  */
 
 import { present } from "../../../cluster/base/assert.ts";
-import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
+import { peerName } from "../../../cluster/base/ids.ts";
 import { randomExponential, randomPick } from "../../../cluster/base/prng.ts";
-import { xxh64 } from "../../../cluster/wire/checksum.ts";
 import { CounterHistory } from "../demo/counter-history.ts";
 import type { Victim } from "../process.ts";
 import type { Scenario, Simulation, Workload } from "../simulation.ts";
 import { FAULTS, type Fault } from "../swarm.ts";
+import { AcceptorDisk } from "./acceptor-disk.ts";
 import { runClient } from "./client.ts";
-import type { LedgerWatch } from "./ledger.ts";
+import { LeaderDuels } from "./leader-duels.ts";
+import { LEDGER_FORMAT, type LedgerWatch } from "./ledger.ts";
 import { bootMember, type Member, nameOf } from "./member.ts";
+import { tapMessages } from "./message-tap.ts";
 import { ledgerRegistry } from "./messages.ts";
-import { Testimony } from "./testimony.ts";
+import { PaxosChecker } from "./paxos-checker.ts";
 
 /** A store without checksums cannot survive these; the sealed store has simulations of its own. */
 const NOT_TOLERATED: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
@@ -50,11 +52,9 @@ class Ensemble implements Workload {
   readonly #clients: number;
   readonly #logSlotsKept: number;
   readonly #history: CounterHistory;
-  /** What was chosen, by slot. */
-  readonly #values = new Map<number, bigint>();
+  readonly #paxos: PaxosChecker;
   readonly #running = new Map<number, Member>();
   readonly #processes = new Map<number, Victim>();
-  readonly #testimonies = new Map<number, Testimony>();
   #finishedCount = 0;
   #healedMs: number | undefined;
   #lost: number | undefined;
@@ -67,6 +67,7 @@ class Ensemble implements Workload {
     // Small, so that rows have to be sent.
     this.#logSlotsKept = simulation.choose("log slots kept", 1, 100);
     this.#history = new CounterHistory((reason) => simulation.violated(reason));
+    this.#paxos = new PaxosChecker((reason) => simulation.violated(reason));
     this.#build(thinkMsMean);
     if (losesDisks) this.#planDiskLoss();
   }
@@ -98,18 +99,23 @@ class Ensemble implements Workload {
     const simulation = this.#simulation;
     const network = simulation.network(ledgerRegistry);
     const members = this.#members;
+    const isOver = (): boolean => this.#healedMs !== undefined;
+    const duels = new LeaderDuels({ simulation, network, members, isOver });
     for (const self of members) {
       const name = nameOf(self);
-      const testimony = new Testimony(name, (reason) => simulation.violated(reason));
-      this.#testimonies.set(self, testimony);
       const boot = async (env: Parameters<typeof bootMember>[0]): Promise<void> => {
         this.#running.delete(self);
-        const watch = this.#watch(name);
+        const watch = this.#watch(self);
+        const attach = tapMessages(env, [this.#paxos, duels]);
         const logSlotsKept = this.#logSlotsKept;
-        const options = { self, members, logSlotsKept, testimony, watch };
-        this.#running.set(self, await bootMember(env, options));
+        const options = { self, members, logSlotsKept, attach, watch };
+        const member = await bootMember(env, options);
+        this.#paxos.restarted(self, member.replica.consensus);
+        this.#running.set(self, member);
       };
-      this.#processes.set(self, simulation.process({ name, network, boot }));
+      const victim = simulation.process({ name, network, boot });
+      this.#processes.set(self, victim);
+      this.#paxos.addMember(self, new AcceptorDisk(victim.disk.platter, LEDGER_FORMAT));
     }
     for (let client = 0; client < this.#clients; client++) {
       simulation.process({
@@ -120,7 +126,7 @@ class Ensemble implements Workload {
             names: members.map(nameOf),
             thinkMsMean,
             history: this.#history,
-            isOver: () => this.#healedMs !== undefined,
+            isOver,
             answered: () => this.#answeredLate(),
           });
           this.#finishedCount += 1;
@@ -129,17 +135,11 @@ class Ensemble implements Workload {
     }
   }
 
-  #watch(name: PeerName): LedgerWatch {
+  #watch(self: number): LedgerWatch {
+    const name = nameOf(self);
     const simulation = this.#simulation;
     return {
-      applied: (slot, value) => {
-        const hash = xxh64(value);
-        const known = this.#values.get(slot);
-        if (known === undefined) this.#values.set(slot, hash);
-        else if (known !== hash) {
-          simulation.violated(`slot ${slot} was chosen with two values; ${name} has the second`);
-        }
-      },
+      applied: (slot, value) => this.#paxos.applying(self, slot, value),
       skipped: ({ session, request }) =>
         simulation.violated(`${name} counts ${session}/${request}, and not the one before it`),
     };
@@ -169,7 +169,7 @@ class Ensemble implements Workload {
     victim.crash("reset");
     this.#running.delete(self);
     victim.disk.wipe();
-    this.#testimonies.get(self)?.void();
+    this.#paxos.diskReplaced(self);
     const { prng, scheduler } = this.#simulation;
     scheduler.after(randomExponential(prng, REPLACEMENT_MS_MEAN), () => victim.start());
   }

@@ -12,6 +12,7 @@ import type {
   MachineLoader,
   Unreadable,
 } from "../../../monitor/replica/machine.ts";
+import type { DiskFormat } from "./acceptor-disk.ts";
 import { type Entry, entryCodec } from "./messages.ts";
 
 const batchCodec = record({
@@ -22,6 +23,12 @@ const batchCodec = record({
 });
 const headCodec = record({ slot: u53, epoch: u53, index: u53, count: u53 });
 const HEAD_KEY = utf8("t");
+
+export const LEDGER_FORMAT: DiskFormat = {
+  unwrap: (stored) => stored,
+  snapshotKey: HEAD_KEY,
+  snapshotSlot: (row) => decode(headCodec, row).slot,
+};
 
 /** Entries of this session change nothing: reads wait for one to be chosen. */
 export const READER: Entry = { session: 0, request: 0 };

@@ -27,7 +27,6 @@ import { sendRows } from "../../../monitor/replica/transfer.ts";
 import type { SimEnv } from "../process.ts";
 import { Ledger, type LedgerWatch, READER } from "./ledger.ts";
 import type { Entry, LedgerMessage } from "./messages.ts";
-import type { Testimony } from "./testimony.ts";
 
 const QUEUE_CAPACITY = 100_000;
 const ENTRY_BYTES = 12;
@@ -52,14 +51,13 @@ export async function bootMember(
     readonly self: NodeId;
     readonly members: readonly NodeId[];
     readonly logSlotsKept: number;
-    readonly testimony: Testimony;
+    readonly attach: SimEnv<LedgerMessage>["attach"];
     readonly watch: LedgerWatch;
   },
 ): Promise<Member> {
   const { store, clock, prng } = env;
   const ledger = new Ledger(options.watch);
   const recovered = await recoverReplica(store, ledger);
-  options.testimony.recovered(recovered.consensus);
   for (const generation of recovered.staleGenerations) await drop(generation);
   const consensus = createConsensus({
     ...options,
@@ -147,7 +145,6 @@ export async function bootMember(
   function perform(effect: Effect): void {
     switch (effect.type) {
       case "send":
-        options.testimony.said(effect.message);
         transport.send(nameOf(effect.to), effect);
         break;
       case "durable":
@@ -227,7 +224,7 @@ export async function bootMember(
     });
   }
 
-  const transport = env.attach({
+  const transport = options.attach({
     receive({ from, message, payload }: Received<LedgerMessage>) {
       if (!isConsensus(message)) return;
       submit({ type: "received", from: nodeOf(from), message, payload });
@@ -256,10 +253,10 @@ export function nameOf(node: NodeId): PeerName {
   return peerName(`mon.${node}`);
 }
 
-function nodeOf(name: PeerName): NodeId {
+export function nodeOf(name: PeerName): NodeId {
   return Number(present(name.split(".")[1], "a member's number"));
 }
 
-function isConsensus(message: LedgerMessage): message is ConsensusMessage {
+export function isConsensus(message: { readonly type: string }): message is ConsensusMessage {
   return message.type in CONSENSUS_MESSAGES;
 }

@@ -7,38 +7,35 @@ import { present } from "../../../cluster/base/assert.ts";
 import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
 import type { NodeId } from "../../../monitor/consensus/state.ts";
 import type { MonitorState } from "../../../monitor/monitor-state.ts";
-import type { Testimony } from "../consensus/testimony.ts";
 import type { Victim } from "../process.ts";
 import type { Simulation } from "../simulation.ts";
 
 const LOSS_MS_MEAN = 1_500;
 const REPLACEMENT_MS_MEAN = 300;
 
-export interface Loser {
-  readonly victim: Victim;
-  readonly testimony: Testimony;
-}
-
 export class DiskLoss {
   readonly #simulation: Simulation;
-  readonly #members: ReadonlyMap<NodeId, Loser>;
+  readonly #members: ReadonlyMap<NodeId, Victim>;
   readonly #stateOf: (node: NodeId) => MonitorState | undefined;
   readonly #isOver: () => boolean;
   readonly #crashed: (node: NodeId) => void;
+  readonly #wiped: (node: NodeId) => void;
   #lost: NodeId | undefined;
 
   constructor(options: {
     readonly simulation: Simulation;
-    readonly members: ReadonlyMap<NodeId, Loser>;
+    readonly members: ReadonlyMap<NodeId, Victim>;
     readonly stateOf: (node: NodeId) => MonitorState | undefined;
     readonly isOver: () => boolean;
     readonly crashed: (node: NodeId) => void;
+    readonly wiped: (node: NodeId) => void;
   }) {
     this.#simulation = options.simulation;
     this.#members = options.members;
     this.#stateOf = options.stateOf;
     this.#isOver = options.isOver;
     this.#crashed = options.crashed;
+    this.#wiped = options.wiped;
   }
 
   plan(): void {
@@ -67,7 +64,7 @@ export class DiskLoss {
         : this.#isKnown(this.#lost);
     if (!isAllowed) return;
     this.#lost = node;
-    const { victim } = this.#loser(node);
+    const victim = this.#loser(node);
     const turnsBit = randomChance(this.#simulation.prng, 0.5) && victim.disk.rotValue();
     if (turnsBit) {
       victim.crash("reset");
@@ -79,11 +76,11 @@ export class DiskLoss {
   }
 
   #empty(node: NodeId): void {
-    const { victim, testimony } = this.#loser(node);
+    const victim = this.#loser(node);
     victim.crash("reset");
     this.#crashed(node);
     victim.disk.wipe();
-    testimony.void();
+    this.#wiped(node);
     this.#startLater(victim);
   }
 
@@ -92,7 +89,7 @@ export class DiskLoss {
     scheduler.after(randomExponential(prng, REPLACEMENT_MS_MEAN), () => victim.start());
   }
 
-  #loser(node: NodeId): Loser {
+  #loser(node: NodeId): Victim {
     return present(this.#members.get(node), "a member");
   }
 

@@ -22,6 +22,7 @@ export interface Change {
 
 /** `epoch` is that of the batch. */
 export type AppliedListener = (entry: Entry, outcome: Outcome, epoch: number) => void;
+type SlotListener = (node: number, slot: number, value: Uint8Array) => void;
 
 /** What clients write into nodes, each once. */
 const TOKEN = /<[a-z0-9.]+>/g;
@@ -34,6 +35,7 @@ export class Journal {
   readonly #changes = new Map<string, Change[]>();
   readonly #tokens = new Map<string, number>();
   readonly #listeners: AppliedListener[] = [];
+  readonly #slotListeners: SlotListener[] = [];
 
   /** Of clients that write no tokens, bytes that look like one say nothing. */
   constructor(violated: (reason: string) => void, { hasTokens = true } = {}) {
@@ -50,6 +52,11 @@ export class Journal {
     this.#listeners.push(listener);
   }
 
+  /** The listener runs each time a member is about to apply a slot. */
+  onApplying(listener: SlotListener): void {
+    this.#slotListeners.push(listener);
+  }
+
   /** A member begins a life. */
   follow(name: PeerName, { machine, replica }: MonitorState): void {
     const { observer } = machine;
@@ -63,6 +70,7 @@ export class Journal {
       },
     };
     machine.apply = (slot, value) => {
+      for (const listener of this.#slotListeners) listener(replica.consensus.self, slot, value);
       const hash = xxh64(value);
       const known = this.#slots[slot - 1];
       isNews = known === undefined;

@@ -3,15 +3,18 @@ import { present } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import { randomBytes, randomInt } from "../../../cluster/base/prng.ts";
+import { withoutSeal } from "../../../cluster/kv/row-seal.ts";
 import { openSealedStore } from "../../../cluster/kv/sealed-store.ts";
 import type { Transport } from "../../../cluster/runtime/transport.ts";
-import type { NodeId, Recovered } from "../../../monitor/consensus/state.ts";
+import { decode } from "../../../cluster/wire/codec.ts";
+import type { NodeId } from "../../../monitor/consensus/state.ts";
 import type { MonitorMessage } from "../../../monitor/message/registry.ts";
 import { Monitor, nameOf, REJOIN } from "../../../monitor/monitor.ts";
 import type { MonitorState } from "../../../monitor/monitor-state.ts";
 import { ClientPort } from "../../../monitor/port/client-port.ts";
+import { META_KEY, metaRow } from "../../../monitor/tree/rows.ts";
 import type { ServerState } from "../../../monitor/zookeeper/server-state.ts";
-import type { Testimony } from "../consensus/testimony.ts";
+import type { DiskFormat } from "../consensus/acceptor-disk.ts";
 import type { SimEnv } from "../process.ts";
 import type { Journal } from "./journal.ts";
 
@@ -20,6 +23,12 @@ export const CLIENT_PORT = 2181;
 export const MIN_SESSION_TIMEOUT_MS = 1_500;
 export const MAX_SESSION_TIMEOUT_MS = 6_000;
 const RANDOM_BOUND = 2 ** 52;
+
+export const MONITOR_FORMAT: DiskFormat = {
+  unwrap: withoutSeal,
+  snapshotKey: META_KEY,
+  snapshotSlot: (row) => decode(metaRow, row).appliedSlot,
+};
 
 export interface Member {
   readonly monitor: Monitor;
@@ -34,12 +43,11 @@ export interface MemberOptions {
   readonly journal: Journal;
   readonly logSlotsKept?: number;
   readonly minSessionTimeoutMs?: number;
-  readonly testimony?: Testimony;
 }
 
 export async function bootMember(
   env: SimEnv<MonitorMessage>,
-  { self, members, journal, logSlotsKept, testimony, ...rest }: MemberOptions,
+  { self, members, journal, logSlotsKept, ...rest }: MemberOptions,
 ): Promise<Member> {
   const store = await openSealedStore(env.store, { name: `${env.name}'s store`, remedy: REJOIN });
   let transport: Transport<MonitorMessage> | undefined;
@@ -52,7 +60,7 @@ export async function bootMember(
     log: env.log,
     randomNumber: () => 1 + randomInt(env.prng, RANDOM_BOUND),
     attach: (handler) => {
-      transport = heardBy(testimony, env.attach(handler));
+      transport = env.attach(handler);
       return transport;
     },
     performClient: (effect) => port?.perform(effect),
@@ -71,7 +79,6 @@ export async function bootMember(
     fail: env.exit,
     ...(logSlotsKept !== undefined && { logSlotsKept }),
   });
-  testimony?.recovered(recoveredOf(monitor.state));
   journal.follow(env.name, monitor.state);
   const others = members.filter((member) => member !== self);
   for (const other of others) {
@@ -94,35 +101,6 @@ export async function bootMember(
   await port.listen(addressOf(self));
   const { state } = monitor;
   return { monitor, state, server: state.server, clock: env.clock };
-}
-
-/** Before a first event is stepped, the state is what the disk held. */
-function recoveredOf({ replica }: MonitorState): Recovered {
-  const { log, promise } = replica.consensus;
-  const last = log.entry(log.last);
-  return {
-    identity: undefined,
-    promise,
-    applied: replica.applied,
-    entries: last === undefined ? [] : [{ slot: log.last, entry: last }],
-  };
-}
-
-function heardBy(
-  testimony: Testimony | undefined,
-  transport: Transport<MonitorMessage>,
-): Transport<MonitorMessage> {
-  return {
-    self: transport.self,
-    route: (peer, address) => transport.route(peer, address),
-    request: (peer, outgoing, options) => transport.request(peer, outgoing, options),
-    close: (graceMs) => transport.close(graceMs),
-    send(peer, outgoing) {
-      const { message } = outgoing;
-      if (message.type === "promised" || message.type === "accepted") testimony?.said(message);
-      return transport.send(peer, outgoing);
-    },
-  };
 }
 
 export function addressOf(node: NodeId): string {

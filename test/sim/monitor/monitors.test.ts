@@ -3,20 +3,14 @@ import { runSimulation, type SimulationResult } from "../simulation.ts";
 import { monitors } from "./monitors.ts";
 
 const { KELP_LONG } = process.env;
-/** The first are looked into: they must do what the checkers judge. */
-const COUNTED_SEEDS = 10;
 const SEEDS = KELP_LONG === "1" ? 50 : 20;
 /** Printed in the name of its test. */
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 /** Within what `npm test` takes anyway, on a machine that has other things to do. */
 const TIMEOUT_MS = 300_000;
 
-async function firstFailure({
-  from = 1,
-  seeds = SEEDS,
-  sink = (_: string): void => {},
-} = {}): Promise<SimulationResult | undefined> {
-  for (let seed = from; seed < from + seeds; seed++) {
+async function firstFailure(sink: (line: string) => void): Promise<SimulationResult | undefined> {
+  for (let seed = 1; seed <= SEEDS; seed++) {
     const result = await runSimulation(seed, monitors(), { sink });
     if (result.outcome !== "passed") return result;
   }
@@ -38,9 +32,7 @@ describe("whole monitors under the swarm", () => {
         counts[what] += Number(new RegExp(`(\\d+) ${what}`).exec(line)?.[1] ?? 0);
       }
     };
-    const rest = { from: COUNTED_SEEDS + 1, seeds: SEEDS - COUNTED_SEEDS };
-    const failure =
-      (await firstFailure({ seeds: COUNTED_SEEDS, sink })) ?? (await firstFailure(rest));
+    const failure = await firstFailure(sink);
     expect(failure && `seed ${failure.seed}: ${failure.reason}`).toBeUndefined();
     expect(counts.slots).toBeGreaterThan(2_000);
     expect(counts.writes).toBeGreaterThan(1_000);

@@ -12,17 +12,20 @@ import type { MonitorMessage } from "../../../monitor/message/registry.ts";
 import { monitorRegistry } from "../../../monitor/message/registry.ts";
 import { nameOf } from "../../../monitor/monitor.ts";
 import { checkLinearizable } from "../checker/linearizability.ts";
-import { Testimony } from "../consensus/testimony.ts";
-import type { SimEnv } from "../process.ts";
+import { AcceptorDisk } from "../consensus/acceptor-disk.ts";
+import { LeaderDuels } from "../consensus/leader-duels.ts";
+import { tapMessages } from "../consensus/message-tap.ts";
+import { PaxosChecker } from "../consensus/paxos-checker.ts";
+import type { SimEnv, Victim } from "../process.ts";
 import type { Scenario, Simulation, Workload } from "../simulation.ts";
 import type { SimStreamNetwork } from "../stream-network.ts";
 import { FAULTS, type Fault } from "../swarm.ts";
 import { runClient } from "./client.ts";
-import { DiskLoss, type Loser } from "./disk-loss.ts";
+import { DiskLoss } from "./disk-loss.ts";
 import { ExpiryRule } from "./expiry-rule.ts";
 import { Journal } from "./journal.ts";
 import { LockRule } from "./lock-rule.ts";
-import { addressOf, bootMember, type Member } from "./member.ts";
+import { addressOf, bootMember, type Member, MONITOR_FORMAT } from "./member.ts";
 import { registerModel } from "./register-model.ts";
 import { SessionRules } from "./session-rules.ts";
 import { Witness } from "./witness.ts";
@@ -116,38 +119,42 @@ class Ensemble implements Workload {
     const streams = simulation.streamNetwork({ pieceBytesMax: PIECE_BYTES_MAX });
     // Small, so that rows have to be sent.
     const logSlotsKept = simulation.choose("log slots kept", 1, 100);
-    const losers = new Map<number, Loser>();
+    const paxos = new PaxosChecker((reason) => simulation.violated(reason));
+    const duels = new LeaderDuels({ simulation, network, members, isOver: () => this.#isOver });
+    this.#journal.onApplying((...slot) => paxos.applying(...slot));
+    const losers = new Map<number, Victim>();
     const diskLoss = new DiskLoss({
       simulation,
       members: losers,
       stateOf: (node) => this.#running.get(node)?.state,
       isOver: () => this.#isOver,
+      wiped: (node) => paxos.diskReplaced(node),
       crashed: (node) => this.#running.delete(node),
     });
     for (const self of members) {
       const name = nameOf(self);
-      const testimony = new Testimony(name, (reason) => simulation.violated(reason));
       const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
         this.#running.delete(self);
         const { journal } = this.#witness;
-        const options = { self, members, journal, logSlotsKept, testimony };
+        const options = { self, members, journal, logSlotsKept };
         const exit = (reason: unknown): void => {
           if (isClusterError(reason, "STORE_CORRUPT")) diskLoss.refused(self, reason);
           else env.exit(reason);
         };
         try {
-          const seen = { ...env, streams: env.streams, exit };
+          const attach = tapMessages(env, [paxos, duels]);
+          const seen = { ...env, streams: env.streams, exit, attach };
           const member = await bootMember(seen, options);
+          paxos.restarted(self, member.state.replica.consensus);
           this.#expiry.follow(member);
           this.#running.set(self, member);
         } catch (error) {
           exit(error);
         }
       };
-      losers.set(self, {
-        victim: simulation.process({ name, network, streams, boot }),
-        testimony,
-      });
+      const victim = simulation.process({ name, network, streams, boot });
+      losers.set(self, victim);
+      paxos.addMember(self, new AcceptorDisk(victim.disk.platter, MONITOR_FORMAT));
     }
     if (simulation.choose("loses disks", 0, 1) === 1) diskLoss.plan();
     return streams;
