@@ -1,14 +1,22 @@
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
+import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
+import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
+import { SEALED_STORE_MUTANTS } from "./catalog/sealed-store.ts";
+import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
 export const MUTANTS: readonly Mutant[] = [
-  ...COLLECTOR_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
+  ...COLLECTOR_MUTANTS,
+  ...CONTROLLER_MUTANTS,
   ...JOURNAL_MUTANTS,
+  ...PAXOS_MUTANTS,
   ...PEERING_MUTANTS,
   ...REPLICATION_MUTANTS,
+  ...SEALED_STORE_MUTANTS,
+  ...ZOOKEEPER_MUTANTS,
 ];
