@@ -50,6 +50,7 @@ interface Instruments {
   readonly publisher: MapPublisher;
   readonly events: ClusterLogWriter;
   readonly registrations: RegistrationWatch;
+  readonly gateways: RegistrationWatch;
   readonly jobReports: MemberList;
 }
 
@@ -76,6 +77,7 @@ export class ControllerTerm {
   end(): void {
     this.#abort.abort();
     void this.#instruments?.registrations.stop();
+    void this.#instruments?.gateways.stop();
     void this.#instruments?.jobReports.stop();
   }
 
@@ -126,6 +128,7 @@ export class ControllerTerm {
       publisher,
       events: new ClusterLogWriter({ ...this.#mandate, acl, log }),
       registrations: this.#watchRegistrations(),
+      gateways: this.#watchGateways(),
       jobReports: this.#watchJobReports(),
     };
   }
@@ -165,6 +168,21 @@ export class ControllerTerm {
         for (const [osd, registration] of seen) {
           this.#submit({ type: "sessionSeen", osd, registration });
         }
+      },
+      onFailure: (error) => this.#failed(error),
+    });
+    return watch;
+  }
+
+  #watchGateways(): RegistrationWatch {
+    const { client, log } = this.#options;
+    const watch: RegistrationWatch = new RegistrationWatch({
+      client,
+      kind: "gateway",
+      log,
+      onChange: (changes) => {
+        if (changes.length === 0) return;
+        this.#submit({ type: "gatewaysSeen", gateways: [...watch.daemons.values()] });
       },
       onFailure: (error) => this.#failed(error),
     });

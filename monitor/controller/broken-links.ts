@@ -5,6 +5,7 @@
  * a broken network reports all its peers. The controller therefore collects reports for CONFIRM_MS
  * and marks down the fewest OSDs that cover all links. down-verdict.ts handles stalled and dead OSDs.
  */
+import { present } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { FailedCheck, FailureKind } from "../../cluster/message/osd-report.ts";
@@ -39,6 +40,7 @@ export function findUnreachable(state: Membership, map: OsdMap, ownMs: number): 
     hostOf: (osd) => hosts.get(osd) ?? "",
     affectedHosts: new Set([...state.unreachable.keys()].map((osd) => hostOf(map, osd))),
     isResponsive: (osd) => isResponsive(state, osd, ownMs),
+    isOnGatewayHost: (osd) => isOnGatewayHost(state, map, osd),
   });
   for (const osd of cover) {
     const own = links.filter(({ from, to }) => from === osd || to === osd);
@@ -64,6 +66,15 @@ export function listOsds(osds: readonly OsdId[]): string {
   const named = osds.toSorted((left, right) => left - right).slice(0, NAMED_PEERS_MAX);
   const rest = osds.length > named.length ? ` (+${osds.length - named.length} more)` : "";
   return `${named.map((osd) => `osd.${osd}`).join(", ")}${rest}`;
+}
+
+/** Matches by host name or by IP address: an OSD's host name can be set freely. */
+function isOnGatewayHost({ gateways }: Membership, map: OsdMap, osd: OsdId): boolean {
+  const info = present(map.osds.get(osd), `osd.${osd}`);
+  const ipOf = (address: string): string => address.slice(0, address.lastIndexOf(":"));
+  return gateways.some(
+    ({ host, address }) => host === info.host || ipOf(address) === ipOf(info.address),
+  );
 }
 
 /** An OSD that is silent to the controller and to peers on several hosts may merely be busy. */

@@ -114,6 +114,9 @@ function stepTerm(state: ControllerState, term: Term, event: TermEvent, nowMs: n
     case "jobAlertsSeen":
       term.jobAlerts = event.alerts;
       break;
+    case "gatewaysSeen":
+      term.membership.gateways = event.gateways;
+      break;
     case "probed":
       probed(term.membership, event.osd, event.result, nowMs);
       judge(state, term, nowMs);

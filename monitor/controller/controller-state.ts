@@ -34,6 +34,7 @@ export type TermEvent =
       readonly registration: Registration | undefined;
     }
   | { readonly type: "jobAlertsSeen"; readonly alerts: readonly JobAlert[] }
+  | { readonly type: "gatewaysSeen"; readonly gateways: Membership["gateways"] }
   | { readonly type: "probed"; readonly osd: OsdId; readonly result: ProbeResult }
   /** Undefined: it came to nothing. */
   | {

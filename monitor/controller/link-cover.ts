@@ -19,10 +19,12 @@ export interface CoverOptions {
   readonly affectedHosts: ReadonlySet<string>;
   /** Breaks ties: an OSD that cannot reach the controller either is marked down first. */
   readonly isResponsive: (osd: OsdId) => boolean;
+  /** Breaks remaining ties: a gateway shares its host's broken link, so the far end must go. */
+  readonly isOnGatewayHost: (osd: OsdId) => boolean;
 }
 
 export function coverLinks(links: readonly Link[], options: CoverOptions): OsdId[] {
-  const { hostOf, affectedHosts, isResponsive } = options;
+  const { hostOf, affectedHosts, isResponsive, isOnGatewayHost } = options;
   const [first] = links;
   if (first === undefined) return [];
   // A host that is on every link is on the first one. The sort is stable, so `to` loses a tie.
@@ -33,7 +35,8 @@ export function coverLinks(links: readonly Link[], options: CoverOptions): OsdId
       (left, right) =>
         Number(affectedHosts.has(right.host)) - Number(affectedHosts.has(left.host)) ||
         left.osds.length - right.osds.length ||
-        Number(left.osds.some(isResponsive)) - Number(right.osds.some(isResponsive)),
+        Number(left.osds.some(isResponsive)) - Number(right.osds.some(isResponsive)) ||
+        Number(left.osds.some(isOnGatewayHost)) - Number(right.osds.some(isOnGatewayHost)),
     );
   return best?.osds ?? greedyCover(links, () => true);
 }

@@ -77,6 +77,8 @@ export interface Membership {
   readonly stalledMs: Map<OsdId, number>;
   readonly unreachable: Map<OsdId, UnreachableOsd>;
   readonly backoffs: Map<OsdId, ReadmissionBackoff>;
+  /** Where the registered gateways run. */
+  gateways: readonly Pick<OsdInfo, "host" | "address">[];
   /** When any OSD was heard of last. */
   heardMs: number | undefined;
 }
@@ -102,6 +104,7 @@ export function createMembership(options: MembershipOptions): Membership {
     stalledMs: new Map(),
     unreachable: new Map(),
     backoffs: new Map(),
+    gateways: [],
     heardMs: undefined,
   };
 }

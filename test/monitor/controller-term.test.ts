@@ -287,3 +287,11 @@ test("reports a failing gateway job until a retry succeeds", async () => {
   expect([alerts(), running.failures]).toEqual([[], []]);
   await world.until(janitor.stop());
 });
+
+test("tells the controller where gateways run", async () => {
+  const running = await begun();
+  const daemon = { address: "a:1", nonce: 1, host: "h", version: "0", uuid: "g" };
+  registerDaemon({ client: world.tree(), kind: "gateway", name: "g", daemon, onFailure: () => {} });
+  await world.untilTrue(() => of(running, "gatewaysSeen").length > 0);
+  expect(of(running, "gatewaysSeen")).toMatchObject([{ gateways: [daemon] }]);
+});

@@ -4,6 +4,7 @@ import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
+import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { SEALED_STORE_MUTANTS } from "./catalog/sealed-store.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
@@ -16,6 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...JOURNAL_MUTANTS,
   ...PAXOS_MUTANTS,
   ...PEERING_MUTANTS,
+  ...REACHABILITY_MUTANTS,
   ...REPLICATION_MUTANTS,
   ...SEALED_STORE_MUTANTS,
   ...ZOOKEEPER_MUTANTS,

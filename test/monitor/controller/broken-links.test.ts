@@ -58,3 +58,13 @@ test("nodown keeps an unreachable OSD up", () => {
   run.setFlags("nodown");
   expect(run.breakLinks("data", [2, 0], [4, 0])).toEqual([]);
 });
+
+test.each([
+  [0, 2],
+  [2, 0],
+])("with a gateway beside osd.%i, a broken link costs osd.%i", (near, far) => {
+  const run = new MembershipRun();
+  run.state.gateways = [{ host: run.info(near).host, address: "0.0.0.0:80" }];
+  run.breakLinks("silent", [0, 2], [2, 0]);
+  expect(run.down).toEqual([far]);
+});

@@ -13,6 +13,7 @@ function cover(text: string, options: Partial<CoverOptions> = {}): number[] {
     hostOf: (osd) => `h${Math.floor(osd / 10)}`,
     affectedHosts: new Set(),
     isResponsive: () => true,
+    isOnGatewayHost: () => false,
     ...options,
   }).sort((left, right) => left - right);
 }

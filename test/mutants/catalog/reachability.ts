@@ -1,0 +1,47 @@
+import type { Mutant } from "../mutant.ts";
+
+export const REACHABILITY_MUTANTS: readonly Mutant[] = [
+  {
+    name: "reachability/data-port-unwatched",
+    invariant: "An OSD whose data port is unreachable is marked down.",
+    file: "osd/member.ts",
+    find: "connectivity.keepConnected(name);",
+    replace: "connectivity.keepConnected(name) ?? sentMs;",
+    killedBy: { test: "test/sim/cluster/gray-failure.test.ts", title: "drop inbound data" },
+  },
+  {
+    name: "reachability/boot-check-ignored",
+    invariant: "An unreachable OSD stays down until it is reachable.",
+    file: "monitor/controller/readmission.ts",
+    find: "failed.length === 0 && !isBackingOff",
+    replace: "!isBackingOff",
+    killedBy: { test: "test/sim/cluster/gray-failure.test.ts", title: "drop inbound data" },
+  },
+  {
+    name: "reachability/accuser-believed",
+    invariant: "An OSD that reports all its peers is marked down instead of them.",
+    file: "monitor/controller/link-cover.ts",
+    find: "connect(from, to);",
+    replace: "",
+    killedBy: {
+      test: "test/monitor/controller/broken-links.test.ts",
+      title: "reports all its peers",
+    },
+  },
+  {
+    name: "reachability/stall-taken-for-broken-link",
+    invariant: "A stalled OSD is not treated as unreachable.",
+    file: "monitor/controller/broken-links.ts",
+    find: "state.stalledMs.set(osd, ownMs)",
+    replace: "state.stalledMs.set(osd, 0)",
+    killedBy: { test: "test/monitor/controller/broken-links.test.ts", title: "a stalled OSD" },
+  },
+  {
+    name: "reachability/single-report-confirms",
+    invariant: "One unrepeated report marks no OSD down.",
+    file: "monitor/controller/broken-links.ts",
+    find: "Math.max(firstSaidMs,",
+    replace: "Math.min(firstSaidMs,",
+    killedBy: { test: "test/monitor/controller/broken-links.test.ts", title: "not repeated" },
+  },
+];
