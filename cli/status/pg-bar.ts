@@ -33,7 +33,7 @@ function kindOf(state: PgState): PgKind {
   const isIn = (...names: readonly PgStateName[]): boolean =>
     names.some((name) => isInState(state, name));
   if (state === 0) return "unknown";
-  if (isIn("down", "incomplete", "stale")) return "down";
+  if (isIn("down", "incomplete", "stale", "peered")) return "down";
   if (!isIn("active")) return "peering";
   if (isIn("degraded")) return "degraded";
   if (isIn("undersized")) return "undersized";

@@ -4,7 +4,7 @@
  * below, and of many OSDs those that are well.
  */
 import type { ClusterEvent } from "../../cluster/coordination/cluster-log.ts";
-import type { ClusterStatus, IoRates, OsdDfRow } from "../../cluster/message/query.ts";
+import type { ClusterStatus, OsdDfRow } from "../../cluster/message/query.ts";
 import { CHECK_EVENT } from "../../monitor/controller/health-rounds.ts";
 import {
   formatBytes,
@@ -67,7 +67,7 @@ export function statusLines(
       ["monitors", [monitorsText(status)]],
       ["osds", [osdsText(status, paint)]],
       ["data", [dataText(status, paint)]],
-      ["client", [clientText(status.rates)]],
+      ["client", [clientText(status)]],
       ["pgs", pgBarLines(pgKinds(status.pgStates), barWidth(columns), paint)],
       ["progress", progressOf(status, osds, columns - NAME_WIDTH, paint)],
     ]),
@@ -128,9 +128,12 @@ function dataText(status: ClusterStatus, paint: Paint): string {
   ].join("; ");
 }
 
-function clientText(rates: IoRates): string {
+function clientText({ rates, pgStates }: ClusterStatus): string {
   const { readOps, writeOps, readBytes, writtenBytes } = rates;
-  if (readOps + writeOps + readBytes + writtenBytes === 0) return "idle";
+  if (readOps + writeOps + readBytes + writtenBytes === 0) {
+    const { down } = pgKinds(pgStates);
+    return down === 0 ? "idle" : `no I/O; requests to ${formatNumberOf(down, "PG")} are blocked`;
+  }
   const reads = `${formatBytes(readBytes)}/s read (${formatCount(readOps)} op/s)`;
   return `${reads}, ${formatBytes(writtenBytes)}/s written (${formatCount(writeOps)} op/s)`;
 }

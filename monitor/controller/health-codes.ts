@@ -17,7 +17,14 @@ interface HealthCodeInfo {
 const WARN = "HEALTH_WARN";
 const ERR = "HEALTH_ERR";
 
+/** Checks of equal severity are shown in this order. */
 export const HEALTH_CODES = {
+  PG_AVAILABILITY: {
+    severity: ERR,
+    explanation:
+      "PGs cannot serve clients, or their state is unknown. Requests for their objects block, and S3 responds with 503.",
+    command: "kelp pg ls --stuck inactive",
+  },
   MON_DOWN: {
     severity: WARN,
     explanation:
@@ -158,12 +165,6 @@ export const HEALTH_CODES = {
     explanation:
       "Nobody said what these pools are for, so nobody can tell whose data would be deleted with them.",
     command: "kelp pool set POOL application NAME",
-  },
-  PG_AVAILABILITY: {
-    severity: WARN,
-    explanation:
-      "PGs do not serve clients, or their state is not known: reads and writes of their objects wait.",
-    command: "kelp pg ls --stuck inactive",
   },
   PG_DEGRADED: {
     severity: WARN,

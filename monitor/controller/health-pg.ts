@@ -9,7 +9,7 @@ import { countIn } from "./pg-board.ts";
 import { findPgs, type PgSearch } from "./pg-board-query.ts";
 
 /** What passes by itself is no trouble before it has lasted so long. */
-export const STUCK_MS = 60_000;
+export const STUCK_MS = 15_000;
 const OPTIONS = { exampleCount: HEALTH_DETAILS_MAX };
 
 export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
@@ -51,6 +51,7 @@ function* availabilityChecks({ pgBoard, map, nowMs }: HealthInput): Generator<He
   const searches = {
     inactive: { trouble: "inactive", ...stuck },
     // These do not pass by themselves.
+    "below min_size": { anyOf: pgState("peered") },
     down: { anyOf: pgState("down") },
     incomplete: { anyOf: pgState("incomplete") },
     peering: { trouble: "inactive", anyOf: pgState("peering"), ...stuck },
@@ -63,7 +64,7 @@ function* availabilityChecks({ pgBoard, map, nowMs }: HealthInput): Generator<He
     found === 0 ? [] : [`${pgCount(found)} ${name}`],
   );
   yield healthCheck("PG_AVAILABILITY", {
-    summary: `Reduced data availability: ${parts.join(", ")}`,
+    summary: `Data unavailable: ${parts.join(", ")}`,
     count,
     details: examples.map(stuckDetail),
     detailCount: count,

@@ -12,6 +12,7 @@ test.each<[readonly PgStateName[], string]>([
   [["creating"], "peering"],
   [["active", "clean", "stale"], "down"],
   [["peering", "down"], "down"],
+  [["peered", "undersized", "degraded"], "down"],
   [["incomplete"], "down"],
   [[], "unknown"],
 ])("a PG that is %o counts as %s", (names, kind) => {

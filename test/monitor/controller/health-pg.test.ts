@@ -44,12 +44,18 @@ describe("availability", () => {
       "2 pgs inactive, 2 pgs unknown",
     ],
     ["down at once", inStates({ "1.0": ["down"], "1.2": ["down"] }), 0, "2 pgs down"],
+    [
+      "below min_size at once",
+      inStates({ "1.0": ["peered", "undersized"] }),
+      0,
+      "1 pg below min_size",
+    ],
     ["incomplete at once", inStates({ "1.3": ["incomplete"] }), 0, "1 pg incomplete"],
     ["stale for a moment", inStates({ "1.0": ["active", "stale"] }), STUCK_MS - 1, undefined],
     ["stale for too long", inStates({ "1.0": ["active", "stale"] }), STUCK_MS, "1 pg stale"],
     ["active but not clean", inStates({ "1.0": ["active"] }), STUCK_MS, undefined],
   ])("of a PG that is %s", (_, given, nowMs, what) => {
-    const expected = what === undefined ? undefined : `Reduced data availability: ${what}`;
+    const expected = what === undefined ? undefined : `Data unavailable: ${what}`;
     expect(summary({ ...given, nowMs }, "PG_AVAILABILITY")).toBe(expected);
   });
 
