@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { cliMessenger } from "../../cli/cli-messenger.ts";
+import { newestMap } from "../../cli/newest-map.ts";
 import { type Daemon, daemonsOf, osdDaemon, SESSION_MS } from "../../cli/up/daemons.ts";
 import { writeLayout } from "../../cli/up/data-directory.ts";
 import { coordinatorOf, keyPath, type Layout, withOsd } from "../../cli/up/layout.ts";
@@ -23,6 +24,7 @@ import { ControllerClient } from "../../cluster/coordination/controller-client.t
 import { openTree } from "../../cluster/coordination/identity.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Command } from "../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
@@ -32,7 +34,8 @@ import { tcpNetwork } from "../../cluster/runtime/tcp.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
 import { controllerConfig } from "../../monitor/controller-config.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
-import { NetHosts, whyNoNetHosts } from "../osd/process/net-hosts.ts";
+import { type NetHost, NetHosts, whyNoNetHosts } from "../osd/process/net-hosts.ts";
+import { groupIdOf } from "./firewall.ts";
 import type { Ground } from "./schedule.ts";
 import { within } from "./within.ts";
 
@@ -158,6 +161,15 @@ export class ChaosCluster {
     throw new Error(`no status, but ${answer.type}`);
   }
 
+  async map(): Promise<OsdMap> {
+    await this.status(); // Waits for the monitors if an earlier fault took them down.
+    return await newestMap(this.#tree);
+  }
+
+  netHostOf(daemon: string): NetHost {
+    return present(this.net, "network namespaces").host(hostOf(this.#layout, daemon) + 1);
+  }
+
   /** Undefined if nothing is wrong: all daemons run, HEALTH_OK, all PGs active and clean. */
   whyNotWell(status: ClusterStatus): string | undefined {
     const { health } = status;
@@ -250,6 +262,7 @@ export class ChaosCluster {
     for (const [name, text] of [
       ["markdown-count-max", "1000"],
       ["heartbeat-grace-max", "5s"],
+      ["readmission-delay-max", "10s"],
     ] as const) {
       await setCentral(
         this.#tree,
@@ -289,10 +302,20 @@ export class ChaosCluster {
 
   /** On its host. `ip` becomes the process that it starts, so signals reach that one. */
   #placed(daemon: Daemon): Daemon {
-    const { net } = this;
-    if (net === undefined) return daemon;
-    const { namespace } = net.host(hostOf(this.#layout, daemon.name) + 1);
-    const words = ["netns", "exec", namespace, process.execPath, KELP_SCRIPT, ...daemon.words];
+    if (this.net === undefined) return daemon;
+    const { namespace } = this.netHostOf(daemon.name);
+    const [kind, id] = daemon.name.split(".");
+    const group =
+      kind === "osd" ? ["setpriv", "--keep-groups", `--regid=${groupIdOf(Number(id))}`] : [];
+    const words = [
+      "netns",
+      "exec",
+      namespace,
+      ...group,
+      process.execPath,
+      KELP_SCRIPT,
+      ...daemon.words,
+    ];
     return { ...daemon, words };
   }
 }

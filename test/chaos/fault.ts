@@ -3,7 +3,26 @@
 /** Whoever holds that office when it is looked for. */
 export const CONTROLLER = "the controller";
 
+/** Gray failures of one OSD, made with firewall rules on its host. */
+export const FIREWALL_FAULTS = [
+  "drop inbound data",
+  "drop inbound heartbeats",
+  "drop both inbound ports",
+  "drop outbound data",
+  "drop data to one peer",
+  "reject inbound data",
+  "reject both inbound ports",
+] as const;
+
+export interface FirewallFault {
+  readonly type: "firewall";
+  readonly kind: (typeof FIREWALL_FAULTS)[number];
+  readonly osd: number;
+  readonly forMs: number;
+}
+
 export type Fault =
+  | FirewallFault
   /** kill -9; whoever watches over it starts it again. */
   | { readonly type: "kill"; readonly daemon: string }
   /** As when the power fails: all at once. */
@@ -48,9 +67,15 @@ export function kindOfFault(fault: Fault): string {
       return "remove an OSD";
     case "cutOff":
       return "cut off a host";
+    case "firewall":
+      return fault.kind;
     case "loseOneWay":
       return "one-way loss";
   }
+}
+
+export function isGrayKind(kind: string): boolean {
+  return kind === "one-way loss" || FIREWALL_FAULTS.some((each) => each === kind);
 }
 
 export function describeFault(fault: Fault): string {
@@ -72,6 +97,8 @@ export function describeFault(fault: Fault): string {
       return `remove osd.${fault.osd}`;
     case "cutOff":
       return `cut off host h${fault.host}${time}`;
+    case "firewall":
+      return `osd.${fault.osd}: ${fault.kind}${time}`;
     case "loseOneWay":
       return `lose what h${fault.from} sends to h${fault.to}${time}`;
   }

@@ -5,6 +5,7 @@ import { damageTable } from "../osd/process/damaged-table.ts";
 import type { NetHost } from "../osd/process/net-hosts.ts";
 import type { ChaosCluster } from "./chaos-cluster.ts";
 import { CONTROLLER, type Fault } from "./fault.ts";
+import { firewallRules } from "./firewall.ts";
 
 const LOOK_MS = 50;
 
@@ -37,6 +38,13 @@ export async function inject(cluster: ChaosCluster, fault: Fault): Promise<strin
     case "removeOsd":
       await cluster.removeOsd(fault.osd);
       return undefined;
+    case "firewall": {
+      const host = cluster.netHostOf(`osd.${fault.osd}`);
+      host.setFirewall(firewallRules(fault, await cluster.map()));
+      await delay(fault.forMs);
+      host.setFirewall([]);
+      return undefined;
+    }
     case "cutOff": {
       const host = hostAt(cluster, fault.host);
       host.cutOff();

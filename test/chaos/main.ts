@@ -8,6 +8,7 @@ import { ChaosCluster } from "./chaos-cluster.ts";
 import { chaosPage } from "./page.ts";
 import { exitCodeOf, reportOf, summaryLines } from "./report.ts";
 import { run } from "./run.ts";
+import { Schedule } from "./schedule.ts";
 
 const USAGE_EXIT_CODE = 2;
 const CRASH_EXIT_CODE = 3;
@@ -16,6 +17,7 @@ interface Arguments {
   readonly minutes: number;
   readonly seed?: number;
   readonly out: string;
+  readonly faults?: readonly string[];
   readonly keep?: true;
 }
 
@@ -27,6 +29,7 @@ async function main(argv: readonly string[]): Promise<number> {
     .option("--minutes <m>", "for how long there are faults", parseMinutes, 2)
     .option("--seed <n>", "of the schedule; a random one if not given", parseCount)
     .option("--out <path>", "where chaos.json and chaos.html go", ".")
+    .option("--faults <kinds...>", 'only kinds of fault that contain one of these texts, or "gray"')
     .option("--keep", "leave the cluster's directory, with its logs")
     .exitOverride();
   try {
@@ -38,14 +41,33 @@ async function main(argv: readonly string[]): Promise<number> {
   return await chaos(command.opts<Arguments>());
 }
 
-async function chaos({ minutes, out, keep, seed = randomSeed() }: Arguments): Promise<number> {
+async function chaos({
+  minutes,
+  out,
+  keep,
+  faults: selection = [],
+  seed = randomSeed(),
+}: Arguments): Promise<number> {
   const directory = await mkdtemp(join(tmpdir(), "kelp-chaos-"));
   print(`seed ${seed}; logs in ${join(directory, "log")}`);
   const cluster = await ChaosCluster.start({
     directory,
     tell: (text) => print(`          ${text}`),
   });
-  const history = await run({ cluster, seed, durationMs: minutes * 60_000, tell: print });
+  const unmatched = selection.find((text) => !new Schedule(seed, [text]).next(cluster.ground));
+  if (unmatched !== undefined) {
+    print(`no fault that is possible here matches "${unmatched}"; see docs/chaos.md`);
+    await cluster.close();
+    await rm(directory, { recursive: true });
+    return USAGE_EXIT_CODE;
+  }
+  const history = await run({
+    cluster,
+    seed,
+    selection,
+    durationMs: minutes * 60_000,
+    tell: print,
+  });
   await cluster.close();
   const report = reportOf(history);
   await mkdir(out, { recursive: true });

@@ -4,7 +4,14 @@ import { count } from "../../bench/placement/figure.ts";
 import { section, table, tile } from "../../bench/placement/page.ts";
 import { STYLE } from "../../bench/placement/page-style.ts";
 import { FINDING_KINDS } from "./judge.ts";
-import { type ChaosReport, exitCodeOf, remarksOn, secondsOf, WAIT_TARGET_MS } from "./report.ts";
+import {
+  type ChaosReport,
+  exitCodeOf,
+  GRAY_WAIT_TARGET_MS,
+  remarksOn,
+  secondsOf,
+  WAIT_TARGET_MS,
+} from "./report.ts";
 import { clockOf, timeline, waitsChart } from "./timeline.ts";
 
 const OWN_STYLE = `
@@ -94,7 +101,7 @@ function findingsSection({ findings, counts }: ChaosReport): string {
 function waitsSection(report: ChaosReport): string {
   return section(
     "How long clients waited",
-    `From the first request that hung until something was written, however often it had to be asked for: the longest wait after a fault that came alone. The dot is S3, the ring znodes; the target of ${secondsOf(WAIT_TARGET_MS)} is for a single process, disk or host.`,
+    `From the first request that hung until something was written, however often it had to be asked for: the longest wait after a fault that came alone. The dot is S3, the ring znodes; the target of ${secondsOf(WAIT_TARGET_MS)} is for a single process, disk or host, and ${secondsOf(GRAY_WAIT_TARGET_MS)} for a gray failure.`,
     `<figure class="single">${waitsChart(report)}</figure>`,
   );
 }

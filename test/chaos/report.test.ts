@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { ActLog } from "./act-log.ts";
 import type { Fault } from "./fault.ts";
 import { chaosPage } from "./page.ts";
-import { exitCodeOf, type History, reportOf, summaryLines } from "./report.ts";
+import { exitCodeOf, type History, isTooLong, reportOf, summaryLines } from "./report.ts";
 import { clockOf, lanesOf } from "./timeline.ts";
 
 const KILL: Fault = { type: "kill", daemon: "osd.1" };
@@ -111,4 +111,9 @@ test.each([
   [3_600_000, "60:00"],
 ])("%i ms is %s", (ms, text) => {
   expect(clockOf(ms)).toBe(text);
+});
+
+test.each(["one-way loss", "drop inbound data"])("%s is held to 15 s", (kind) => {
+  const isLate = (s3WaitMs: number) => isTooLong({ kind, count: 1, s3WaitMs, znodeWaitMs: 0 });
+  expect([isLate(15_000), isLate(15_001)]).toEqual([false, true]);
 });

@@ -2,17 +2,15 @@
 
 import type { Act } from "./act-log.ts";
 import { longestWaits, type Moment, momentsOf, waits } from "./availability.ts";
-import { describeFault, type Fault, kindOfFault } from "./fault.ts";
+import { describeFault, type Fault, isGrayKind, kindOfFault } from "./fault.ts";
 import type { HealthMoment } from "./health-watch.ts";
 import { FINDING_KINDS, type Finding, type FindingKind, judge } from "./judge.ts";
 
 /** Of a write, while a single process, disk or host is in trouble. */
 export const WAIT_TARGET_MS = 10_000;
+/** A gray failure takes longer to diagnose. */
+export const GRAY_WAIT_TARGET_MS = 15_000;
 const MOMENT_MS = 1_000;
-const WITHOUT_TARGET = [
-  kindOfFault({ type: "killAll" }),
-  kindOfFault({ type: "loseOneWay", from: 0, to: 1, forMs: 0 }),
-];
 
 export interface HappenedFault {
   readonly fault: Fault;
@@ -136,9 +134,13 @@ function kindsOf(faults: readonly ReportedFault[]): KindOfFault[] {
   });
 }
 
-/** After a single process, disk or host; whoever loses everything at once, or a link alone, has to wait for its return. */
 export function isTooLong(waited: KindOfFault): boolean {
-  return longerWait(waited) > WAIT_TARGET_MS && !WITHOUT_TARGET.includes(waited.kind);
+  return longerWait(waited) > targetOf(waited);
+}
+
+function targetOf({ kind }: KindOfFault): number {
+  if (kind === kindOfFault({ type: "killAll" })) return Number.POSITIVE_INFINITY;
+  return isGrayKind(kind) ? GRAY_WAIT_TARGET_MS : WAIT_TARGET_MS;
 }
 
 function longerWait({ s3WaitMs = 0, znodeWaitMs = 0 }: KindOfFault): number {
@@ -164,7 +166,7 @@ export function remarksOn({ faults, kinds }: ChaosReport): string[] {
     .filter(isTooLong)
     .map(
       (each) =>
-        `A client waited ${secondsOf(longerWait(each))} for a write after "${each.kind}"; the target is ${secondsOf(WAIT_TARGET_MS)}.`,
+        `A client waited ${secondsOf(longerWait(each))} for a write after "${each.kind}"; the target is ${secondsOf(targetOf(each))}.`,
     );
   return [...failed, ...late];
 }

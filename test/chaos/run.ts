@@ -20,6 +20,8 @@ export interface RunOptions {
   readonly cluster: ChaosCluster;
   readonly seed: number;
   readonly durationMs: number;
+  /** See `Schedule`. Empty for all faults. */
+  readonly selection: readonly string[];
   readonly tell: (text: string) => void;
 }
 
@@ -51,15 +53,17 @@ export async function run(options: RunOptions): Promise<History> {
 
 /** Ends early if the cluster does not get well: the next fault might start again what is stuck, and that would be help. */
 async function strike(
-  { cluster, seed, durationMs, tell }: RunOptions,
+  { cluster, seed, durationMs, selection, tell }: RunOptions,
   { health, nowMs }: { readonly health: HealthWatch; readonly nowMs: () => number },
 ): Promise<{ readonly faults: readonly HappenedFault[]; readonly isStuck: boolean }> {
-  const schedule = new Schedule(seed);
+  const schedule = new Schedule(seed, selection);
   const faults: HappenedFault[] = [];
   await delay(CALM_MS);
   while (nowMs() < durationMs) {
     const ground: Ground = cluster.ground;
-    const { fault, pauseMs, isAlone } = schedule.next(ground);
+    const step = schedule.next(ground);
+    if (step === undefined) break;
+    const { fault, pauseMs, isAlone } = step;
     await delay(pauseMs);
     if (isAlone && (await health.well(HEAL_MS_MAX)) === undefined) return { faults, isStuck: true };
     if (nowMs() >= durationMs) break;

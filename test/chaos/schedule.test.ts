@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { kindOfFault } from "./fault.ts";
+import { present } from "../../cluster/base/assert.ts";
+import { FIREWALL_FAULTS, kindOfFault } from "./fault.ts";
 import { WAIT_TARGET_MS } from "./report.ts";
 import { type Ground, Schedule } from "./schedule.ts";
 
@@ -8,11 +9,11 @@ const GROUND: Ground = {
   ...{ hasDisks: true, hasNetworks: true },
 };
 /** Of one deal. */
-const KINDS = 15;
+const KINDS = 22;
 
-function stepsOf(seed: number, ground = GROUND, count = KINDS) {
-  const schedule = new Schedule(seed);
-  return Array.from({ length: count }, () => schedule.next(ground));
+function stepsOf(seed: number, ground = GROUND, count = KINDS, selection: string[] = []) {
+  const schedule = new Schedule(seed, selection);
+  return Array.from({ length: count }, () => present(schedule.next(ground), "a step"));
 }
 
 test("the same seed is the same schedule, another one is another", () => {
@@ -35,7 +36,8 @@ test("an OSD goes only while there are more than needed", () => {
 test("nothing is done to disks and networks that are not there", () => {
   const ground = { ...GROUND, hasDisks: false, hasNetworks: false };
   const types = stepsOf(1, ground, 50).map(({ fault }) => fault.type);
-  for (const type of ["fillDisk", "cutOff", "loseOneWay"]) expect(types).not.toContain(type);
+  for (const type of ["fillDisk", "cutOff", "loseOneWay", "firewall"])
+    expect(types).not.toContain(type);
 });
 
 test("many faults last so long that a cluster which only sits them out misses the target", () => {
@@ -44,4 +46,12 @@ test("many faults last so long that a cluster which only sits them out misses th
   const long = lengthsMs.filter((ms) => ms > WAIT_TARGET_MS);
   expect(long.length).toBeGreaterThan(lengthsMs.length / 3);
   expect(long.length).toBeLessThan(lengthsMs.length);
+});
+
+test("selected faults come once per round, alone, and outlast the target", () => {
+  const expected = [...FIREWALL_FAULTS, "one-way loss", "cut off a host"];
+  const steps = stepsOf(1, GROUND, expected.length, ["gray", "cut off"]);
+  expect(steps.map(({ fault }) => kindOfFault(fault)).sort()).toEqual(expected.sort());
+  for (const step of steps) expect(step).toMatchObject({ isAlone: true, fault: { forMs: 25_000 } });
+  expect(new Schedule(1, ["gray"]).next({ ...GROUND, hasNetworks: false })).toBeUndefined();
 });

@@ -12,7 +12,7 @@ import {
   randomPick,
   randomShuffle,
 } from "../../cluster/base/prng.ts";
-import { CONTROLLER, type Fault } from "./fault.ts";
+import { CONTROLLER, type Fault, FIREWALL_FAULTS, isGrayKind, kindOfFault } from "./fault.ts";
 
 const AWAY_MS = [
   // Longer than a session lasts, or not.
@@ -20,6 +20,8 @@ const AWAY_MS = [
   // Longer than anybody may wait, so others have to take over; long enough for an OSD to be marked out, or not.
   { min: 15_000, max: 35_000 },
 ] as const;
+/** Duration of selected faults: longer than every target. */
+const SELECTED_MS = 25_000;
 const PAUSE_MS = { min: 500, max: 5_000 } as const;
 const ALONE_SHARE = 0.75;
 /** With three copies, so many OSDs let one go. */
@@ -94,17 +96,48 @@ const WITH_NETWORKS: readonly Draw[] = [
     const to = (from + randomBetween(prng, 1, hosts - 1)) % hosts;
     return { type: "loseOneWay", from, to, forMs: awayMs(prng) };
   },
+  ...FIREWALL_FAULTS.map(
+    (kind): Draw =>
+      (prng, { osds }) => ({
+        type: "firewall",
+        kind,
+        osd: randomPick(prng, osds),
+        forMs: awayMs(prng),
+      }),
+  ),
 ];
+
+/** A selection that matches none of this many draws matches no possible fault. */
+const DRAWS_MAX = 1_000;
 
 export class Schedule {
   readonly #prng: Prng;
+  readonly #selection: readonly string[];
   #deal: Draw[] = [];
 
-  constructor(seed: number) {
+  /** `selection` limits the faults to kinds that contain one of these texts, or are "gray". */
+  constructor(seed: number, selection: readonly string[] = []) {
     this.#prng = createPrng(seed);
+    this.#selection = selection;
   }
 
-  next(ground: Ground): Step {
+  /** Undefined if no selected fault is possible. Selected faults come alone and last long. */
+  next(ground: Ground): Step | undefined {
+    if (this.#selection.length === 0) return this.#draw(ground);
+    for (let draws = 0; draws < DRAWS_MAX; draws++) {
+      const { fault, pauseMs } = this.#draw(ground);
+      const kind = kindOfFault(fault);
+      if (
+        this.#selection.some((text) => (text === "gray" ? isGrayKind(kind) : kind.includes(text)))
+      ) {
+        const long = "forMs" in fault ? { ...fault, forMs: SELECTED_MS } : fault;
+        return { fault: long, pauseMs, isAlone: true };
+      }
+    }
+    return undefined;
+  }
+
+  #draw(ground: Ground): Step {
     if (this.#deal.length === 0) {
       const { hasDisks, hasNetworks } = ground;
       const all = [

@@ -38,6 +38,13 @@ export class NetHost {
     ip("-n", this.namespace, "neigh", "replace", ...entry);
   }
 
+  /** Replaces the iptables rules of this namespace. Each rule begins with its chain. */
+  setFirewall(rules: readonly string[]): void {
+    for (const command of ["-F", ...rules.map((rule) => `-A ${rule}`)]) {
+      ip("netns", "exec", this.namespace, "iptables", "-w", ...command.split(" "));
+    }
+  }
+
   sendAgainTo({ address }: NetHost): void {
     ip("-n", this.namespace, "neigh", "del", address, "dev", DEVICE);
   }
