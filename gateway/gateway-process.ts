@@ -30,6 +30,7 @@ import { runLifecycle } from "./jobs/lifecycle-run.ts";
 import type { PublicUrl } from "./s3/public-url.ts";
 import { Buckets } from "./store/buckets.ts";
 import { collect } from "./store/collector.ts";
+import { withRequestTimeout } from "./store/operation.ts";
 import { openPools } from "./store/pools.ts";
 import { Quotas } from "./store/quotas.ts";
 import { Readers } from "./store/readers.ts";
@@ -102,21 +103,24 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     openPools({ tree, client, controller, newId }),
   );
   const users = await openUsers(options, tree);
-  const buckets = new Buckets({ client, clock: realClock, pool: pools.index, newId });
+  const requestClient = withRequestTimeout(client);
+  const buckets = new Buckets({
+    client: requestClient,
+    clock: realClock,
+    pool: pools.index,
+    newId,
+  });
   const metrics = new Metrics();
   // They watch the whole process, which is not the gateway's where nobody asks for them.
   if (options.http !== undefined || options.admin !== undefined) metrics.addProcessMetrics();
   const gateway: Gateway = {
     buckets,
     quotas: new Quotas(buckets, realClock),
-    stripes: { client, pool: pools.data },
+    stripes: { client: requestClient, pool: pools.data },
     uploads: new UploadShares(),
     readers: new Readers({ client, clock: realClock, pool: pools.index, name, log }),
     users,
-    authenticator: new Authenticator({
-      keyOf: (accessKey) => users.byAccessKey(accessKey),
-      publicUrls,
-    }),
+    authenticator: new Authenticator({ keyOf: (id) => users.byAccessKey(id), publicUrls }),
     clock: realClock,
     log,
     newId,

@@ -19,10 +19,15 @@ import { HANDLERS } from "./operations.ts";
 import { isStreamed, prefetchBody } from "./streamed-body.ts";
 import { writeRefusal } from "./write-refusal.ts";
 
+/** How long a 503 response waits for the CORS rules of its bucket. */
+const CORS_AFTER_503_MS = 1_000;
+
 export interface Arrived {
   readonly request: HttpRequest;
   readonly body: Readable;
   readonly ids: RequestIds;
+  /** The request was pipelined behind one that got a 503. It has waited long enough already. */
+  readonly isBehind503?: boolean;
 }
 
 /** Never rejects. */
@@ -33,6 +38,7 @@ export async function respond(gateway: Gateway, arrived: Arrived): Promise<Answe
   let answer: Answer;
   try {
     route = routeOf(request, gateway.domains);
+    if (arrived.isBehind503) throw new S3Error("SlowDown");
     answer = await answerTo(gateway, arrived, route);
     if (isStreamed(answer.body)) {
       const body = await prefetchBody(answer.body, abortReporter(gateway, arrived, route));
@@ -46,10 +52,13 @@ export async function respond(gateway: Gateway, arrived: Arrived): Promise<Answe
   gateway.observe({ operation, status: answer.status, ms: gateway.clock.nowMs() - startMs });
   const { origin } = request.headers;
   if (origin === undefined || operation === "Preflight") return answer;
-  return {
-    ...answer,
-    headers: { ...(await crossOrigin(gateway, request, route)), ...answer.headers },
-  };
+  const cors = await new Promise<Headers>((resolve, reject) => {
+    // The bucket record may be unavailable too; do not wait for a second timeout.
+    const waitMs = arrived.isBehind503 ? 0 : CORS_AFTER_503_MS;
+    if (answer.status === 503) gateway.clock.after(waitMs, () => resolve({}));
+    crossOrigin(gateway, request, route).then(resolve, reject);
+  });
+  return { ...answer, headers: { ...cors, ...answer.headers } };
 }
 
 function abortReporter(gateway: Gateway, { request, ids }: Arrived, { operation }: Route) {

@@ -56,6 +56,8 @@ export class S3Server {
   readonly #app: FastifyInstance;
   /** Requests behind others of their connection. */
   readonly #waiting = new WeakMap<Socket, number>();
+  /** Connections whose latest response was a 503. */
+  readonly #unavailable = new WeakSet<Socket>();
 
   constructor(options: S3ServerOptions) {
     this.#options = options;
@@ -125,10 +127,14 @@ export class S3Server {
   }
 
   async #answer({ raw, originalUrl }: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-    if (reply.raw.socket === null) await this.#turnOf(raw.socket, reply.raw);
+    const { socket } = raw;
+    const isPipelined = reply.raw.socket === null;
+    if (isPipelined) await this.#turnOf(socket, reply.raw);
+    const isBehind503 = this.#unavailable.delete(socket) && isPipelined;
     const ids = idsOf();
     const request = requestOf(raw, originalUrl);
-    const answer = await respond(this.#options.gateway, { request, body: raw, ids });
+    const answer = await respond(this.#options.gateway, { request, body: raw, ids, isBehind503 });
+    if (answer.status === 503) this.#unavailable.add(socket);
     reply.status(answer.status);
     reply.headers({
       "x-amz-request-id": ids.requestId,

@@ -17,6 +17,20 @@ import { S3Error } from "../s3/s3-error.ts";
 
 export type Operating = Pick<ClusterClient, "operate">;
 
+/**
+ * How long an S3 request waits for one cluster operation. This outlasts a failover. A request that
+ * waits out a failover and then reaches unavailable data still gets its 503 within 30 s.
+ */
+const CLUSTER_TIMEOUT_MS = 14_000;
+
+/** An operation that times out may still commit, so callers must not undo its prerequisites. */
+export function withRequestTimeout(client: Operating): Operating {
+  return {
+    operate: (at, steps, options) =>
+      client.operate(at, steps, { timeoutMs: CLUSTER_TIMEOUT_MS, ...options }),
+  };
+}
+
 /** Where buckets and their indexes are. */
 export interface IndexPool {
   readonly client: Operating;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { startBucket } from "./gateway-world.ts";
+import { during, startBucket } from "./gateway-world.ts";
 
 const CORS =
   "<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>http://web.test</AllowedOrigin></CORSRule></CORSConfiguration>";
@@ -79,4 +79,29 @@ test("a bucket that was deleted a moment ago is gone, whatever another gateway i
     expect((await ask()).outcome).toBe("404 NoSuchBucket");
   }
   expect(world.errors).toEqual([]);
+});
+
+test("a 503 does not wait for a second timeout to look up CORS rules", async () => {
+  const world = await startBucket();
+  const gateway = world.startGateway();
+  gateway.client.operate = () =>
+    new Promise((_, reject) => {
+      world.clock.after(5_000, () => reject(new ClusterError("TIMEOUT", "no response")));
+    });
+  const startMs = world.clock.nowMs();
+  const request = world.caller("alice", gateway).get("/bucket", { origin: "http://web.test" });
+  expect((await during(world, request)).status).toBe(503);
+  expect(world.clock.nowMs() - startMs).toBeLessThan(7_000);
+});
+
+test("an upload whose commit timed out but took effect keeps its data", async () => {
+  const world = await startBucket();
+  const body = "x".repeat(100_000);
+  world.gateway.client.loseAnswerTo(([step]) => step?.type === "call" && step.method === "put");
+  expect((await world.caller().put("/bucket/key", body)).status).toBe(503);
+  for (const _ of [1, 2]) {
+    world.clock.pass(3_600_000);
+    await world.collect();
+  }
+  expect((await world.caller().get("/bucket/key")).text).toBe(body);
 });

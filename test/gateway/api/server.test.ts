@@ -234,3 +234,14 @@ test("what is being answered when the gateway stops is answered, and then it sto
   expect(closed).not.toBe("late");
   expect(connection.text.length).toBeGreaterThan(20_000_000);
 });
+
+test("requests pipelined behind a 503 get 503 at once, and later ones are served", async () => {
+  const connection = await world.connect();
+  const request = headerText(signed("GET", "/bucket/missing"));
+  world.gateway.client.loseAnswerTo(() => true);
+  connection.write(request.repeat(3));
+  await connection.statuses(3);
+  connection.write(request);
+  expect(await connection.statuses(4)).toEqual([503, 503, 503, 404]);
+  connection.socket.destroy();
+});
