@@ -61,6 +61,7 @@ describe("a controller", () => {
     const second = await world.run(SECOND);
     const asker = world.asker();
     await world.order(asker, UNSET);
+    await world.pass(2_000); // The cluster log is written with multi requests too.
     let isLost = false;
     world.server.losesReply = ({ op }) => {
       if (op !== "multi" || isLost) return false;
