@@ -91,7 +91,8 @@ export class AdminServer {
         response: { ...(route.schema?.response as object), default: failureView },
       };
     });
-    app.get("/v1/openapi.json", { schema: { summary: "Show this document" } }, async () =>
+    const response = { 200: { type: "object", additionalProperties: true } };
+    app.get("/v1/openapi.json", { schema: { summary: "Show this document", response } }, async () =>
       app.swagger(),
     );
     addUserRoutes(app, { store, quotas, clock, log });

@@ -1,5 +1,6 @@
 /** Documents that a bucket has: each is checked when it comes, and answered as it came. */
 import { textOf } from "../../cluster/base/bytes.ts";
+import { isUtf8 } from "node:buffer";
 import { type Codec, encode } from "../../cluster/wire/codec.ts";
 import { aclXml } from "../access/acl-xml.ts";
 import { effectiveAcl, isPublicBucket } from "../access/authorize.ts";
@@ -9,7 +10,7 @@ import {
   readOwnershipControls,
 } from "../access/ownership.ts";
 import { parseBucketPolicy } from "../access/policy.ts";
-import { POLICY_SIZE_MAX } from "../access/policy-json.ts";
+import { malformedPolicy, POLICY_SIZE_MAX } from "../access/policy-json.ts";
 import { publicAccessBlockXml, readPublicAccessBlock } from "../access/public-access-block.ts";
 import { changedAcl, checkPolicyNotBlocked } from "../access/requested-acl.ts";
 import { corsXml, readCors } from "../s3/cors.ts";
@@ -129,6 +130,7 @@ export const bucketPolicy = {
     const bucket = await call.allowedBucket();
     refuseUnsupportedHeaders(call.options.request);
     const body = await call.document(POLICY_SIZE_MAX);
+    if (!isUtf8(body)) throw malformedPolicy("The policy is not valid UTF-8.");
     const policy = parseBucketPolicy(textOf(body), bucket);
     await commitSetting(call, "policy", (current) => {
       checkPolicyNotBlocked(policy, factsOf(current));

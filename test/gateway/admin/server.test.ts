@@ -59,3 +59,8 @@ test("docs/admin-api.yaml says what there is", async () => {
   const text = await world.server.openApiYaml();
   await expect(text).toMatchFileSnapshot("../../../docs/admin-api.yaml");
 });
+
+test("serves the OpenAPI document", async () => {
+  const { text } = await world.caller().get("/v1/openapi.json");
+  expect(JSON.parse(text)).toHaveProperty(["paths", "/v1/users", "post"]);
+});

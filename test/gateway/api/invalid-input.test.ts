@@ -127,3 +127,8 @@ test("a preflight request may name at most 100 headers", async () => {
     });
   expect([(await preflight(100)).status, (await preflight(101)).status]).toEqual([200, 403]);
 });
+
+test("rejects a policy that is not UTF-8", async () => {
+  const { outcome } = await world.client().put("/bucket?policy", Buffer.of(0xff));
+  expect(outcome).toBe("400 MalformedPolicy");
+});
