@@ -154,6 +154,7 @@ const ENTRY_POINTS = [
   "test/cluster/kv/crash-writer.ts",
   "test/cluster/runtime/shutdown-process.ts",
   "test/cluster/runtime/worker-task.ts",
+  "test/fuzz/main.ts",
   "test/interop/s3-tests/main.ts",
   "test/interop/zookeeper/main.ts",
   "test/mutants/main.ts",

@@ -178,17 +178,17 @@ function signatureV2(
   return createHmac("sha1", secretKey).update(lines.join("\n")).digest("base64");
 }
 
-function keyOf({ secretKey, nowMs, region = "us-east-1" }: Signing): Buffer {
+export function keyOf({ secretKey, nowMs, region = "us-east-1" }: Signing): Buffer {
   const day = timestampOf(nowMs).slice(0, 8);
   const ofDay = hmac(Buffer.from(`AWS4${secretKey}`), day);
   return hmac(hmac(hmac(ofDay, region), "s3"), "aws4_request");
 }
 
-function scopeOf({ nowMs, region = "us-east-1" }: Signing): string {
+export function scopeOf({ nowMs, region = "us-east-1" }: Signing): string {
   return `${timestampOf(nowMs).slice(0, 8)}/${region}/s3/aws4_request`;
 }
 
-function timestampOf(ms: number): string {
+export function timestampOf(ms: number): string {
   return new Date(ms).toISOString().replace(/\.\d+|[-:]/g, "");
 }
 

@@ -1,0 +1,44 @@
+/** The system under test: a gateway process in front of an in-memory cluster in this process. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { LocalDaemons } from "../../cli/testing/local-daemons.ts";
+import { memoryPlace } from "../../cli/testing/place.ts";
+import { createKeyFile } from "../../cluster/coordination/key-file.ts";
+import { S3_ERRORS } from "../../gateway/s3/s3-error.ts";
+import { KELP_SCRIPT } from "../support/kelp-script.ts";
+import { adminTarget } from "./admin-target.ts";
+import { HOST } from "./http-request.ts";
+import type { System } from "./runner.ts";
+import { s3Target } from "./s3-target.ts";
+import { startWatched } from "./watched-process.ts";
+
+export async function startGatewaySystem(onFailure: (reason: string) => void): Promise<System> {
+  const directory = await mkdtemp(join(tmpdir(), "kelp-fuzz-"));
+  const keyFile = join(directory, "cluster.key");
+  const key = await createKeyFile(keyFile);
+  const cluster = new LocalDaemons({ ...(await memoryPlace({ osds: 1 })), key });
+  const { user, zookeeper } = await cluster.start("us-east-1");
+  const args = [
+    ...[KELP_SCRIPT, "gateway", "run", "--coordinator", zookeeper, "--key-file", keyFile],
+    ...["--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--domain", HOST],
+    ...["--log-level", "error"],
+  ];
+  const onLog = (line: string) => {
+    process.stderr.write(`gateway: ${line}\n`);
+    // A client that has disconnected never sees its 500.
+    if (line.includes(S3_ERRORS.InternalError[1])) onFailure("the gateway logged an InternalError");
+  };
+  const gateway = await startWatched(args, { onFailure, onLog }).finally(() =>
+    rm(directory, { recursive: true }),
+  );
+  const [s3 = "", admin = ""] = gateway.firstLine.match(/127\.0\.0\.1:\d+/g) ?? [];
+  const credentials = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };
+  return {
+    targets: [adminTarget(admin, credentials), s3Target(s3, credentials)],
+    async stop() {
+      await gateway.stop();
+      await cluster.stop().catch((error) => onFailure(`a cluster daemon failed: ${error.stack}`));
+    },
+  };
+}

@@ -1,0 +1,333 @@
+/** Valid S3 requests, which are the starting points of mutation. */
+import { createHmac } from "node:crypto";
+import { type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
+import { STRIPE_BYTES } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { OPERATIONS, type Operation } from "../../gateway/s3/operation.ts";
+import { keyOf, type Signing, scopeOf, timestampOf } from "../gateway/auth/signer.ts";
+import { type Dictionary, type Draft, draftOf, HOST } from "./http-request.ts";
+import { mutateJson, mutatePairs, type Pairs } from "./mutate.ts";
+
+/** Values that a session has learned from responses. */
+export interface SessionState {
+  readonly bucket: string;
+  owner: string;
+  uploadId: string;
+  partEtag: string;
+  versionId: string;
+}
+
+type Fields = Record<string, string>;
+
+const ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers";
+const ORIGIN = "http://web.test";
+const DATE = "Wed, 01 Jan 2020 00:00:00 GMT";
+
+const WRITE_HEADERS = {
+  "content-type": "text/plain; charset=utf-8",
+  "content-disposition": "inline",
+  "content-encoding": "gzip",
+  "x-amz-meta-color": "red",
+  "x-amz-tagging": "a=1&b=2",
+  "x-amz-storage-class": "STANDARD_IA",
+  "x-amz-website-redirect-location": "/other",
+  "x-amz-grant-read": `uri="${ALL_USERS}"`,
+};
+const READ_HEADERS = {
+  range: "bytes=0-4",
+  "if-none-match": '"a"',
+  "if-modified-since": DATE,
+  "x-amz-checksum-mode": "ENABLED",
+};
+const COPY_HEADERS = {
+  "x-amz-copy-source-if-none-match": '"a"',
+  "x-amz-copy-source-if-modified-since": DATE,
+  "x-amz-copy-source-range": "bytes=0-3",
+  "x-amz-metadata-directive": "REPLACE",
+  "x-amz-tagging-directive": "REPLACE",
+  "x-amz-checksum-algorithm": "SHA256",
+};
+const DELETE_HEADERS = {
+  "if-match": "*",
+  "x-amz-if-match-size": "20",
+  "x-amz-if-match-last-modified-time": DATE,
+};
+const LISTING = { prefix: "d", delimiter: "/", "max-keys": "2", "encoding-type": "url" };
+
+export const S3_DICTIONARY: Dictionary = {
+  query: Object.entries({
+    ...LISTING,
+    acl: "",
+    policy: "",
+    uploads: "",
+    uploadId: "1",
+    partNumber: "1",
+    versionId: "null",
+    id: "1",
+    "read-stats": "true",
+    "allow-unordered": "true",
+    "response-expires": DATE,
+    "x-amz-copy-source": "a/b",
+  }),
+  headers: Object.entries({
+    ...WRITE_HEADERS,
+    ...READ_HEADERS,
+    ...COPY_HEADERS,
+    ...DELETE_HEADERS,
+    host: `bucket.${HOST}`,
+    origin: ORIGIN,
+    referer: ORIGIN,
+    expect: "100-continue",
+    "if-range": DATE,
+    "if-unmodified-since": DATE,
+    "content-md5": "1B2M2Y8AsgTpgAmY7PhCfg==",
+    "x-amz-acl": "public-read",
+    "x-amz-grant-write": 'emailAddress="a@example.com", id=a',
+    "x-amz-checksum-crc32": "AAAAAA==",
+    "x-amz-checksum-crc64nvme": "AAAAAAAAAAA=",
+    "x-amz-checksum-type": "FULL_OBJECT",
+    "x-amz-sdk-checksum-algorithm": "CRC32C",
+    "x-amz-trailer": "x-amz-checksum-sha1",
+    "x-amz-decoded-content-length": "20",
+    "x-amz-expected-bucket-owner": "a",
+    "x-amz-mp-object-size": "20",
+    "x-amz-object-ownership": "ObjectWriter",
+    "x-amz-server-side-encryption": "AES256",
+  }),
+};
+
+/** Writes each property as an element, and an array as repeated elements. */
+function xml(content: unknown): string {
+  if (typeof content !== "object" || content === null) return String(content);
+  return Object.entries(content)
+    .flatMap(([tag, value]) =>
+      [value].flat().map((item) => `<${tag}>${xml(item)}</${tag.split(" ")[0]}>`),
+    )
+    .join("");
+}
+
+const Tag = { Key: "a", Value: "1" };
+const TAGGING = xml({ Tagging: { TagSet: { Tag } } });
+const CORS = xml({
+  CORSConfiguration: {
+    CORSRule: {
+      ID: "a",
+      AllowedOrigin: "http://*",
+      AllowedMethod: ["GET", "PUT"],
+      AllowedHeader: "x-*",
+      ExposeHeader: "etag",
+      MaxAgeSeconds: 10,
+    },
+  },
+});
+const LIFECYCLE = xml({
+  LifecycleConfiguration: {
+    Rule: [
+      { ID: "a", Filter: { And: { Tag, ObjectSizeLessThan: 99 } }, Expiration: { Days: 9 } },
+      { Prefix: "d", Expiration: { Date: "2100-01-01T00:00:00Z" } },
+      {
+        Filter: "",
+        NoncurrentVersionExpiration: { NoncurrentDays: 9, NewerNoncurrentVersions: 2 },
+      },
+      { Filter: { Prefix: "u" }, AbortIncompleteMultipartUpload: { DaysAfterInitiation: 9 } },
+    ].map((rule) => ({ Status: "Enabled", ...rule })),
+  },
+});
+
+function acl(owner: string): string {
+  const Grant = [
+    { 'Grantee xsi:type="CanonicalUser"': { ID: owner }, Permission: "READ" },
+    { 'Grantee xsi:type="Group"': { URI: ALL_USERS }, Permission: "FULL_CONTROL" },
+  ];
+  return xml({ AccessControlPolicy: { Owner: { ID: owner }, AccessControlList: { Grant } } });
+}
+
+const CONDITIONS = [
+  { StringLike: { "aws:Referer": "http://*/$\u007baws:username, 'none'}?" } },
+  { IpAddress: { "aws:SourceIp": ["10.0.0.0/8", "2001:db8::/32"] } },
+  { DateLessThan: { "aws:CurrentTime": "2020-01-01T00:00:00Z" } },
+  { NumericGreaterThan: { "s3:max-keys": 5_000 }, Bool: { "aws:SecureTransport": true } },
+  { "ForAnyValue:StringEquals": { "s3:RequestObjectTagKeys": ["x", "y"] } },
+  { Null: { "s3:x-amz-copy-source": "false", "s3:ExistingObjectTag/x": "false" } },
+];
+
+function policy(prng: Prng, bucket: string): string {
+  const arn = `arn:aws:s3:::${bucket}`;
+  const Statement = [
+    { Effect: "Allow", Principal: "*", Action: "s3:*", Resource: [arn, `${arn}/*`] },
+    {
+      Effect: "Deny",
+      NotPrincipal: { AWS: "arn:aws:iam:::user/other" },
+      Action: ["s3:*Object", "s3:ListBucket"],
+      NotResource: `${arn}/*/$\u007baws:userid}`,
+      Condition: randomPick(prng, CONDITIONS),
+    },
+  ];
+  return JSON.stringify({ Version: "2012-10-17", Statement });
+}
+
+/** Mostly inline objects; some with one stripe, and a few with two. */
+function objectData(prng: Prng): string {
+  if (randomChance(prng, 0.001)) return "x".repeat(STRIPE_BYTES + 1);
+  return "x".repeat(randomPick(prng, randomChance(prng, 0.1) ? [0, 65_536, 65_537] : [20, 500]));
+}
+
+function subset(prng: Prng, fields: Fields): Fields {
+  return Object.fromEntries(Object.entries(fields).filter(() => randomChance(prng, 0.3)));
+}
+
+/** Fields and policy are mutated here, because the signature is part of the body. */
+function form(prng: Prng, bucket: string, signing: Signing): string {
+  const optional = {
+    ...WRITE_HEADERS,
+    tagging: TAGGING,
+    redirect: ORIGIN,
+    success_action_status: "201",
+  };
+  const key = randomPick(prng, ["a", "dir/$\u007bfilename}"]);
+  let fields: Pairs = Object.entries({ key, ...subset(prng, optional) });
+  if (randomChance(prng, 0.4)) fields = mutatePairs(prng, fields, S3_DICTIONARY.headers);
+  if (randomChance(prng, 0.6)) fields = signForm(prng, [...fields, ["bucket", bucket]], signing);
+  const part = (parameters: string, value: string) =>
+    `--boundary\r\nContent-Disposition: form-data; ${parameters}\r\nContent-Type: text/plain; charset=utf8\r\n\r\n${value}\r\n`;
+  const parts = fields.map(([name, value]) => part(`name="${name}"`, value));
+  return `${parts.join("")}${part('name="file"; filename="b"', objectData(prng))}--boundary--\r\n`;
+}
+
+function signForm(prng: Prng, unsigned: Pairs, signing: Signing): Pairs {
+  const isV4 = randomChance(prng, 0.7);
+  const v4 = {
+    "x-amz-algorithm": "AWS4-HMAC-SHA256",
+    "x-amz-credential": `${signing.accessKey}/${scopeOf(signing)}`,
+    "x-amz-date": timestampOf(signing.nowMs),
+  };
+  const fields = [
+    ...unsigned,
+    ...Object.entries(isV4 ? v4 : { AWSAccessKeyId: signing.accessKey }),
+  ];
+  const conditions = [
+    { "x-ignore-a": "" },
+    ["content-length-range", 0, 1e7],
+    ...fields.map(([name]) => ["starts-with", `$${name}`, ""]),
+  ];
+  const json = JSON.stringify({ expiration: "2100-01-01T00:00:00Z", conditions });
+  const encoded = Buffer.from(randomChance(prng, 0.3) ? mutateJson(prng, json) : json).toString(
+    "base64",
+  );
+  const hmac = isV4 ? createHmac("sha256", keyOf(signing)) : createHmac("sha1", signing.secretKey);
+  const signature = hmac.update(encoded).digest(isV4 ? "hex" : "base64");
+  return [...fields, ["policy", encoded], [isV4 ? "x-amz-signature" : "signature", signature]];
+}
+
+/** Taken from the gateway's routing table, so that new operations are fuzzed automatically. */
+export const ROUTES = new Map(
+  Object.entries(OPERATIONS).flatMap(([level, table]) =>
+    Object.entries(table).flatMap(([subresource, methods = {}]) =>
+      Object.entries(methods).map(
+        ([method, operation]) => [operation as Operation, { level, subresource, method }] as const,
+      ),
+    ),
+  ),
+);
+
+export function validRequest(
+  prng: Prng,
+  operation: Operation,
+  state: SessionState,
+  signing: Signing,
+): Draft {
+  const { bucket, owner, uploadId, partEtag, versionId } = state;
+  const { level = "object", subresource = "", method = "PUT" } = ROUTES.get(operation) ?? {};
+  const anyObject = () => `/${bucket}/${randomPick(prng, ["a", "a", "dir/b", "dir/\u00e4+c"])}`;
+  const some = (fields: Fields) => subset(prng, fields);
+  const query = (fields: Fields) => `&${new URLSearchParams(some(fields))}`;
+  const path = { service: "/", bucket: `/${bucket}` }[level] ?? anyObject();
+  const line = `${method} ${path}?${subresource}${level === "object" ? query({ versionId }) : ""}`;
+  const upload = `${method} /${bucket}/a?uploadId=${uploadId}`;
+  const copy = () => ({ "x-amz-copy-source": `${bucket}/a`, ...some(COPY_HEADERS) });
+  const read = () =>
+    draftOf(
+      line + query({ partNumber: "1", "response-content-type": "a/b" }),
+      "",
+      some({ ...READ_HEADERS, origin: ORIGIN }),
+    );
+  const document = (content: object) => draftOf(line, xml(content));
+
+  const builders: Partial<Record<Operation, () => Draft>> = {
+    ListBuckets: () => draftOf(line + query({ "max-buckets": "2", "continuation-token": "a2E" })),
+    CreateBucket: () =>
+      draftOf(
+        `PUT /${bucket}-empty`,
+        xml({ CreateBucketConfiguration: { LocationConstraint: "default", Tags: { Tag } } }),
+      ),
+    DeleteBucket: () => draftOf(`DELETE /${bucket}-empty`),
+    HeadBucket: () => draftOf(`HEAD /${randomPick(prng, ["", ":", "tenant:"])}${bucket}`),
+    PutBucketAcl: () => draftOf(line, acl(owner)),
+    PutBucketCors: () => draftOf(line, CORS),
+    PutBucketLifecycleConfiguration: () => draftOf(line, LIFECYCLE),
+    PutBucketPolicy: () => draftOf(line, policy(prng, bucket)),
+    PutBucketTagging: () => draftOf(line, TAGGING),
+    PutBucketVersioning: () =>
+      document({ VersioningConfiguration: { Status: randomPick(prng, ["Enabled", "Suspended"]) } }),
+    PutBucketOwnershipControls: () =>
+      document({ OwnershipControls: { Rule: { ObjectOwnership: "BucketOwnerPreferred" } } }),
+    PutPublicAccessBlock: () =>
+      document({ PublicAccessBlockConfiguration: { IgnorePublicAcls: randomChance(prng, 0.2) } }),
+    ListObjects: () => draftOf(line + query({ ...LISTING, marker: "a" })),
+    ListObjectsV2: () =>
+      draftOf(
+        `GET /${bucket}?list-type=2${query({ ...LISTING, "start-after": "a", "continuation-token": "a2E" })}`,
+      ),
+    ListObjectVersions: () =>
+      draftOf(`${line}&key-marker=a${query({ ...LISTING, "version-id-marker": versionId })}`),
+    ListMultipartUploads: () =>
+      draftOf(`${line}&key-marker=a${query({ ...LISTING, "upload-id-marker": uploadId })}`),
+    Preflight: () =>
+      draftOf(`OPTIONS ${path}`, "", {
+        origin: ORIGIN,
+        "access-control-request-method": "PUT",
+        "access-control-request-headers": "x-a, x-b",
+      }),
+    GetObject: read,
+    HeadObject: read,
+    GetObjectAttributes: () =>
+      draftOf(line, "", {
+        "x-amz-object-attributes": "ETag,Checksum,ObjectParts,ObjectSize",
+        ...some({ "x-amz-max-parts": "1", "x-amz-part-number-marker": "1" }),
+      }),
+    PutObject: () =>
+      draftOf(line, objectData(prng), some({ ...WRITE_HEADERS, "if-none-match": '"a"' })),
+    PostObject: () =>
+      draftOf(line, form(prng, bucket, signing), {
+        "content-type": "multipart/form-data; boundary=boundary",
+      }),
+    CopyObject: () => draftOf(line, "", { ...copy(), ...some(WRITE_HEADERS) }),
+    DeleteObject: () => draftOf(line, "", some(DELETE_HEADERS)),
+    DeleteObjects: () => {
+      const conditions = some({
+        VersionId: versionId,
+        ETag: "a",
+        Size: "20",
+        LastModifiedTime: DATE,
+      });
+      return document({ Delete: { Quiet: false, Object: { Key: "dir/b", ...conditions } } });
+    },
+    PutObjectAcl: () => draftOf(line, acl(owner)),
+    PutObjectTagging: () => draftOf(line, TAGGING),
+    CreateMultipartUpload: () =>
+      draftOf(
+        `POST /${bucket}/a?uploads`,
+        "",
+        some({ ...WRITE_HEADERS, "x-amz-checksum-algorithm": "CRC32" }),
+      ),
+    UploadPart: () => draftOf(`${upload}&partNumber=1`, objectData(prng)),
+    UploadPartCopy: () => draftOf(`${upload}&partNumber=2`, "", copy()),
+    ListParts: () => draftOf(upload + query({ "max-parts": "1", "part-number-marker": "1" })),
+    CompleteMultipartUpload: () =>
+      draftOf(
+        upload,
+        xml({ CompleteMultipartUpload: { Part: { PartNumber: 1, ETag: partEtag } } }),
+      ),
+    AbortMultipartUpload: () => draftOf(upload),
+  };
+  return builders[operation]?.() ?? draftOf(line);
+}

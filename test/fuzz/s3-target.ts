@@ -1,0 +1,116 @@
+/** Fuzzes the S3 API. Each session works on a bucket of its own that anonymous users may write. */
+import { forkPrng, type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
+import { HANDLERS } from "../../gateway/api/operations.ts";
+import type { HttpRequest } from "../../gateway/s3/http-request.ts";
+import type { Operation } from "../../gateway/s3/operation.ts";
+import { routeOf } from "../../gateway/s3/route.ts";
+import type { Credentials } from "../gateway/auth/signer.ts";
+import { HttpConnection } from "./http-connection.ts";
+import {
+  draftOf,
+  frame,
+  frameDamaged,
+  HOST,
+  mutateDraft,
+  type Scheme,
+  type SignedRequest,
+  sign,
+} from "./http-request.ts";
+import type { FuzzRequest, Target } from "./runner.ts";
+import { ROUTES, S3_DICTIONARY, type SessionState, validRequest } from "./s3-requests.ts";
+
+const IMPLEMENTED = [...Object.keys(HANDLERS), "Preflight"] as Operation[];
+
+/** Sequences in which later requests use what earlier ones stored. */
+const WORKFLOWS: readonly (readonly Operation[])[] = [
+  ["PutObject", "GetObject", "CopyObject"],
+  ["PostObject", "PostObject", "GetObject"],
+  ["CreateMultipartUpload", "UploadPart", "UploadPartCopy", "ListParts", "CompleteMultipartUpload"],
+  ["CreateMultipartUpload", "ListMultipartUploads", "AbortMultipartUpload"],
+  ["PutBucketCors", "Preflight"],
+  ["PutBucketPolicy", "DeleteObjects"],
+  ["PutBucketLifecycleConfiguration", "PutObject"],
+];
+const OTHER_SCHEMES: readonly Scheme[] = [
+  "anonymous",
+  "anonymous",
+  "v4-query",
+  "v4-query",
+  "v4-chunked",
+  "v4-chunked",
+  "v2",
+  "v2-query",
+];
+
+export function s3Target(address: string, credentials: Credentials): Target {
+  return {
+    weight: 24,
+    requiredOperations: IMPLEMENTED,
+    *session(prng, number) {
+      const connection = new HttpConnection(address);
+      try {
+        yield* requests(prng, `fuzz-${number}`, connection, credentials);
+      } finally {
+        connection.close();
+      }
+    },
+  };
+}
+
+function* requests(
+  sessionPrng: Prng,
+  bucket: string,
+  connection: HttpConnection,
+  credentials: Credentials,
+): Generator<FuzzRequest> {
+  const state = { bucket, owner: "", uploadId: "none", partEtag: "none", versionId: "null" };
+  const signing = { ...credentials, nowMs: Date.now() };
+  const prepare = (prng: Prng, signed: SignedRequest, isDamaged: boolean): FuzzRequest => {
+    const operation = operationOf(signed);
+    const wire = isDamaged ? frameDamaged(prng, signed) : frame(prng, signed);
+    const send = async () => {
+      const outcome = await connection.send(wire);
+      if (outcome.isSuccess) learn(state, operation, outcome.text);
+      return outcome;
+    };
+    return { operation, bytes: wire.bytes, send };
+  };
+  for (const line of [`PUT /${bucket}`, `GET /${bucket}?acl`]) {
+    const draft = draftOf(line, "", { "x-amz-acl": "public-read-write" });
+    yield prepare(sessionPrng, sign(sessionPrng, draft, "v4", signing), false);
+  }
+  for (;;) {
+    for (const operation of nextOperations(sessionPrng)) {
+      // With a generator per request, a different response cannot shift later random choices.
+      const prng = forkPrng(sessionPrng);
+      let draft = validRequest(prng, operation, state, signing);
+      for (let count = randomPick(prng, [0, 1, 1, 2]); count > 0; count--) {
+        draft = mutateDraft(prng, draft, S3_DICTIONARY);
+      }
+      const scheme = randomChance(prng, 0.55) ? "v4" : randomPick(prng, OTHER_SCHEMES);
+      yield prepare(prng, sign(prng, draft, scheme, signing), randomChance(prng, 0.1));
+    }
+  }
+}
+
+function nextOperations(prng: Prng): readonly Operation[] {
+  if (randomChance(prng, 0.25)) return randomPick(prng, WORKFLOWS);
+  return [randomPick(prng, randomChance(prng, 0.9) ? IMPLEMENTED : [...ROUTES.keys()])];
+}
+
+/** A mutation can turn a request into another operation, so coverage goes by the actual route. */
+function operationOf(request: HttpRequest): string {
+  try {
+    return routeOf(request, [HOST]).operation;
+  } catch {
+    return "Unroutable";
+  }
+}
+
+function learn(state: SessionState, operation: string, response: string): void {
+  const find = (pattern: RegExp) => pattern.exec(response)?.[1] ?? "";
+  if (operation === "GetBucketAcl") state.owner = find(/<ID>([^<]+)/);
+  if (operation === "CreateMultipartUpload") state.uploadId = find(/<UploadId>([^<]+)/);
+  if (operation === "UploadPart") state.partEtag = find(/^etag: "(\w+)/m);
+  state.versionId = find(/^x-amz-version-id: (\w+)/m) || state.versionId;
+}
