@@ -95,6 +95,13 @@ paths:
     get:
       summary: Show this document
       responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: true
         default:
           description: Default Response
           content:

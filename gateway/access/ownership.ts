@@ -1,7 +1,14 @@
 /** Ownership controls: whose an object is that somebody else writes into a bucket, and whether ACLs count there at all. */
 import { oneOf, type TypeOf } from "../../cluster/wire/codec.ts";
 import { S3Error } from "../s3/s3-error.ts";
-import { checkChildren, malformedXml, only, onlyText, readXml } from "../s3/xml-reader.ts";
+import {
+  checkChildren,
+  malformedXml,
+  only,
+  onlyText,
+  readXml,
+  type XmlSource,
+} from "../s3/xml-reader.ts";
 import type { XmlNode } from "../s3/xml-writer.ts";
 import type { Acl, Grant } from "./acl.ts";
 
@@ -17,7 +24,7 @@ function ownershipOf(text: string): Ownership | undefined {
   return OWNERSHIPS.find((ownership) => ownership === text);
 }
 
-export function readOwnershipControls(body: string | Uint8Array): Ownership {
+export function readOwnershipControls(body: XmlSource): Ownership {
   const root = readXml(body, "OwnershipControls");
   checkChildren(root, "Rule");
   const rule = only(root, "Rule");

@@ -115,22 +115,21 @@ function parseChoice<T>(
 }
 
 const ALL_ACTIONS: ReadonlySet<S3Action> = new Set(Object.keys(ACTIONS) as S3Action[]);
+const LOWERCASE_ACTIONS = [...ALL_ACTIONS].map((action) => ({
+  action,
+  name: action.toLowerCase(),
+}));
 
 /** Patterns are resolved here, so a request is compared with none. */
 function parseActions(value: unknown, what: string): ReadonlySet<S3Action> {
-  const found = textsIn(value, what).map((text) => {
-    if (text === "*" || text === "s3:*") return ALL_ACTIONS;
+  const found = new Set<S3Action>();
+  for (const text of new Set(textsIn(value, what))) {
     const pattern = withWildcards(text.toLowerCase());
-    const actions = [...ALL_ACTIONS].filter((name) =>
-      matchesWildcards(pattern, name.toLowerCase()),
-    );
-    if (actions.length === 0) throw malformedPolicy(`${what} "${text}" is no action of S3.`);
-    return actions;
-  });
-  const [first] = found;
-  return found.length === 1 && first === ALL_ACTIONS
-    ? ALL_ACTIONS
-    : new Set(found.flatMap((all) => [...all]));
+    const matching = LOWERCASE_ACTIONS.filter(({ name }) => matchesWildcards(pattern, name));
+    if (matching.length === 0) throw malformedPolicy(`${what} "${text}" is no action of S3.`);
+    for (const { action } of matching) found.add(action);
+  }
+  return found.size === ALL_ACTIONS.size ? ALL_ACTIONS : found;
 }
 
 const ARN = /^arn:(?:aws[\w-]*|\*):s3:[^:]*:([^:]*):(.+)$/s;

@@ -1,6 +1,12 @@
 /** The four switches by which a bucket's owner makes sure that it is not public, whatever its ACLs and its policy say. */
 import { bool, record, type TypeOf } from "../../cluster/wire/codec.ts";
-import { checkChildren, malformedXml, optionalText, readXml } from "../s3/xml-reader.ts";
+import {
+  checkChildren,
+  malformedXml,
+  optionalText,
+  readXml,
+  type XmlSource,
+} from "../s3/xml-reader.ts";
 import type { XmlNode } from "../s3/xml-writer.ts";
 
 export const publicAccessBlockRecord = record({
@@ -23,7 +29,7 @@ const ELEMENTS = {
   restrictPublicBuckets: "RestrictPublicBuckets",
 } as const satisfies Readonly<Record<keyof PublicAccessBlock, string>>;
 
-export function readPublicAccessBlock(body: string | Uint8Array): PublicAccessBlock {
+export function readPublicAccessBlock(body: XmlSource): PublicAccessBlock {
   const root = readXml(body, ROOT);
   checkChildren(root, ...Object.values(ELEMENTS));
   const isSet = (name: string): boolean => {

@@ -1,6 +1,7 @@
 /** Documents that a bucket has: each is checked when it comes, and answered as it came. */
-import { textOf } from "../../cluster/base/bytes.ts";
+
 import { isUtf8 } from "node:buffer";
+import { textOf } from "../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../cluster/wire/codec.ts";
 import { aclXml } from "../access/acl-xml.ts";
 import { effectiveAcl, isPublicBucket } from "../access/authorize.ts";
@@ -13,11 +14,12 @@ import { parseBucketPolicy } from "../access/policy.ts";
 import { malformedPolicy, POLICY_SIZE_MAX } from "../access/policy-json.ts";
 import { publicAccessBlockXml, readPublicAccessBlock } from "../access/public-access-block.ts";
 import { changedAcl, checkPolicyNotBlocked } from "../access/requested-acl.ts";
-import { corsXml, readCors } from "../s3/cors.ts";
+import { CORS_SIZE_MAX, corsXml, readCors } from "../s3/cors.ts";
 import { lifecycleXml, readLifecycle } from "../s3/lifecycle-xml.ts";
 import { S3Error, type S3ErrorCode } from "../s3/s3-error.ts";
 import { BUCKET_TAGS_MAX, readTagging, taggingXml } from "../s3/tagging.ts";
 import { refuseUnsupportedHeaders } from "../s3/unsupported-header.ts";
+import type { XmlElement } from "../s3/xml-reader.ts";
 import type { XmlNode } from "../s3/xml-writer.ts";
 import type { BucketSetting } from "../store/bucket-record.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -37,13 +39,15 @@ import type { Call } from "./call.ts";
 interface Setting<T> {
   readonly name: BucketSetting;
   readonly codec: Codec<T>;
-  read(body: Uint8Array, bucket: Bucket): T;
+  /** Maximum size of the document, if lower than the general limit for XML. */
+  readonly sizeMax?: number;
+  read(body: XmlElement, bucket: Bucket): T;
   write(value: T): XmlNode;
   /** What a bucket without one answers. */
   readonly none: S3ErrorCode;
 }
 
-function operations<T>({ name, codec, read, write, none }: Setting<T>) {
+function operations<T>({ name, codec, sizeMax, read, write, none }: Setting<T>) {
   return {
     async get(call: Call): Promise<Answer> {
       const value = setting(await call.allowedBucket(), name, codec);
@@ -52,7 +56,7 @@ function operations<T>({ name, codec, read, write, none }: Setting<T>) {
     },
     async put(call: Call): Promise<Answer> {
       await call.allowedBucket();
-      const body = await call.document();
+      const body = await call.xml(sizeMax);
       await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket)));
       return DONE;
     },
@@ -78,6 +82,7 @@ async function removeSetting(call: Call, name: BucketSetting): Promise<Answer> {
 export const bucketCors = operations({
   name: "cors",
   codec: storedCors,
+  sizeMax: CORS_SIZE_MAX,
   read: readCors,
   write: corsXml,
   none: "NoSuchCORSConfiguration",

@@ -18,13 +18,16 @@ import { type PublicUrl, publicUrlOf } from "../s3/public-url.ts";
 import type { Route } from "../s3/route.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { encodeUri } from "../s3/uri.ts";
-import { XML_SIZE_MAX } from "../s3/xml-reader.ts";
+import { parseXmlInSlices, XML_SIZE_MAX, type XmlElement } from "../s3/xml-reader.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { retryOnConflict } from "../store/conflict.ts";
 import type { User } from "../users/user.ts";
 import type { KeyHolder } from "../users/user-index.ts";
 import { factsOf } from "./bucket-facts.ts";
 import type { Gateway } from "./gateway.ts";
+
+/** Default size limit of a document that is parsed within one event-loop turn. */
+const SMALL_DOCUMENT_SIZE_MAX = 256 << 10;
 
 export interface CallOptions {
   readonly gateway: Gateway;
@@ -50,6 +53,7 @@ export class Call {
   #bucket: Bucket | undefined;
   /** The last check that `allowedBucket` passed, for `commit` to repeat. */
   #allowed: { readonly bucket: Bucket; readonly asked: Asked } | undefined;
+  #lastTurn: Promise<void> | undefined;
 
   constructor(options: CallOptions) {
     this.options = options;
@@ -175,10 +179,22 @@ export class Call {
   }
 
   /** A small body: XML or JSON. */
-  async document(sizeMax = XML_SIZE_MAX, headers = this.headers): Promise<Uint8Array> {
+  async document(sizeMax = SMALL_DOCUMENT_SIZE_MAX, headers = this.headers): Promise<Uint8Array> {
     const { body, identity } = this.options;
     const { clock } = this.gateway;
     return await readDocument(body, { headers, form: identity.body, sizeMax, clock });
+  }
+
+  /** Reads and parses an XML body that may be large. */
+  async xml(sizeMax = XML_SIZE_MAX, headers = this.headers): Promise<XmlElement> {
+    return await parseXmlInSlices(await this.document(sizeMax, headers), () => this.nextTurn());
+  }
+
+  /** Yields to the event loop. Concurrent callers resume in separate turns. */
+  nextTurn(): Promise<void> {
+    const wait = () => new Promise<void>((resolve) => this.gateway.clock.soon(resolve));
+    this.#lastTurn = this.#lastTurn?.then(wait) ?? wait();
+    return this.#lastTurn;
   }
 
   #question(bucket: Bucket, action: S3Action, { tags, ...asked }: Asked): AccessQuestion {

@@ -36,33 +36,23 @@ export async function deleteObject(call: Call): Promise<Answer> {
 
 export async function deleteObjects(call: Call): Promise<Answer> {
   await call.bucket();
-  const { objects, isQuiet } = readDelete(await call.document());
+  const { objects, isQuiet } = readDelete(await call.xml());
   const deletions: Deletion[] = [];
-  let turn = Promise.resolve();
-  const nextTurn = (): Promise<void> => {
-    turn = turn.then(() => new Promise((resolve) => call.gateway.clock.soon(resolve)));
-    return turn;
-  };
   for (let start = 0; start < objects.length; start += AT_ONCE) {
     const some = objects.slice(start, start + AT_ONCE);
-    const pending = some.map((object) => deletion(call, object, nextTurn));
-    deletions.push(...(await Promise.all(pending)));
+    deletions.push(...(await Promise.all(some.map((object) => deletion(call, object)))));
   }
   return document(deletedXml(deletions, isQuiet));
 }
 
-async function deletion(
-  call: Call,
-  object: ObjectToDelete,
-  nextTurn: () => Promise<void>,
-): Promise<Deletion> {
+async function deletion(call: Call, object: ObjectToDelete): Promise<Deletion> {
   const { key, versionId, condition } = object;
   try {
     checkKey(key);
     const action = versionId === undefined ? "s3:DeleteObject" : "s3:DeleteObjectVersion";
     const removed = await call.commit(async (bucket) => {
       // Evaluating a policy can take milliseconds, so each key gets its own event-loop turn.
-      if (bucket.settings.has("policy")) await nextTurn();
+      if (bucket.settings.has("policy")) await call.nextTurn();
       call.authorize(bucket, action, { key });
       const which = readVersionId(versionId);
       if (which === undefined) throw new S3Error("NoSuchVersion");

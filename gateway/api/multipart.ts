@@ -258,7 +258,7 @@ export async function abortMultipartUpload(call: Call): Promise<Answer> {
 }
 
 export async function completeMultipartUpload(call: Call): Promise<Answer> {
-  const named = readCompletedParts(await call.document(XML_SIZE_MAX, withoutChecksum(call)));
+  const named = readCompletedParts(await call.xml(XML_SIZE_MAX, withoutChecksum(call)));
   const found = await findUpload(call).catch((error: unknown) => {
     if (!(error instanceof S3Error) || error.code !== "NoSuchUpload") throw error;
     return undefined;

@@ -10,11 +10,12 @@ import {
   readXml,
   textIn,
   type XmlElement,
+  type XmlSource,
 } from "./xml-reader.ts";
 import { given, type XmlNode } from "./xml-writer.ts";
 
 /** The limit of Amazon S3. It also bounds the cost of matching a request against the rules. */
-const DOCUMENT_BYTES_MAX = 64 << 10;
+export const CORS_SIZE_MAX = 64 << 10;
 const RULES_MAX = 100;
 const ENTRIES_MAX = 100;
 const ID_LENGTH_MAX = 255;
@@ -32,11 +33,7 @@ const corsRule = record({
 export type CorsRule = TypeOf<typeof corsRule>;
 export const corsRules = list(corsRule, { max: RULES_MAX });
 
-export function readCors(body: string | Uint8Array): readonly CorsRule[] {
-  if (body.length > DOCUMENT_BYTES_MAX) {
-    const message = `The CORS configuration has ${body.length} bytes; the limit is ${DOCUMENT_BYTES_MAX}.`;
-    throw new S3Error("MaxMessageLengthExceeded", message);
-  }
+export function readCors(body: XmlSource): readonly CorsRule[] {
   const root = readXml(body, "CORSConfiguration");
   checkChildren(root, "CORSRule");
   const rules = all(root, "CORSRule");

@@ -1,4 +1,6 @@
 /** DeleteObjects: up to 1,000 at once, each with its own outcome. */
+
+import { KEY_SIZE_MAX } from "./object-key.ts";
 import { S3Error } from "./s3-error.ts";
 import { type DeleteCondition, deleteCondition } from "./write-condition.ts";
 import {
@@ -9,10 +11,13 @@ import {
   optionalText,
   readXml,
   type XmlElement,
+  type XmlSource,
 } from "./xml-reader.ts";
 import { given, type XmlNode } from "./xml-writer.ts";
 
 const OBJECTS_MAX = 1000;
+/** Total length of keys and version IDs. The response repeats them even if they are invalid. */
+const NAMES_LENGTH_MAX = OBJECTS_MAX * (KEY_SIZE_MAX + 64);
 
 export interface ObjectToDelete {
   /** Not checked: a key that cannot be is the failure of this one, not of all. */
@@ -27,7 +32,7 @@ export interface DeleteRequest {
   readonly isQuiet: boolean;
 }
 
-export function readDelete(body: string | Uint8Array): DeleteRequest {
+export function readDelete(body: XmlSource): DeleteRequest {
   const root = readXml(body, "Delete");
   checkChildren(root, "Object", "Quiet");
   const objects = all(root, "Object");
@@ -35,7 +40,13 @@ export function readDelete(body: string | Uint8Array): DeleteRequest {
     throw malformedXml(`It does not have between 1 and ${OBJECTS_MAX} objects.`);
   }
   const isQuiet = optionalText(root, "Quiet")?.trim().toLowerCase() === "true";
-  return { objects: objects.map(readObject), isQuiet };
+  const parsed = objects.map(readObject);
+  const length = parsed.reduce(
+    (sum, { key, versionId = "" }) => sum + key.length + versionId.length,
+    0,
+  );
+  if (length > NAMES_LENGTH_MAX) throw malformedXml("Its keys and version IDs are too long.");
+  return { objects: parsed, isQuiet };
 }
 
 function readObject(element: XmlElement): ObjectToDelete {

@@ -13,13 +13,14 @@ import {
   optionalText,
   readXml,
   type XmlElement,
+  type XmlSource,
 } from "./xml-reader.ts";
 import { given, type XmlNode } from "./xml-writer.ts";
 
 const ID_LENGTH_MAX = 255;
 const DAYS_MAX = 2 ** 31 - 1;
 
-export function readLifecycle(body: string | Uint8Array): readonly LifecycleRule[] {
+export function readLifecycle(body: XmlSource): readonly LifecycleRule[] {
   const root = readXml(body, "LifecycleConfiguration");
   checkChildren(root, "Rule");
   const elements = all(root, "Rule");

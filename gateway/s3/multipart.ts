@@ -17,6 +17,7 @@ import {
   onlyText,
   readXml,
   type XmlElement,
+  type XmlSource,
 } from "./xml-reader.ts";
 import type { XmlNode } from "./xml-writer.ts";
 
@@ -28,9 +29,11 @@ export interface CompletedPart {
 }
 
 /** In ascending order. */
-export function readCompletedParts(body: string | Uint8Array): readonly CompletedPart[] {
+export function readCompletedParts(body: XmlSource): readonly CompletedPart[] {
   const root = readXml(body, "CompleteMultipartUpload");
   checkChildren(root, "Part");
+  // The margin is for clients that list a part twice (see below).
+  if (root.children.length > 2 * PARTS_MAX) throw malformedXml("It lists too many parts.");
   const parts = all(root, "Part").map(readPart);
   if (parts.length === 0) throw malformedXml("It has no Part.");
   const isInOrder = parts.every(({ number }, index) => number >= (parts[index - 1]?.number ?? 0));

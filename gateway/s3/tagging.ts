@@ -2,7 +2,15 @@
 import { list, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
 import { S3Error } from "./s3-error.ts";
 import { formFields } from "./uri.ts";
-import { all, checkChildren, only, onlyText, readXml, type XmlElement } from "./xml-reader.ts";
+import {
+  all,
+  checkChildren,
+  only,
+  onlyText,
+  readXml,
+  type XmlElement,
+  type XmlSource,
+} from "./xml-reader.ts";
 import type { XmlNode } from "./xml-writer.ts";
 
 export const BUCKET_TAGS_MAX = 50;
@@ -15,7 +23,7 @@ export type Tag = TypeOf<typeof tag>;
 export const tagList = list(tag, { max: BUCKET_TAGS_MAX });
 export type Tags = TypeOf<typeof tagList>;
 
-export function readTagging(body: string | Uint8Array, max: number): Tags {
+export function readTagging(body: XmlSource, max: number): Tags {
   const root = readXml(body, "Tagging");
   checkChildren(root, "TagSet");
   const set = only(root, "TagSet");

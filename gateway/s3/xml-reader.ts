@@ -3,6 +3,7 @@
  * own five) or exceeds a bound is MalformedXML. Namespaces are not looked at: clients send the newest, older ones and none.
  */
 import { SaxesParser } from "saxes";
+import { present } from "../../cluster/base/assert.ts";
 import { textOf } from "../../cluster/base/bytes.ts";
 import { S3_ERRORS, S3Error } from "./s3-error.ts";
 
@@ -10,8 +11,9 @@ import { S3_ERRORS, S3Error } from "./s3-error.ts";
 export const XML_SIZE_MAX = 4 * 1024 * 1024;
 const DEPTH_MAX = 16;
 const ELEMENTS_MAX = 100_000;
-/** Maximum attributes in a document, not counting default namespace declarations. */
-const ATTRIBUTES_MAX = 1_000;
+const ATTRIBUTES_PER_ELEMENT_MAX = 16;
+/** Characters parsed per event-loop turn. A whole document can take more than half a second. */
+const SLICE_LENGTH = 32 << 10;
 /** Maximum length of one value. Values are echoed in responses; the longest valid one is a key. */
 const VALUE_LENGTH_MAX = 2_048;
 
@@ -30,20 +32,45 @@ interface OpenElement extends XmlElement {
   text: string;
 }
 
-export function readXml(text: string | Uint8Array, root: string): XmlElement {
+/** A document, or its root element if it has been parsed already. */
+export type XmlSource = string | Uint8Array | XmlElement;
+
+export function readXml(source: XmlSource, root: string): XmlElement {
+  const element =
+    typeof source === "string" || source instanceof Uint8Array ? parseAtOnce(source) : source;
+  if (element.name !== root) throw malformedXml(`Its root is not ${root}.`);
+  return element;
+}
+
+/** Parses a large document without blocking the event loop: `pause` is awaited between slices. */
+export async function parseXmlInSlices(
+  bytes: Uint8Array,
+  pause: () => Promise<void>,
+): Promise<XmlElement> {
+  for (const slices = parseSlices(bytes); ; await pause()) {
+    const { done, value } = slices.next();
+    if (done) return value;
+  }
+}
+
+function parseAtOnce(text: string | Uint8Array): XmlElement {
+  for (const slices = parseSlices(text); ; ) {
+    const { done, value } = slices.next();
+    if (done) return value;
+  }
+}
+
+function* parseSlices(text: string | Uint8Array): Generator<void, XmlElement> {
   if (text.length > XML_SIZE_MAX) throw malformedXml("It is too long.");
-  let element: XmlElement | undefined;
   try {
-    element = parse(typeof text === "string" ? text : textOf(text));
+    return yield* parse(typeof text === "string" ? text : textOf(text));
   } catch (cause) {
     if (cause instanceof S3Error) throw cause;
     throw malformedXml("It is not well formed.", cause);
   }
-  if (element?.name !== root) throw malformedXml(`Its root is not ${root}.`);
-  return element;
 }
 
-function parse(text: string): XmlElement | undefined {
+function* parse(text: string): Generator<void, XmlElement> {
   const parser = new SaxesParser({ position: false });
   const open: OpenElement[] = [];
   let root: OpenElement | undefined;
@@ -56,11 +83,14 @@ function parse(text: string): XmlElement | undefined {
     throw malformedXml("It has a DOCTYPE.");
   });
   let attributeCount = 0;
-  parser.on("attribute", ({ name }) => {
-    if (name !== "xmlns") attributeCount += 1;
-    if (attributeCount > ATTRIBUTES_MAX) throw malformedXml("It has too many attributes.");
+  parser.on("attribute", () => {
+    attributeCount += 1;
+    if (attributeCount > ATTRIBUTES_PER_ELEMENT_MAX) {
+      throw malformedXml("An element has too many attributes.");
+    }
   });
   parser.on("opentag", ({ name, attributes }) => {
+    attributeCount = 0;
     count += 1;
     if (count > ELEMENTS_MAX) throw malformedXml("It has too many elements.");
     if (open.length === DEPTH_MAX) throw malformedXml("It is nested too deep.");
@@ -79,8 +109,12 @@ function parse(text: string): XmlElement | undefined {
   parser.on("closetag", () => {
     open.pop();
   });
-  parser.write(text).close();
-  return root;
+  for (let offset = 0; offset < text.length; offset += SLICE_LENGTH) {
+    if (offset > 0) yield;
+    parser.write(text.slice(offset, offset + SLICE_LENGTH));
+  }
+  parser.close();
+  return present(root, "the root of a well-formed document");
 }
 
 export function malformedXml(reason: string, cause?: unknown): S3Error {

@@ -82,23 +82,23 @@ function addElement([name, content, attributes = {}]: XmlNode, add: Add): void {
   add(`</${name}>`);
 }
 
-const ENTITIES: Readonly<Record<string, string>> = {
-  "&": "&amp;",
-  "<": "&lt;",
-  ">": "&gt;",
-  '"': "&quot;",
-  // A parser would read a bare one as a line feed.
-  "\r": "&#13;",
-};
-
 /**
  * XML 1.0 has no way to say most control characters. AWS and RGW write references to them, and then no conforming parser reads the
  * listing that has one such key. Here a replacement character stands for them; who wants such keys asks for encoding-type=url.
  */
 export function escaped(text: string): string {
-  if (text.search(SPECIAL) < 0) return text;
-  return text.replace(SPECIAL, (character) => ENTITIES[character] ?? "\ufffd");
+  if (!SPECIAL.test(text)) return text;
+  // Constant replacements are several times faster than a callback for each character. A carriage
+  // return is escaped because a parser would read it as a line feed.
+  return text
+    .replace(/&/g, "&amp;")
+    .replace(/</g, "&lt;")
+    .replace(/>/g, "&gt;")
+    .replace(/"/g, "&quot;")
+    .replace(/\r/g, "&#13;")
+    .replace(UNREPRESENTABLE, "\ufffd");
 }
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what it looks for.
-const SPECIAL = /[&<>"\u0000-\u0008\u000b-\u001f\ufffe\uffff]/g;
+const SPECIAL = /[&<>"\u0000-\u0008\u000b-\u001f\ufffe\uffff]/;
+const UNREPRESENTABLE = /[^\t\n\x20-\ufffd]/g;

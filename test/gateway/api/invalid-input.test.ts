@@ -132,3 +132,14 @@ test("rejects a policy that is not UTF-8", async () => {
   const { outcome } = await world.client().put("/bucket?policy", Buffer.of(0xff));
   expect(outcome).toBe("400 MalformedPolicy");
 });
+
+test("a header that is signed repeatedly appears once in the canonical request", async () => {
+  const url = presignedPut("/bucket/new");
+  const rawQuery = url.rawQuery.replace("SignedHeaders=host", "SignedHeaders=host;a;a;a");
+  const { bytes } = await world.send({ ...url, rawQuery, headers: { a: "value" } }, Buffer.of());
+  expect(
+    Buffer.from(bytes)
+      .toString()
+      .match(/a:value/g),
+  ).toHaveLength(1);
+});

@@ -35,3 +35,9 @@ test("a request is taken as it was sent", () => {
     expect(requestOf(message, target)).toMatchObject({ rawPath });
   }
 });
+
+test("a failed accept does not end the process", async () => {
+  await using app = fastify();
+  await listenAt(app, "127.0.0.1:0");
+  expect(() => app.server.emit("error", new Error("accept EMFILE"))).not.toThrow();
+});

@@ -106,3 +106,11 @@ test("what is no JSON is no policy", () => {
     expect.objectContaining({ code: "InvalidPolicyDocument" }),
   );
 });
+
+test.each([[[{ toString: 0 }]], [["content-length-range", 0, { toString: 0 }]]])(
+  "rejects the condition %j",
+  (condition) => {
+    const json = JSON.stringify({ expiration: "2100-01-01T00:00:00Z", conditions: [condition] });
+    expect(() => checkPolicy(btoa(json), new Map(), 0)).toThrow("Invalid Policy");
+  },
+);

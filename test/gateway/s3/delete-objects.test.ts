@@ -57,3 +57,8 @@ test("each outcome is answered, and only failures if nothing else is wanted", ()
   );
   expectXml(deletedXml(deletions, true), `<DeleteResult xmlns>${failure}</DeleteResult>`);
 });
+
+test("limits the total length of keys", () => {
+  const objects = `<Object><Key>${"k".repeat(2_000)}</Key></Object>`.repeat(600);
+  expect(() => readDelete(`<Delete>${objects}</Delete>`)).toThrow("too long");
+});

@@ -3,6 +3,7 @@ import {
   checkChildren,
   onlyText,
   optional,
+  parseXmlInSlices,
   readXml,
   XML_SIZE_MAX,
 } from "../../../gateway/s3/xml-reader.ts";
@@ -42,4 +43,13 @@ test("an element that is not known, came twice or holds others is refused where 
   expect(() => optional(tag, "Key")).toThrow(malformed);
   expect(() => onlyText(tag, "Value")).toThrow(malformed);
   expect(() => onlyText(tag, "Other")).toThrow(malformed);
+});
+
+test("pauses between slices, which may split entities, line ends and surrogate pairs", async () => {
+  // The unit has an odd length, so a slice boundary falls on each of its positions.
+  const document = Buffer.from(`<Tag>${"&amp;\r\n\u{1f600}".repeat(40_000)}</Tag>`);
+  let pauses = 0;
+  const { text } = await parseXmlInSlices(document, async () => void pauses++);
+  expect(text).toBe("&\n\u{1f600}".repeat(40_000));
+  expect(pauses).toBe(10);
 });
