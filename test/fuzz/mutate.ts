@@ -84,6 +84,7 @@ export function mutateXml(prng: Prng, xml: string): string {
       prng,
       () => "",
       () => `<${name}/>`,
+      () => element + randomPick(prng, ["\r\r\r\r", "&#9;", "<a/>"]).repeat(20 * count),
       () => element.repeat(Math.min(count, 4_000_000 / element.length)),
       () => "<a>".repeat(count) + element + "</a>".repeat(count),
       () => element.replace(">", `${attributes()}>`),

@@ -1,6 +1,7 @@
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
+import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
@@ -14,6 +15,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...CONTROLLER_MUTANTS,
+  ...INPUT_MUTANTS,
   ...JOURNAL_MUTANTS,
   ...PAXOS_MUTANTS,
   ...PEERING_MUTANTS,

@@ -1,0 +1,42 @@
+import type { Mutant } from "../mutant.ts";
+
+export const INPUT_MUTANTS: readonly Mutant[] = [
+  {
+    name: "input/commits-truncated-form",
+    invariant: "A form whose file is cut off stores nothing.",
+    file: "gateway/body/form.ts",
+    find: "file.destroy(malformed(cause))",
+    replace: "malformed(cause)",
+    killedBy: { test: "test/gateway/body/form.test.ts", title: "a truncated file fails" },
+  },
+  {
+    name: "input/presigned-copy-runs-as-put",
+    invariant: "A copy request never overwrites its target with the request body.",
+    file: "gateway/s3/route.ts",
+    find: "=== COPY_SOURCE) return true;",
+    replace: "=== COPY_SOURCE) return false;",
+    killedBy: {
+      test: "test/gateway/api/invalid-input.test.ts",
+      title: "copies instead of emptying its target",
+    },
+  },
+  {
+    name: "input/ignores-foreign-subresource",
+    invariant: "A request for a subresource never deletes or overwrites the resource itself.",
+    file: "gateway/s3/route.ts",
+    find: "table[subresource]?.[method]",
+    replace: '(table[subresource] ?? table[""])?.[method]',
+    killedBy: {
+      test: "test/gateway/api/invalid-input.test.ts",
+      title: "rejects a bucket subresource on an object",
+    },
+  },
+  {
+    name: "input/class-method-masks-store-error",
+    invariant: "A store error inside a class method is handled as a store error.",
+    file: "osd/operation/plan.ts",
+    find: " || draft.rows.hasStoreFailed",
+    replace: "",
+    killedBy: { test: "test/osd/operation/plan.test.ts", title: "does not mask a store error" },
+  },
+];
