@@ -23,7 +23,7 @@ export interface ClockSkew {
 }
 
 /** 2025-01-01, the day on which every simulation begins. */
-const WALL_START_MS = 1_735_689_600_000;
+export const WALL_START_MS = 1_735_689_600_000;
 /** What waits for a stopped process: its peers' queues are bounded, so far fewer get here. */
 const HELD_MAX = 1_000_000;
 

@@ -5,6 +5,7 @@
  * that is needed to understand it and the command that replays it. Exit codes: 0 passed, 1
  * correctness, 2 usage, 3 crash, 4 liveness.
  */
+
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../support/run-options.ts";
 import { cluster } from "./cluster/cluster.ts";
@@ -13,6 +14,7 @@ import { ensemble } from "./consensus/ensemble.ts";
 import { controllers } from "./controller/controllers.ts";
 import { PLANTS } from "./demo/plant.ts";
 import { replicatedCounter } from "./demo/replicated-counter.ts";
+import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { type Outcome, runSimulation, type Scenario, type SimulationResult } from "./simulation.ts";
@@ -31,6 +33,7 @@ const SCENARIOS: readonly Scenario[] = [
   grayFailure(),
   gateway(),
   gatewayInMemory(),
+  gatewayAccess(),
 ];
 
 const EXIT_CODES: Readonly<Record<Outcome, number>> = {
