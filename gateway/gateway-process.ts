@@ -1,4 +1,5 @@
 /** Shell: everything that a gateway's process is made of. It keeps nothing itself, so any number of them can run and stop. */
+
 import { randomBytes, randomInt } from "node:crypto";
 import { assert } from "../cluster/base/assert.ts";
 import { toHex } from "../cluster/base/bytes.ts";
@@ -25,6 +26,7 @@ import type { Gateway } from "./api/gateway.ts";
 import { S3Server } from "./api/server.ts";
 import { Authenticator } from "./auth/authenticator.ts";
 import { addGatewayMetrics } from "./gateway-metrics.ts";
+import { clockCheck } from "./jobs/clock-check.ts";
 import { Janitor, type Job } from "./jobs/janitor.ts";
 import { runLifecycle } from "./jobs/lifecycle-run.ts";
 import type { PublicUrl } from "./s3/public-url.ts";
@@ -131,7 +133,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     observe: addGatewayMetrics(metrics),
   };
   const health = () => askController({ place, tree }, askHealth);
-  const jobs = jobsOf(gateway, client, pools.index, health);
+  const jobs = [...jobsOf(gateway, client, pools.index, health), clockCheck(tree, realClock, host)];
   const janitor = new Janitor({ tree, clock: realClock, log, name, fail, jobs });
   shutdown.register({ name: "janitor", phase: "stop accepting", close: () => janitor.stop() });
   const server = new S3Server({ gateway, listen: options.listen });

@@ -4,7 +4,7 @@ import { versioned } from "../wire/versioned.ts";
 import { HEALTH_DETAILS_MAX } from "./query.ts";
 
 /** Health codes that a job can raise. Codes are encoded by position, so only append. */
-export const JOB_HEALTH_CODES = ["GC_FAILED", "LIFECYCLE_FAILED"] as const;
+export const JOB_HEALTH_CODES = ["GC_FAILED", "LIFECYCLE_FAILED", "GATEWAY_CLOCK_SKEW"] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 
 const MAX_ALERTS = 64;

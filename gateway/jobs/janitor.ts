@@ -19,6 +19,8 @@ const FIRST_RETRY_MS = 5_000;
 export interface Job {
   readonly name: string;
   readonly everyMs: number;
+  /** By default, a job runs only on the elected gateway. */
+  readonly runsOnEveryGateway?: boolean;
   /** The health code to raise if `run` throws. */
   readonly failureCode: JobHealthCode;
   /** An alert stays in `kelp health` until a run ends without raising it. */
@@ -41,6 +43,7 @@ export class Janitor {
   readonly #report: Registration;
   /** Alerts from the last run of each job in the current term. */
   readonly #alerts = new Map<Job, readonly JobAlert[]>();
+  readonly #lifetime = new AbortController();
   #term: AbortController | undefined;
   #running: Promise<unknown> = Promise.resolve();
 
@@ -64,10 +67,13 @@ export class Janitor {
         else this.#endTerm();
       },
     });
+    const local = options.jobs.filter((job) => job.runsOnEveryGateway);
+    this.#start(local, this.#lifetime.signal);
   }
 
   /** A job that waits for OSDs that are gone can take long, and the next gateway may as well begin beside it. */
   async stop(): Promise<void> {
+    this.#lifetime.abort();
     this.#term?.abort();
     await new Promise<void>((resolve, reject) => {
       const timer = this.#options.clock.after(FINISH_MS_MAX, resolve);
@@ -78,7 +84,7 @@ export class Janitor {
 
   #endTerm(): void {
     this.#term?.abort();
-    this.#alerts.clear();
+    for (const job of this.#alerts.keys()) if (!job.runsOnEveryGateway) this.#alerts.delete(job);
     this.#report.update(this.#encodeReport());
   }
 
@@ -89,8 +95,13 @@ export class Janitor {
   #begin(): void {
     const term = new AbortController();
     this.#term = term;
-    const { jobs, fail } = this.#options;
-    const all = Promise.all(jobs.map((job) => this.#repeat(job, term.signal))).catch(fail);
+    const elected = this.#options.jobs.filter((job) => !job.runsOnEveryGateway);
+    this.#start(elected, term.signal);
+  }
+
+  #start(jobs: readonly Job[], signal: AbortSignal): void {
+    const { fail } = this.#options;
+    const all = Promise.all(jobs.map((job) => this.#repeat(job, signal))).catch(fail);
     this.#running = Promise.all([this.#running, all]);
   }
 

@@ -19,7 +19,7 @@ import { decode } from "../../cluster/wire/codec.ts";
 import { lifecycleOf, storedTags } from "../api/bucket-facts.ts";
 import type { Gateway } from "../api/gateway.ts";
 import type { LifecycleRule } from "../s3/lifecycle.ts";
-import { isUploadExpired, type LifecycleClock, lifecycleAction } from "../s3/lifecycle-action.ts";
+import { isUploadExpired, isVersionExpired, type LifecycleClock } from "../s3/lifecycle-action.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { allBuckets, type BucketListing } from "../store/all-buckets.ts";
 import type { BucketName } from "../store/bucket-record.ts";
@@ -148,7 +148,7 @@ class LifecycleRun {
       tags: tags === undefined ? [] : decode(storedTags, tags),
       ...(!isCurrent && successor && { noncurrent: { sinceMs: successor.modifiedMs, newerCount } }),
     };
-    const isDue = await this.#isDue((clock) => lifecycleAction(rules, facts, clock) !== undefined);
+    const isDue = await this.#isDue((clock) => isVersionExpired(rules, facts, clock));
     if (!isDue) return false;
     const input = { sequence, role, tags, owner: bucket.owner };
     await this.#options.gateway.buckets.mutate(bucket, indexClass.expireVersion, key, input);

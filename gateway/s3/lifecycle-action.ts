@@ -30,37 +30,28 @@ export interface LifecycleVersion extends LifecycleObject {
   readonly isOnly: boolean;
 }
 
-/**
- * "delete" is what a client does without naming a version: where versions are kept a delete marker takes its place. "remove" is
- * that version for good.
- */
-export type LifecycleAction = "delete" | "remove";
-
-export function lifecycleAction(
+export function isVersionExpired(
   rules: readonly LifecycleRule[],
   version: LifecycleVersion,
   clock: LifecycleClock,
-): LifecycleAction | undefined {
+): boolean {
   const fitting = rules.filter((rule) => rule.isEnabled && fits(rule.filter, version));
   const { noncurrent, isDeleteMarker, isOnly, modifiedMs } = version;
   if (noncurrent !== undefined) {
-    const isDue = fitting.some(
+    return fitting.some(
       ({ noncurrentDays, noncurrentKept = 0 }) =>
         noncurrent.newerCount >= noncurrentKept &&
         isOver(noncurrent.sinceMs, noncurrentDays, clock),
     );
-    return isDue ? "remove" : undefined;
   }
   // A marker that hides something stays: what it hides would come back.
-  if (isDeleteMarker && !isOnly) return undefined;
-  const isDue = fitting.some(
+  if (isDeleteMarker && !isOnly) return false;
+  return fitting.some(
     ({ expirationDays, expirationMs = Infinity, removesDeleteMarkers }) =>
       (isDeleteMarker && removesDeleteMarkers) ||
       expirationMs <= clock.nowMs ||
       isOver(modifiedMs, expirationDays, clock),
   );
-  if (!isDue) return undefined;
-  return isDeleteMarker ? "remove" : "delete";
 }
 
 export interface LifecycleUpload {

@@ -218,6 +218,12 @@ export const HEALTH_CODES = {
       "Garbage collection failed on some bucket index shards, so their deleted data stays on disk. Other shards are still collected.",
     command: "kelp health --detail",
   },
+  GATEWAY_CLOCK_SKEW: {
+    severity: WARN,
+    explanation:
+      "A gateway's clock is off by more than a minute. That gateway cannot apply lifecycle rules.",
+    command: "kelp health --detail",
+  },
   LIFECYCLE_FAILED: {
     severity: WARN,
     explanation:

@@ -67,6 +67,7 @@ function* historyChecks({ epochsKept, floor, pgs }: HealthInput): Generator<Heal
 
 const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   GC_FAILED: "the last garbage collection pass had errors",
+  GATEWAY_CLOCK_SKEW: "clock skew detected on gateways",
   LIFECYCLE_FAILED: "the last lifecycle pass had errors",
 };
 

@@ -176,7 +176,7 @@ export class KelpCluster {
   /** What OSDs say when all is well: every PG is clean and has an object of a MiB. */
   async report(): Promise<void> {
     const { map } = this;
-    const stat = osdStat({ totalBytes: 10 * GIB, usedBytes: GIB });
+    const stat = osdStat({ totalBytes: 10 * GIB, usedBytes: GIB, wallMs: Date.now() });
     const pgs = new Map(
       fullReports(map, () => ({ objects: 1, bytes: 2 ** 20, lastClean: map.epoch })).map((one) => [
         one.osd,

@@ -1,3 +1,4 @@
+import { ACCESS_MUTANTS } from "./catalog/access.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
@@ -12,6 +13,7 @@ import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
 export const MUTANTS: readonly Mutant[] = [
+  ...ACCESS_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...CONTROLLER_MUTANTS,

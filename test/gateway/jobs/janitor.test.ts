@@ -9,14 +9,16 @@ async function start() {
   const world = new ClientWorld();
   await world.start(...ADDRESSES);
   const failures: unknown[] = [];
-  const janitor = (name: string, run: Job["run"]) =>
+  const janitor = (name: string, run: Job["run"], runsOnEveryGateway = false) =>
     new Janitor({
       tree: world.client(),
       clock: world.clock,
       log: SILENT_LOG,
       name,
       fail: (error) => failures.push(error),
-      jobs: [{ name: "the job", everyMs: 1_000, failureCode: "GC_FAILED", run }],
+      jobs: [
+        { name: "the job", everyMs: 1_000, failureCode: "GC_FAILED", run, runsOnEveryGateway },
+      ],
     });
   return { world, janitor, failures };
 }
@@ -80,4 +82,16 @@ test("a job that nothing can end keeps nobody from stopping", async () => {
   await world.pass(1_000);
   expect(isBegun).toBe(true);
   await world.until(running.stop());
+});
+
+test("a job can run on every gateway, until that gateway stops", async () => {
+  const { world, janitor } = await start();
+  const ran = new Set<string>();
+  const janitors = ["a", "b"].map((name) => janitor(name, async () => void ran.add(name), true));
+  await world.pass(2_500);
+  expect([...ran]).toEqual(["a", "b"]);
+  await world.until(Promise.all(janitors.map((each) => each.stop())));
+  ran.clear();
+  await world.pass(2_500);
+  expect([...ran]).toEqual([]);
 });

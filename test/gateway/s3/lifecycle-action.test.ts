@@ -3,8 +3,8 @@ import type { LifecycleRule } from "../../../gateway/s3/lifecycle.ts";
 import {
   expirationHeader,
   isUploadExpired,
+  isVersionExpired,
   type LifecycleVersion,
-  lifecycleAction,
 } from "../../../gateway/s3/lifecycle-action.ts";
 import { DAY_MS } from "../../../gateway/s3/timestamp.ts";
 
@@ -37,28 +37,28 @@ const noncurrent = (newerCount: number) => ({
 });
 
 /** After so many short days. */
-function actionAfter(
+function isExpiredAfter(
   days: number,
   given: Partial<LifecycleRule>,
   version: LifecycleVersion = CURRENT,
 ) {
   const clock = { nowMs: BEGIN + days * SHORT_DAY, dayMs: SHORT_DAY };
-  return lifecycleAction([rule(given)], version, clock);
+  return isVersionExpired([rule(given)], version, clock);
 }
 
 describe("the current version", () => {
   test("is deleted when its days are over, or its date is there", () => {
-    expect(actionAfter(4.9, { expirationDays: 5 })).toBeUndefined();
-    expect(actionAfter(5, { expirationDays: 5 })).toBe("delete");
-    expect(actionAfter(0, { expirationMs: BEGIN + 1 })).toBeUndefined();
-    expect(actionAfter(0, { expirationMs: BEGIN })).toBe("delete");
+    expect(isExpiredAfter(4.9, { expirationDays: 5 })).toBe(false);
+    expect(isExpiredAfter(5, { expirationDays: 5 })).toBe(true);
+    expect(isExpiredAfter(0, { expirationMs: BEGIN + 1 })).toBe(false);
+    expect(isExpiredAfter(0, { expirationMs: BEGIN })).toBe(true);
   });
 
   test("stays if the rule is disabled or about others", () => {
-    expect(actionAfter(9, { expirationDays: 1, isEnabled: false })).toBeUndefined();
-    expect(
-      actionAfter(9, { noncurrentDays: 1, abortDays: 1, removesDeleteMarkers: true }),
-    ).toBeUndefined();
+    expect(isExpiredAfter(9, { expirationDays: 1, isEnabled: false })).toBe(false);
+    expect(isExpiredAfter(9, { noncurrentDays: 1, abortDays: 1, removesDeleteMarkers: true })).toBe(
+      false,
+    );
   });
 
   test.each([
@@ -80,45 +80,45 @@ describe("the current version", () => {
     [{ sizeGreaterThan: 1000 }, false],
     [{ sizeLessThan: 1000 }, false],
   ])("fits the filter %j: %s", (filter, fits) => {
-    const action = actionAfter(1, { expirationDays: 1, filter: { tags: [], ...filter } });
-    expect(action).toBe(fits ? "delete" : undefined);
+    const isExpired = isExpiredAfter(1, { expirationDays: 1, filter: { tags: [], ...filter } });
+    expect(isExpired).toBe(fits);
   });
 
   test("goes at midnight, with real days", () => {
     const at = (time: string) =>
-      lifecycleAction([rule({ expirationDays: 3 })], CURRENT, {
+      isVersionExpired([rule({ expirationDays: 3 })], CURRENT, {
         nowMs: Date.parse(time),
         dayMs: DAY_MS,
       });
-    expect(at("2026-12-26T23:59:59Z")).toBeUndefined();
-    expect(at("2026-12-27T00:00:00Z")).toBe("delete");
+    expect(at("2026-12-26T23:59:59Z")).toBe(false);
+    expect(at("2026-12-27T00:00:00Z")).toBe(true);
   });
 });
 
 describe("a delete marker", () => {
   test("is removed once it hides nothing: at once, or when its days are over", () => {
     const hiding = { ...MARKER, isOnly: false };
-    expect(actionAfter(0, { removesDeleteMarkers: true }, MARKER)).toBe("remove");
-    expect(actionAfter(0, { removesDeleteMarkers: true }, hiding)).toBeUndefined();
-    expect(actionAfter(4, { expirationDays: 5 }, MARKER)).toBeUndefined();
-    expect(actionAfter(5, { expirationDays: 5 }, MARKER)).toBe("remove");
-    expect(actionAfter(5, { expirationDays: 5 }, hiding)).toBeUndefined();
+    expect(isExpiredAfter(0, { removesDeleteMarkers: true }, MARKER)).toBe(true);
+    expect(isExpiredAfter(0, { removesDeleteMarkers: true }, hiding)).toBe(false);
+    expect(isExpiredAfter(4, { expirationDays: 5 }, MARKER)).toBe(false);
+    expect(isExpiredAfter(5, { expirationDays: 5 }, MARKER)).toBe(true);
+    expect(isExpiredAfter(5, { expirationDays: 5 }, hiding)).toBe(false);
   });
 
   test("has neither tags nor a size that a rule could mean", () => {
     const filters = [{ tags: CURRENT.tags }, { tags: [], sizeLessThan: 9 }];
     for (const filter of filters) {
-      expect(actionAfter(5, { expirationDays: 1, filter }, MARKER)).toBeUndefined();
+      expect(isExpiredAfter(5, { expirationDays: 1, filter }, MARKER)).toBe(false);
     }
   });
 });
 
 test("noncurrent versions are removed so long after they were replaced, but for the newest", () => {
   const given = { noncurrentDays: 1, noncurrentKept: 5 };
-  expect(actionAfter(0.9, given, noncurrent(5))).toBeUndefined();
-  expect(actionAfter(1, given, noncurrent(5))).toBe("remove");
-  expect(actionAfter(9, given, noncurrent(4))).toBeUndefined();
-  expect(actionAfter(9, { expirationDays: 1 }, noncurrent(5))).toBeUndefined();
+  expect(isExpiredAfter(0.9, given, noncurrent(5))).toBe(false);
+  expect(isExpiredAfter(1, given, noncurrent(5))).toBe(true);
+  expect(isExpiredAfter(9, given, noncurrent(4))).toBe(false);
+  expect(isExpiredAfter(9, { expirationDays: 1 }, noncurrent(5))).toBe(false);
 });
 
 test("uploads that were never completed end", () => {

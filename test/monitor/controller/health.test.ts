@@ -65,6 +65,7 @@ const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
   OBJECT_UNFOUND: { pgStat: () => ({ objects: 2, unfound: 1 }) },
   OBJECT_MISPLACED: { pgStat: () => ({ objects: 2, misplaced: 1 }) },
   GC_FAILED: { jobAlerts: [{ code: "GC_FAILED", count: 1, details: ["timeout"] }] },
+  GATEWAY_CLOCK_SKEW: { jobAlerts: [{ code: "GATEWAY_CLOCK_SKEW", count: 1, details: ["h1"] }] },
   LIFECYCLE_FAILED: { jobAlerts: [{ code: "LIFECYCLE_FAILED", count: 1, details: ["timeout"] }] },
   EPOCH_HISTORY_LONG: { epochsKept: 10_001 },
 };

@@ -60,13 +60,15 @@ export function randomRequest(prng: Prng, bucket: BucketModel): AccessRequest {
     put,
     put,
     put,
-    { action: "delete" },
-    deleteVersion,
-    deleteVersion,
-    deleteVersion,
-    { action: "setAcl", id, isPublic },
-    { action: "setTag", id, isTagged },
     { action: "configure", settings: randomSettings(prng, bucket.spec.owner) },
+    ...(target === undefined
+      ? []
+      : ([
+          { action: "delete" },
+          { action: "setAcl", id, isPublic },
+          { action: "setTag", id, isTagged },
+        ] as const)),
+    ...(versions.length > 1 ? [deleteVersion, deleteVersion, deleteVersion] : []),
   ]);
   // Favor a user who is allowed, so that most requests get as far as the commit.
   const favored = mutation.action.startsWith("set") ? owner : bucket.spec.owner;

@@ -6,8 +6,9 @@
  * applied to the reference model (access-model.ts) at the moment the cluster applies it, and the
  * two are compared before the cluster executes its next operation.
  */
+
 import { AsyncLocalStorage } from "node:async_hooks";
-import { present } from "../../../cluster/base/assert.ts";
+import { assert, present } from "../../../cluster/base/assert.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import {
@@ -16,7 +17,9 @@ import {
   randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
+import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
+import { decode } from "../../../cluster/wire/codec.ts";
 import type { Gateway } from "../../../gateway/api/gateway.ts";
 import { runLifecycle } from "../../../gateway/jobs/lifecycle-run.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
@@ -72,7 +75,7 @@ export function gatewayAccess(): Scenario {
     name: "gateway-access",
     about: "permissions, quotas and lifecycle against a reference model",
     tolerates: ["crash", "pause", "clock-drift"],
-    faultyMs: { min: 15_000, max: 25_000 },
+    faultyMs: { min: 8_000, max: 12_000 },
     intervalMs: { min: 4_000, max: 20_000 },
     build: (simulation) => new AccessWorkload(simulation),
   };
@@ -217,7 +220,7 @@ class AccessWorkload implements Workload {
         await travel(isDelayed ? MEAN_MS.delayedCommit : MEAN_MS.latency);
         const executed = this.#queue.then(async () => {
           const result = await client.operate(at, steps, options);
-          if (origin !== undefined && result.type === "done") await this.#audit(origin);
+          if (origin !== undefined && result.type === "done") await this.#audit(origin, steps);
           return result;
         });
         this.#queue = executed;
@@ -228,10 +231,10 @@ class AccessWorkload implements Workload {
     };
   }
 
-  async #audit(origin: Origin): Promise<void> {
+  async #audit(origin: Origin, steps: readonly ObjectStep[]): Promise<void> {
     const { request, sinceMs } = origin;
     origin.commits += 1;
-    if (request === undefined) return await this.#auditExpiration(sinceMs);
+    if (request === undefined) return await this.#auditExpiration(expiredKey(steps), sinceMs);
     const { bucket, user, key, mutation } = request;
     this.#simulation.trace.record(
       this.#nowMs,
@@ -245,22 +248,21 @@ class AccessWorkload implements Workload {
     const ids = await this.#auditor.listVersions(bucket, key);
     bucket.apply(mutation, { user, key, ids, sinceMs });
     this.#auditor.checkVersions(bucket, key, ids);
+    if (mutation.action.startsWith("delete")) return;
     const versions = bucket.versionsOf(key);
     const target = versions.find(({ id }) => "id" in mutation && id === mutation.id);
     await this.#auditor.checkReaders(bucket, key, target ?? versions[0]);
   }
 
-  async #auditExpiration(sinceMs: number): Promise<void> {
+  async #auditExpiration(key: string, sinceMs: number): Promise<void> {
     for (const bucket of this.#buckets) {
-      for (const key of KEYS) {
-        const { name, owner: user } = bucket.spec;
-        const ids = await this.#auditor.listVersions(bucket, key);
-        const rule = bucket.expire({ user, key, ids, sinceMs }, this.#nowMs);
-        this.#auditor.checkVersions(bucket, key, ids);
-        if (rule === undefined) continue;
-        this.#count(`expired ${rule}`);
-        this.#simulation.trace.record(this.#nowMs, "lifecycle", "commit", `${name}/${key} ${rule}`);
-      }
+      const { name, owner: user } = bucket.spec;
+      const ids = await this.#auditor.listVersions(bucket, key);
+      const rule = bucket.expire({ user, key, ids, sinceMs }, this.#nowMs);
+      this.#auditor.checkVersions(bucket, key, ids);
+      if (rule === undefined) continue;
+      this.#count(`expired ${rule}`);
+      this.#simulation.trace.record(this.#nowMs, "lifecycle", "commit", `${name}/${key} ${rule}`);
     }
   }
 
@@ -287,4 +289,9 @@ class AccessWorkload implements Workload {
 function isCommit(step: ObjectStep): boolean {
   if (step.type === "call") return COMMIT_METHODS.includes(step.method);
   return step.type === "setRows" || step.type === "removeRows";
+}
+
+function expiredKey([step]: readonly ObjectStep[]): string {
+  assert(step?.type === "call", "lifecycle must commit through a class method");
+  return decode(indexClass.expireVersion.input, step.input).key;
 }

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { runSimulation, type Scenario } from "../simulation.ts";
+import { gatewayAccess } from "./access.ts";
 import { gateway, gatewayInMemory } from "./gateway.ts";
 
 const { KELP_LONG } = process.env;
@@ -55,4 +56,14 @@ test.each([
 
 test(`gateways pass a random seed: ${RANDOM_SEED}`, { timeout: TIMEOUT_MS }, async () => {
   await pass(gatewayInMemory(), [RANDOM_SEED]);
+});
+
+test("permissions, quotas and lifecycle match the reference model", {
+  timeout: TIMEOUT_MS,
+}, async () => {
+  const counts = await pass(gatewayAccess(), upTo(3 * MORE));
+  const commits = ["put", "setAcl", "configure", "expired current", "expired noncurrent"];
+  for (const outcome of [...commits, "AccessDenied", "InvalidAccessKeyId", "QuotaExceeded"]) {
+    expect(counts.get(outcome), outcome).toBeGreaterThan(MORE);
+  }
 });

@@ -1,0 +1,71 @@
+import type { Mutant } from "../mutant.ts";
+
+const scenario = "gateway-access";
+
+export const ACCESS_MUTANTS: readonly Mutant[] = [
+  {
+    name: "access/amend-replacement",
+    invariant: "An ACL or tag change commits only against the version it was authorized for.",
+    file: "osd/class/bucket-index/objects.ts",
+    find: 'const version = await versions.find({ type: "sequence", sequence });',
+    replace: `const version = (await versions.find({ type: "null" })) ?? (await versions.find({ type: "sequence", sequence }));
+      expected = (version && (await versions.details(version))?.details) ?? expected;`,
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "access/no-reauthorization",
+    invariant: "A write is authorized against the bucket settings in effect when it commits.",
+    file: "gateway/api/call.ts",
+    find: "this.authorize(bucket, this.action, allowed.asked);",
+    replace: "this.authorize(allowed.bucket, this.action, allowed.asked);",
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "access/suspended-user-commits",
+    invariant: "A request that is held open does not outlive its access key.",
+    file: "gateway/api/call.ts",
+    find: "this.checkAccessKey();",
+    replace: "",
+    killedBy: { scenario, seed: 3 },
+  },
+  {
+    name: "access/quota-not-reserved",
+    invariant: "Writes in flight count against the quota.",
+    file: "gateway/store/quotas.ts",
+    find: "add(add(baseline, account.written), reserved)",
+    replace: "add(add(baseline, account.written), { objects, bytes })",
+    killedBy: { scenario, seed: 9 },
+  },
+  {
+    name: "lifecycle/expires-restored-version",
+    invariant: "A noncurrent version expires only if it is still noncurrent.",
+    file: "osd/class/bucket-index/expiration.ts",
+    find: "if (successor === undefined) return false;",
+    replace: "if (successor === undefined) return true;",
+    killedBy: { scenario, seed: 3 },
+  },
+  {
+    name: "lifecycle/old-rules",
+    invariant: "A rule deletes nothing after its removal was acknowledged.",
+    file: "gateway/store/buckets.ts",
+    find: '["cors", "tags"]',
+    replace: '["cors", "tags", "lifecycle"]',
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "lifecycle/trusts-osd-clock",
+    invariant: "One slow clock does not make a new object expire.",
+    file: "osd/class/bucket-index/shard.ts",
+    find: "Math.max(this.wallMs, gatewayMs)",
+    replace: "this.wallMs || gatewayMs",
+    killedBy: { test: "test/gateway/jobs/lifecycle-run.test.ts", title: "a slow OSD clock" },
+  },
+  {
+    name: "access/marker-outside-prefix",
+    invariant: "A listing returns only keys with the requested prefix.",
+    file: "osd/class/bucket-index/listings.ts",
+    find: "return key.startsWith(prefix) && ",
+    replace: "return ",
+    killedBy: { test: "test/gateway/api/list-objects.test.ts", title: "does not reveal a key" },
+  },
+];
