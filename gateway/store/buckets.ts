@@ -137,13 +137,17 @@ export class Buckets {
 
   async create({ tenant, name, owner, settings, bucketsMax }: NewBucket): Promise<void> {
     const { client, clock, pool, newId } = this.#options;
-    let count = 1;
-    for await (const other of this.#owned.rows(owner)) count += other.name === name ? 0 : 1;
-    if (count > bucketsMax) throw new S3Error("TooManyBuckets");
     const id = newId();
     const createdMs = Math.floor(clock.wallMs());
     const about = { id, owner, createdMs, versioning: "off", generation: 0 } as const;
     await this.#owned.doubt(owner, name, about);
+    // Counted after the row is written, so that concurrent requests see each other.
+    let count = 1;
+    for await (const other of this.#owned.rows(owner)) count += other.name === name ? 0 : 1;
+    if (count > bucketsMax) {
+      await this.#settleOwned(owner, { tenant, name, id });
+      throw new S3Error("TooManyBuckets");
+    }
     const header = { ...NEW_SHARD, bucket: id };
     await callIndex(client, { pool, object: firstShard(id) }, indexClass.create, { header });
     const rows = [...settings].map(([setting, value]) => ({ key: utf8(setting), value }));

@@ -257,6 +257,16 @@ describe("quota", () => {
     expect((await alice.put("/bucket/key", "123456789")).outcome).toBe("200");
   });
 
+  test("limits the buckets that concurrent requests create", async () => {
+    const world = await startBucket();
+    world.changeUser("bob", { bucketsMax: 1 });
+    const bob = world.caller("bob");
+    await Promise.all([bob.put("/one"), bob.put("/two")]);
+    // Both may have been refused, but neither may keep the slot.
+    await bob.put("/three");
+    expect((await bob.get("/")).all("Name")).toHaveLength(1);
+  });
+
   test("limits the objects that multipart uploads complete", async () => {
     const world = await startBucket();
     limitUsers(world, { objectsMax: 1 });
