@@ -37,6 +37,8 @@ const PAGE_ROWS_MAX = 1_024;
 const ROW_OVERHEAD = 9;
 /** What a delete takes in the store's batch besides the key, at most. */
 const DELETE_OVERHEAD = 64;
+/** Enough for the 10,000 part rows of a multipart upload with the longest escaped key. */
+const MAX_REMOVED_KEY_BYTES = 24 << 20;
 
 type ChangedRow = ObjectChange["rows"][number];
 const NO_ROW: Pick<ChangedRow, "value"> = { value: undefined };
@@ -153,7 +155,7 @@ export class RowsDraft {
         const range = { from: at, until, limit: PAGE_ROWS };
         const page = await this.#store.getRange(this.#object, range);
         for (const { key } of page) size += key.byteLength + DELETE_OVERHEAD;
-        limit("the operation removes rows of", size, OPERATION_BYTES_MAX);
+        limit("the operation removes rows of", size, MAX_REMOVED_KEY_BYTES);
         const last = page.length < PAGE_ROWS ? undefined : page.at(-1);
         at = last && successorOf(last.key);
       }
@@ -199,9 +201,12 @@ export class RowsDraft {
         this.#hasStoreFailed = true;
         throw error;
       }
+      const fetchedCount = stored.length;
+      stored = truncateToAnswer(stored);
       for (const { value } of stored) this.#countRead(value);
       const last = stored.at(-1);
-      if (last !== undefined && stored.length >= rowsMax) end = successorOf(last.key);
+      const hasMore = fetchedCount >= rowsMax || stored.length < fetchedCount;
+      if (last !== undefined && hasMore) end = successorOf(last.key);
     }
     if (compareEnds(end, until) >= 0) end = undefined;
     return { rows: this.#merged(stored, { from, until: end ?? until }), end };
@@ -232,6 +237,16 @@ export class RowsDraft {
 
 export function rowSize({ key, value }: OmapRow): number {
   return key.byteLength + value.byteLength + ROW_OVERHEAD;
+}
+
+/** Drops the rows after the one that fills an answer, so that they do not count as read. */
+function truncateToAnswer(rows: readonly OmapRow[]): readonly OmapRow[] {
+  let size = 0;
+  const last = rows.findIndex((row) => {
+    size += rowSize(row);
+    return size > RANGE_SIZE_MAX;
+  });
+  return last < 0 ? rows : rows.slice(0, last + 1);
 }
 
 function checkKey(key: Uint8Array): void {

@@ -199,7 +199,7 @@ export class Undertaking {
     const pending = this.#pending.get(number) ?? new PendingRows();
     this.#pending.set(number, pending);
     const keys: Uint8Array[] = [];
-    // Nobody knows yet how many rows they have; this is the most that an operation may remove.
+    // The rows in the ranges have not been counted yet, so assume a large removal.
     if (ranges.length > 0) this.bytes += OPERATION_BYTES_MAX;
     for (const range of ranges) {
       this.scans.push({ number, range });

@@ -32,6 +32,8 @@ const storedHeader = versioned(1, shardHeader);
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
+/** More rows than this are removed as a range: their keys might not fit in one change. */
+export const MAX_SINGLE_REMOVALS = 100;
 const ROWS_MAX = 10_000;
 const ROW_BYTES_MAX = 16 << 20;
 
@@ -81,6 +83,22 @@ export class Shard {
   removeRow(key: Uint8Array, before: number): void {
     this.#change(key, before, 0);
     this.context.setRow(key, undefined);
+  }
+
+  /** Removes all rows under a prefix within one object key. `rows` must list every one of them. */
+  removePrefix(prefix: Uint8Array, rows: readonly { key: Uint8Array; size: number }[]): void {
+    if (rows.length <= MAX_SINGLE_REMOVALS) {
+      for (const { key, size } of rows) this.removeRow(key, size);
+      return;
+    }
+    const { split } = this.header;
+    if (split !== undefined && compareBytes(positionOfRow(prefix), split.at) >= 0) {
+      if (split.isFrozen) refuse(this.context, "BUSY");
+      // The split's change log cannot express a range. A later write starts the split again.
+      this.endSplit();
+    }
+    for (const { key, size } of rows) this.#change(key, size, 0);
+    this.context.removeRange({ from: prefix, until: prefixEnd(prefix) });
   }
 
   count(changes: Partial<ShardCounts>): void {

@@ -29,7 +29,15 @@ import { checkWrite } from "./condition.ts";
 import { deferDelete, KeyVersions, stripesOf } from "./key-versions.ts";
 import { uploadRow } from "./listings.ts";
 import { endIntent, madeOf } from "./objects.ts";
-import { KeyRows, openForKey, openForMutation, openShard, refuse, type Shard } from "./shard.ts";
+import {
+  KeyRows,
+  MAX_SINGLE_REMOVALS,
+  openForKey,
+  openForMutation,
+  openShard,
+  refuse,
+  type Shard,
+} from "./shard.ts";
 
 export const partRow = versioned(2, storedPart, {
   previous: versioned(1, uploadedPart),
@@ -133,6 +141,11 @@ export const uploadMethods = {
         rows,
         parts.map(({ uploaded }) => stripesOf(uploaded.part)),
       );
+      // A second large upload could exceed the limits of one operation.
+      if (parts.length > MAX_SINGLE_REMOVALS) {
+        shard.save();
+        return { isDone: false };
+      }
     }
     shard.save();
     return { isDone: isComplete };
@@ -159,10 +172,8 @@ async function takeUpload(rows: KeyRows, upload: string): Promise<readonly PartR
     parts.push(...page.parts);
     isComplete = page.isComplete;
   }
-  for (const { key, size, uploaded } of parts) {
-    countPart(shard, uploaded, -1);
-    shard.removeRow(key, size);
-  }
+  for (const { uploaded } of parts) countPart(shard, uploaded, -1);
+  shard.removePrefix(rows.rowKey("p", utf8(upload)), parts);
   shard.removeRow(rows.rowKey("m", utf8(upload)), stored.byteLength);
   return parts;
 }

@@ -174,3 +174,9 @@ test("what is removed by a range is bounded, and all rows go without being looke
   await expect(endless.checkRemoved()).rejects.toMatchObject({ code: "INVALID" });
   expect(calls).toBeLessThan(100);
 });
+
+test("pages through a range whose rows together exceed the read limit", async () => {
+  const { draft } = draftOf(60, new Uint8Array(330_000));
+  const { rows, isComplete } = await draft.getRange({ from: key(0), limit: 100 });
+  expect([rows.length, isComplete]).toEqual([3, false]);
+});

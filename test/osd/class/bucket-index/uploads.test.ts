@@ -8,6 +8,7 @@ import {
 } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
 import { versioned } from "../../../../cluster/wire/versioned.ts";
+import { MAX_SINGLE_REMOVALS } from "../../../../osd/class/bucket-index/shard.ts";
 import { AUTHORIZED, BUCKET, CURRENT, IndexWorld, NO_DETAILS, shown } from "./index-world.ts";
 
 let world: IndexWorld;
@@ -118,4 +119,32 @@ test("who aborts an upload leaves nothing", async () => {
     world.wallMs += 3_600_000;
   }
   expect(await world.header()).toMatchObject({ counts: { rows: 0, rowBytes: 0 } });
+});
+
+async function putManyParts(): Promise<void> {
+  for (let number = 1; number <= MAX_SINGLE_REMOVALS + 1; number++)
+    await putPart(number, `s${number}`);
+}
+
+test.each([false, true])(
+  "a range removal never bypasses a split (frozen: %s)",
+  async (isFrozen) => {
+    await putManyParts();
+    for (const key of ["0", "a"]) await world.put(key, "x");
+    const split = { bucket: BUCKET, token: "t" };
+    await world.call(indexClass.beginSplit, { ...split, target: "n", written: "0" });
+    expect((await world.header()).split).toBeDefined();
+    if (isFrozen) await world.call(indexClass.freeze, split);
+    expect(await world.call(indexClass.abortUpload, place)).toEqual(isFrozen ? "BUSY" : {});
+    expect((await world.header()).split?.token).toBe(isFrozen ? "t" : undefined);
+  },
+);
+
+test("a deleted bucket abandons one large upload per operation", async () => {
+  await putManyParts();
+  await world.uploadPart("b", "u2", 1);
+  await world.call(indexClass.close, { bucket: BUCKET, generation: 2 });
+  const abandon = () => world.call(indexClass.abandonUploads, { bucket: BUCKET, limit: 10 });
+  expect([await abandon(), await abandon()]).toEqual([{ isDone: false }, { isDone: true }]);
+  expect(await leftStripes()).toHaveLength(MAX_SINGLE_REMOVALS + 2);
 });
