@@ -8,10 +8,10 @@ const COLUMNS: readonly Column[] = [
   { title: "ID", ...RIGHT },
   { title: "CLASS" },
   { title: "WEIGHT", ...RIGHT },
-  { title: "REWEIGHT", ...RIGHT },
+  { title: "REWT", ...RIGHT },
   { title: "SIZE", ...RIGHT },
   { title: "USED", ...RIGHT },
-  { title: "AVAIL", ...RIGHT },
+  { title: "DATA", ...RIGHT },
   { title: "%USED", ...RIGHT },
   { title: "VAR", ...RIGHT },
   { title: "PGS", ...RIGHT },
@@ -29,7 +29,7 @@ export function osdDfLines(df: OsdDf, options: TableOptions = {}): string[] {
     "TOTAL",
     formatBytes(totalBytes),
     formatBytes(usedBytes),
-    formatBytes(Math.max(0, totalBytes - usedBytes)),
+    formatBytes(rows.reduce((bytes, row) => bytes + ownBytes(row), 0)),
     formatShare(utilization),
   ];
   const spread = [
@@ -37,6 +37,11 @@ export function osdDfLines(df: OsdDf, options: TableOptions = {}): string[] {
     `STDDEV: ${(deviation * 100).toFixed(2)}`,
   ];
   return [...tableLines(COLUMNS, [...rows.map(rowOf), sum], options), `${spread.join("  ")}\n`];
+}
+
+/** What the OSD itself occupies. An OSD without a real disk only knows the size of its objects. */
+export function ownBytes({ isHeard, storeBytes, dataBytes }: OsdDfRow): number {
+  return isHeard ? (storeBytes ?? dataBytes) : 0;
 }
 
 function rowOf(row: OsdDfRow): Cell[] {
@@ -49,7 +54,7 @@ function rowOf(row: OsdDfRow): Cell[] {
     row.reweight.toFixed(3),
     known(formatBytes(totalBytes)),
     known(formatBytes(usedBytes)),
-    known(formatBytes(Math.max(0, totalBytes - usedBytes))),
+    known(formatBytes(ownBytes(row))),
     known(formatShare(row.utilization)),
     known(row.variance.toFixed(2)),
     String(row.pgCount),

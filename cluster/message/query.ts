@@ -120,6 +120,9 @@ export const osdDfRow = record({
   isUp: bool,
   totalBytes: u53,
   usedBytes: u53,
+  /** The OSD's own part of `usedBytes`, and an upper estimate of the deleted data in that part. */
+  storeBytes: optional(u53),
+  garbageBytes: optional(u53),
   /** Used of total, 0 to 1, and that in relation to the average. */
   utilization: f64,
   variance: f64,

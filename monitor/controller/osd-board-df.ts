@@ -5,7 +5,15 @@ import { OSDS_MAX, type OsdDf, type OsdDfRow } from "../../cluster/message/query
 import { itemWeightsOf } from "../../crush/make-bucket.ts";
 import type { CrushMap } from "../../crush/types.ts";
 import { WEIGHT_ONE } from "../../crush/weight.ts";
-import { isOsdIn, noRates, type OsdBoard, ratesOf } from "./osd-board.ts";
+import {
+  capacityOf,
+  type Disk,
+  disksOf,
+  isOsdIn,
+  noRates,
+  type OsdBoard,
+  ratesOf,
+} from "./osd-board.ts";
 import type { OsdLoad } from "./osd-load.ts";
 
 export function osdDfOf(
@@ -18,13 +26,9 @@ export function osdDfOf(
   const ids = [...map.osds.keys()].sort((left, right) => left - right).slice(0, OSDS_MAX);
   const isCounted = (osd: OsdId): boolean =>
     isOsdIn(map, osd) && (board.entries.get(osd)?.stat.totalBytes ?? 0) > 0;
-  let totalBytes = 0;
-  let usedBytes = 0;
-  for (const osd of ids.filter(isCounted)) {
-    totalBytes += board.entries.get(osd)?.stat.totalBytes ?? 0;
-    usedBytes += board.entries.get(osd)?.stat.usedBytes ?? 0;
-  }
-  const average = ratio(usedBytes, totalBytes);
+  const disks = disksOf(board, ids.filter(isCounted));
+  const { totalBytes, usedBytes } = capacityOf(disks);
+  const { fills, average, isShared } = fillsOf(board, disks);
   const rows = ids.map((osd): OsdDfRow => {
     const entry = board.entries.get(osd);
     const total = entry?.stat.totalBytes ?? 0;
@@ -40,14 +44,37 @@ export function osdDfOf(
       totalBytes: total,
       usedBytes: used,
       utilization,
-      variance: ratio(utilization, average),
+      storeBytes: entry?.stat.storeBytes,
+      garbageBytes: entry?.stat.garbageBytes,
+      variance: ratio(fills.get(osd) ?? (isShared ? 0 : utilization), average),
       ...loadOf(osd),
       rates: entry === undefined ? noRates() : ratesOf(entry, nowMs),
       isHeard: entry !== undefined,
     };
   });
   const counted = rows.filter(({ osd }) => isCounted(osd));
-  return { rows, totalBytes, usedBytes, utilization: average, ...spreadOf(counted, average) };
+  const utilization = ratio(usedBytes, totalBytes);
+  return { rows, totalBytes, usedBytes, utilization, ...spreadOf(counted, average) };
+}
+
+/**
+ * How full each OSD is, for comparing them. OSDs that share a disk all report the same usage, so in
+ * that case each OSD's own data is measured against an equal part of its disk.
+ */
+function fillsOf(board: OsdBoard, disks: readonly Disk[]) {
+  const isShared = disks.some(({ osds }) => osds.length > 1);
+  const fills = new Map<OsdId, number>();
+  let sum = 0;
+  for (const { osds, newest } of disks) {
+    for (const osd of osds) {
+      const bytes = isShared
+        ? (board.entries.get(osd)?.stat.storeBytes ?? 0)
+        : newest.stat.usedBytes;
+      fills.set(osd, ratio(bytes * osds.length, newest.stat.totalBytes));
+      sum += bytes;
+    }
+  }
+  return { fills, isShared, average: ratio(sum, capacityOf(disks).totalBytes) };
 }
 
 function spreadOf(
@@ -56,10 +83,10 @@ function spreadOf(
 ): Pick<OsdDf, "minVariance" | "maxVariance" | "deviation"> {
   let [minVariance, maxVariance] = [Number.POSITIVE_INFINITY, 0];
   let squares = 0;
-  for (const { variance, utilization } of rows) {
+  for (const { variance } of rows) {
     minVariance = Math.min(minVariance, variance);
     maxVariance = Math.max(maxVariance, variance);
-    squares += (utilization - average) ** 2;
+    squares += ((variance - 1) * average) ** 2;
   }
   if (rows.length === 0) return { minVariance: 0, maxVariance: 0, deviation: 0 };
   return { minVariance, maxVariance, deviation: Math.sqrt(squares / rows.length) };

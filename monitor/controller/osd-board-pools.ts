@@ -6,7 +6,7 @@ import { type PoolFacts, type PoolSettings, placementPool } from "../../cluster/
 import { ruleShape } from "../../cluster/map/rule-shape.ts";
 import { POOLS_MAX, type PoolDfRow } from "../../cluster/message/query.ts";
 import type { CrushMap } from "../../crush/types.ts";
-import type { OsdBoard } from "./osd-board.ts";
+import { disksOf, type OsdBoard } from "./osd-board.ts";
 import { ratio } from "./osd-board-df.ts";
 import type { PgCounts, PgSummary } from "./pg-board.ts";
 
@@ -105,9 +105,10 @@ function availableBytesOf(
   shares: ReadonlyMap<OsdId, number>,
 ): number | undefined {
   let least: number | undefined;
-  for (const [osd, share] of shares) {
-    const stat = board.entries.get(osd)?.stat;
-    if (stat === undefined || stat.totalBytes === 0) continue;
+  for (const { osds, newest } of disksOf(board, shares.keys())) {
+    const { stat } = newest;
+    if (stat.totalBytes === 0) continue;
+    const share = osds.reduce((sum, osd) => sum + (shares.get(osd) ?? 0), 0);
     const free = Math.max(0, stat.totalBytes * map.ratios.full - stat.usedBytes);
     least = Math.min(least ?? Number.POSITIVE_INFINITY, free / share);
   }

@@ -115,11 +115,36 @@ export interface Capacity {
 }
 
 export function clusterCapacity(board: OsdBoard): Capacity {
+  return capacityOf(disksOf(board, board.entries.keys()));
+}
+
+export interface Disk {
+  readonly osds: OsdId[];
+  /** The most recent report of any of these OSDs. */
+  newest: OsdEntry;
+}
+
+/** Groups OSDs by the file system they are on. OSDs that have not reported are left out. */
+export function disksOf(board: OsdBoard, osds: Iterable<OsdId>): Disk[] {
+  const disks = new Map<string | OsdId, Disk>();
+  for (const osd of osds) {
+    const entry = board.entries.get(osd);
+    if (entry === undefined) continue;
+    const id = entry.stat.diskId ?? osd;
+    const disk = disks.get(id) ?? { osds: [], newest: entry };
+    disks.set(id, disk);
+    disk.osds.push(osd);
+    if (entry.heardMs > disk.newest.heardMs) disk.newest = entry;
+  }
+  return [...disks.values()];
+}
+
+export function capacityOf(disks: readonly Disk[]): Capacity {
   let totalBytes = 0;
   let usedBytes = 0;
-  for (const { stat } of board.entries.values()) {
-    totalBytes += stat.totalBytes;
-    usedBytes += stat.usedBytes;
+  for (const { newest } of disks) {
+    totalBytes += newest.stat.totalBytes;
+    usedBytes += newest.stat.usedBytes;
   }
   return { totalBytes, usedBytes };
 }

@@ -35,11 +35,11 @@ test("osd df fits on a terminal, and shows nothing for what nobody said", () => 
   });
   expect(Math.max(...lines.map((line) => line.length))).toBeLessThanOrEqual(81);
   expect(lines.join("")).toMatchInlineSnapshot(`
-    " ID  CLASS  WEIGHT  REWEIGHT     SIZE    USED    AVAIL  %USED   VAR  PGS  STATUS
-      0  hdd     1.000     1.000  100 GiB  25 GiB   75 GiB  25.0%  1.00   33  up
-      1  hdd     1.000     1.000  9.5 TiB  25 GiB  9.5 TiB  25.0%  1.23   33  up
-    123  hdd     1.000     0.000        -       -        -      -     -   33  down
-                           TOTAL   10 TiB  50 GiB   10 TiB   0.5%
+    " ID  CLASS  WEIGHT   REWT     SIZE    USED    DATA  %USED   VAR  PGS  STATUS
+      0  hdd     1.000  1.000  100 GiB  25 GiB  20 GiB  25.0%  1.00   33  up
+      1  hdd     1.000  1.000  9.5 TiB  25 GiB  20 GiB  25.0%  1.23   33  up
+    123  hdd     1.000  0.000        -       -       -      -     -   33  down
+                        TOTAL   10 TiB  50 GiB  40 GiB   0.5%
     MIN/MAX VAR: 1.00/1.23  STDDEV: 3.21
     "
   `);

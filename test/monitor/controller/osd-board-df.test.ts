@@ -3,7 +3,12 @@ import { osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { OsdDf } from "../../../cluster/message/query.ts";
 import { WEIGHT_ONE } from "../../../crush/weight.ts";
-import { createOsdBoard, noRates, takeOsdStat } from "../../../monitor/controller/osd-board.ts";
+import {
+  clusterCapacity,
+  createOsdBoard,
+  noRates,
+  takeOsdStat,
+} from "../../../monitor/controller/osd-board.ts";
 import { deviceWeights, osdDfOf, ratio } from "../../../monitor/controller/osd-board-df.ts";
 import { osdMap, osdStat, report, withDown, withOut, withShare } from "./board-world.ts";
 
@@ -89,4 +94,16 @@ test("the weight of a device is that of where it stands, not of shadow trees by 
 
 test("a ratio to nothing is 0", () => {
   expect([ratio(1, 0), ratio(1, 4)]).toEqual([0, 0.25]);
+});
+
+test("counts a shared disk once and compares its OSDs by their own data", () => {
+  const board = createOsdBoard();
+  for (const [osd, storeBytes] of [50, 150, 100, 100].entries()) {
+    const stat = osdStat({ usedBytes: 500 + osd, diskId: osd < 2 ? "a" : "b", storeBytes });
+    takeOsdStat(board, MAP, report(MAP, osd, { stat }), osd);
+  }
+  const capacity = { totalBytes: 2_000, usedBytes: 501 + 503 };
+  expect(clusterCapacity(board)).toEqual(capacity);
+  const shown = osdDfOf(board, MAP, () => ({ pgCount: 0, dataBytes: 0 }), 3);
+  expect(shown).toMatchObject({ ...capacity, minVariance: 0.5, maxVariance: expect.closeTo(1.5) });
 });
