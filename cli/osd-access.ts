@@ -7,7 +7,7 @@ import type { OsdMap } from "../cluster/map/osd-map.ts";
 import { clientRegistry } from "../cluster/message/osd-op.ts";
 import { realClock } from "../cluster/runtime/real-clock.ts";
 import { cliMessenger } from "./cli-messenger.ts";
-import { withTree } from "./coordinator.ts";
+import { type Tree, withTree } from "./coordinator.ts";
 import { EXIT_CODE } from "./exit-code.ts";
 import { CommandError } from "./failure.ts";
 import { type MapFlags, newestMap, takesMap } from "./newest-map.ts";
@@ -29,6 +29,7 @@ export function takesOsds(command: Command): Command {
 }
 
 export interface OsdAccess {
+  readonly tree: Tree["client"];
   readonly client: ClusterClient;
   /** As it was when the command began. */
   readonly map: OsdMap;
@@ -54,7 +55,7 @@ export async function withOsds<T>(
     });
     try {
       const timeoutMs = flags.timeout ?? TIMEOUT_MS;
-      return await Promise.race([body({ client, map, timeoutMs }), failed]);
+      return await Promise.race([body({ tree, client, map, timeoutMs }), failed]);
     } catch (error) {
       throw isClusterError(error, "TIMEOUT") ? noAnswer(error) : error;
     } finally {

@@ -18,6 +18,7 @@ const ALONE: ReadonlyMap<string, () => Promise<Register>> = new Map([
   ["config", async () => (await import("./command/config.ts")).registerConfig],
   ["controller", async () => (await import("./command/controller.ts")).registerController],
   ["crush", async () => (await import("./command/crush.ts")).registerCrush],
+  ["df", async () => (await import("./command/df.ts")).registerDf],
   ["down", async () => (await import("./command/down.ts")).registerDown],
   ["epochs", async () => (await import("./command/epochs.ts")).registerEpochs],
   ["flag", async () => (await import("./command/flag.ts")).registerFlag],

@@ -7,6 +7,7 @@ import { registerCompletion } from "./command/completion.ts";
 import { registerConfig } from "./command/config.ts";
 import { registerController } from "./command/controller.ts";
 import { registerCrush } from "./command/crush.ts";
+import { registerDf } from "./command/df.ts";
 import { registerDown } from "./command/down.ts";
 import { registerEpochs } from "./command/epochs.ts";
 import { registerFlag } from "./command/flag.ts";
@@ -35,6 +36,7 @@ const COMMANDS = [
   registerConfig,
   registerController,
   registerCrush,
+  registerDf,
   registerDown,
   registerEpochs,
   registerFlag,

@@ -29,6 +29,7 @@ import { addGatewayMetrics } from "./gateway-metrics.ts";
 import { clockCheck } from "./jobs/clock-check.ts";
 import { Janitor, type Job } from "./jobs/janitor.ts";
 import { runLifecycle } from "./jobs/lifecycle-run.ts";
+import { SurveyResponder, type SurveyResponderOptions } from "./jobs/read-survey.ts";
 import type { PublicUrl } from "./s3/public-url.ts";
 import { Buckets } from "./store/buckets.ts";
 import { collect } from "./store/collector.ts";
@@ -136,6 +137,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const jobs = [...jobsOf(gateway, client, pools.index, health), clockCheck(tree, realClock, host)];
   const janitor = new Janitor({ tree, clock: realClock, log, name, fail, jobs });
   shutdown.register({ name: "janitor", phase: "stop accepting", close: () => janitor.stop() });
+  await respondToSurveys(shutdown, { tree, name, readers: gateway.readers, fail });
   const server = new S3Server({ gateway, listen: options.listen });
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
@@ -186,6 +188,12 @@ async function openUsers(
   shutdown.register({ name: "users", phase: "finish running", close: () => users.stop() });
   await users.loaded();
   return users;
+}
+
+function respondToSurveys(shutdown: Shutdown, options: SurveyResponderOptions): Promise<void> {
+  const responder = new SurveyResponder(options);
+  shutdown.register({ name: "surveys", phase: "finish running", close: () => responder.stop() });
+  return responder.enrolled();
 }
 
 function jobsOf(

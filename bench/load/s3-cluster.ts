@@ -19,20 +19,28 @@ export interface S3Server {
 
 export interface S3Cluster extends S3Server {
   readonly gatewayPid: number;
+  /** Runs a `kelp` command against the cluster and returns its output. */
+  kelp(...words: string[]): Promise<string>;
   close(): Promise<void>;
 }
 
 /** Each OSD has a copy of every object. */
 export async function startS3Cluster(osds: number, pgNum: number): Promise<S3Cluster> {
-  const cluster = await OsdCluster.start({ osds });
+  return await addGateway(await OsdCluster.start({ osds }), pgNum);
+}
+
+/** Takes ownership of the cluster. */
+export async function addGateway(cluster: OsdCluster, pgNum: number): Promise<S3Cluster> {
+  const osds = cluster.osds.size;
   try {
     for (const name of Object.values(POOLS)) {
       await cluster.createPool({ name, size: osds, minSize: Math.ceil(osds / 2), pgNum });
     }
     await cluster.activeAndClean();
     const place = ["--coordinator", cluster.coordinator, "--key-file", cluster.keyFile];
-    const create = [KELP_SCRIPT, "user", "create", "bench", "--json", ...place];
-    const { accessKey, secretKey } = JSON.parse((await execute(process.execPath, create)).stdout);
+    const kelp = async (...args: string[]) =>
+      (await execute(process.execPath, [KELP_SCRIPT, ...args, ...place])).stdout;
+    const { accessKey, secretKey } = JSON.parse(await kelp("user", "create", "bench", "--json"));
     const words = ["gateway", "run", "--listen", "127.0.0.1:0", "--log-level", "warn", ...place];
     const gateway = new Daemon(KELP_SCRIPT, words);
     const [, port] = /:(\d+)$/.exec(await gateway.line(/serves at/)) ?? [];
@@ -40,6 +48,7 @@ export async function startS3Cluster(osds: number, pgNum: number): Promise<S3Clu
       place: { host: "127.0.0.1", port: Number(port), accessKey, secretKey },
       gatewayPid: present(gateway.pid, "a gateway's process"),
       pids: processesWith(cluster.monitors.directory),
+      kelp,
       async close() {
         await gateway.end("SIGTERM");
         await cluster.close();

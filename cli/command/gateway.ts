@@ -1,4 +1,5 @@
-/** `kelp gateway run`: an S3 gateway in the foreground. */
+/** `kelp gateway run` and `kelp gateway gc`. */
+
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
@@ -10,9 +11,12 @@ import { type CoordinatorFlags, placeOf, takesCoordinator } from "../coordinator
 import { EXIT_CODE } from "../exit-code.ts";
 import { CommandError } from "../failure.ts";
 import { runInForeground } from "../foreground.ts";
+import { type GcFlags, runGc } from "../gateway/gc.ts";
 import { isWorker, reportReady, startWorkers } from "../gateway/workers.ts";
 import { countOperand } from "../operand.ts";
 import { parseDuration, parseLevel } from "../option.ts";
+import { type OsdFlags, takesOsds, withOsds } from "../osd-access.ts";
+import { subcommand } from "../subcommand.ts";
 
 const DAY_MS = 86_400_000;
 const ADMIN_ADDRESS = "127.0.0.1:9001";
@@ -77,6 +81,9 @@ export function registerGateway(program: Command): void {
     )
     .option("--log-level <level>", `how much to log: ${LOG_LEVELS.join(", ")}`, parseLevel, "info")
     .action((flags: Flags) => run(flags, program.version() ?? ""));
+  takesOsds(subcommand(gateway, "gc", "collect deleted and overwritten S3 data"))
+    .option("--now", "skip the 10-minute grace period for data that is not being read")
+    .action((flags: OsdFlags & GcFlags) => withOsds(flags, (access) => runGc(access, flags)));
 }
 
 function addPublicUrl(text: string, urls: readonly PublicUrl[]): readonly PublicUrl[] {

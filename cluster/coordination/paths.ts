@@ -13,6 +13,7 @@
  *   /kelp/job/<gateway>       outcome of the background jobs that this gateway runs
 
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
+ *   /kelp/gc/...              the survey of reads in flight for `kelp gateway gc --now`
  *   /kelp/config/<who>/<key>  central configuration
  *   /kelp/user/<name>         gateway users
  *   /kelp/event/<first>.<n>   the cluster log
@@ -47,6 +48,8 @@ export const PATHS = {
 export const JANITOR_PATH = `${KELP}/janitor`;
 /** Created on first use, like `JANITOR_PATH`. */
 export const JOB_REPORTS_PATH = `${KELP}/job`;
+export const GC_REQUESTS_PATH = `${KELP}/gc/request`;
+export const GC_ROSTER_PATH = `${KELP}/gc/gateway`;
 
 /** Created by the first gateway that starts. */
 export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;

@@ -12,6 +12,7 @@ import { S3Error } from "../s3/s3-error.ts";
 import { readTaggingHeader, type Tags, tagMap } from "../s3/tagging.ts";
 import { refuseUnsupportedHeaders } from "../s3/unsupported-header.ts";
 import { readWriteCondition } from "../s3/write-condition.ts";
+import type { Read } from "../store/readers.ts";
 import { type ByteRange, readStripes } from "../store/stripes.ts";
 import { type Answer, document } from "./answer.ts";
 import { factsOf } from "./bucket-facts.ts";
@@ -21,11 +22,15 @@ import { UPLOAD_BYTES_MAX, wantedObject, writeObject } from "./put-object.ts";
 import { type ByteSource, storeBody } from "./stored-body.ts";
 import { versionIdOf } from "./version-id.ts";
 
-export async function copyObject(call: Call): Promise<Answer> {
+export function copyObject(call: Call): Promise<Answer> {
+  return call.gateway.readers.during((read) => copyToObject(call, read));
+}
+
+async function copyToObject(call: Call, read: Read): Promise<Answer> {
   refuseUnsupportedHeaders(call.options.request);
-  const { headers, key, gateway } = call;
+  const { headers, key } = call;
   await call.bucket();
-  const source = await copySource(call);
+  const source = await copySource(call, read);
   const replacesHeaders = isReplacing(headers["x-amz-metadata-directive"]);
   const replacesTags = isReplacing(headers["x-amz-tagging-directive"]);
   const tags = replacesTags
@@ -46,7 +51,7 @@ export async function copyObject(call: Call): Promise<Answer> {
   const md5 = shown.etag.includes("-") ? startHash("MD5") : undefined;
   if (md5 !== undefined) bytes.alsoHash(md5);
   const { made, version } = await writeObject(call, bucket, async (place) => {
-    const data = await gateway.readers.during(storeBody(place, bytes, shown.size));
+    const data = await storeBody(place, bytes, shown.size);
     const checksum = bytes.checksum() ?? source.about.checksum;
     const etag = md5?.digest().toString("hex") ?? shown.etag;
     return {
@@ -79,13 +84,14 @@ function copiedTags(call: Call, { bucket, key, versionId, tags }: FoundObject): 
 }
 
 /** What is named in x-amz-copy-source, if the requester may read it and its conditions hold. */
-export async function copySource(call: Call): Promise<FoundObject> {
+export async function copySource(call: Call, read: Read): Promise<FoundObject> {
   const { "x-amz-copy-source": header = "" } = call.headers;
   const { key, versionId, ...place } = readCopySource(header);
   const bucket = await call.bucketNamed(place);
   checkExpectedOwner(factsOf(bucket), call.headers["x-amz-source-expected-bucket-owner"]);
   const action = versionId === undefined ? "s3:GetObject" : "s3:GetObjectVersion";
   const source = await findObject(call, { bucket, key, versionId }, action).catch(notOfMarker);
+  call.gateway.readers.pin(read, source.data);
   const { shown, modifiedMs } = source.version;
   checkCopyConditions(call.headers, { etag: shown.etag, modifiedMs, nowMs: call.options.nowMs });
   return source;

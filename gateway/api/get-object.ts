@@ -17,14 +17,20 @@ import type { Call } from "./call.ts";
 import { type FoundObject, findObject, versionHeader } from "./found-object.ts";
 
 export async function getObject(call: Call): Promise<Answer> {
-  const { object, answer, range } = await headed(call);
+  const { stripes, readers } = call.gateway;
+  const read = readers.begin();
+  const { object, answer, range } = await headed(call).catch((error: unknown) => {
+    readers.end(read);
+    throw error;
+  });
+  readers.pin(read, object.data);
   const length = range.last + 1 - range.first;
   if (object.data.type === "inline") {
     return { body: object.data.bytes.subarray(range.first, range.last + 1), ...answer };
   }
-  const { stripes, readers } = call.gateway;
   const bytes = { offset: range.first, length };
-  return { body: readers.held(readStripes(stripes, object.data.segments, bytes)), ...answer };
+  const pieces = readStripes(stripes, object.data.segments, bytes);
+  return { body: readers.held(read, pieces), ...answer };
 }
 
 export async function headObject(call: Call): Promise<Answer> {

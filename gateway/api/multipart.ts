@@ -42,6 +42,7 @@ import { XML_SIZE_MAX } from "../s3/xml-reader.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { collectPages } from "../store/listing.ts";
 import { isRefused } from "../store/operation.ts";
+import type { Read } from "../store/readers.ts";
 import { type Answer, document, NOTHING } from "./answer.ts";
 import { storedAcl, storedTags } from "./bucket-facts.ts";
 import type { Call } from "./call.ts";
@@ -155,12 +156,16 @@ function partNumber(call: Call): number {
   return number;
 }
 
-export async function uploadPartCopy(call: Call): Promise<Answer> {
+export function uploadPartCopy(call: Call): Promise<Answer> {
+  return call.gateway.readers.during((read) => copyToPart(call, read));
+}
+
+async function copyToPart(call: Call, read: Read): Promise<Answer> {
   refuseUnsupportedHeaders(call.options.request);
   const { gateway, key, headers } = call;
   const number = partNumber(call);
   const upload = await findUpload(call);
-  const source = await copySource(call);
+  const source = await copySource(call, read);
   const { size: whole } = source.version.shown;
   const { first, last } = readCopyRange(headers["x-amz-copy-source-range"], whole) ?? {
     first: 0,
@@ -173,8 +178,7 @@ export async function uploadPartCopy(call: Call): Promise<Answer> {
   bytes.alsoHash(md5);
   bytes.compute(upload.about.checksum?.algorithm);
   return await withQuota({ gateway, bucket: upload.bucket, key }, 0, async (place) => {
-    const storing = storeStripes(place, bytes, { size: range.length });
-    const { id: stripes, size } = await gateway.readers.during(storing);
+    const { id: stripes, size } = await storeStripes(place, bytes, { size: range.length });
     const [etag, checksum] = [md5.digest().toString("hex"), bytes.checksum()];
     const part = { size, etag, checksum: encode(partChecksum, checksum), stripes };
     const modifiedMs = await putPart(call, place, { upload: upload.id, number, part });

@@ -206,7 +206,7 @@ export class Buckets {
     for await (const { header } of index.shards()) {
       if (header.counts.keys > 0) throw new S3Error("BucketNotEmpty");
     }
-    await this.#owned.doubt(owner, bucket.name, bucket);
+    await this.#owned.markDeleting(bucket);
     const generation = bucket.generation + 1;
     const closing = { ...bucket, generation, closing: { sinceMs: Math.floor(clock.wallMs()) } };
     await this.#change(bucket, closing);

@@ -10,6 +10,7 @@ import {
   indexClass,
 } from "../../cluster/client/class/bucket-index/index-class.ts";
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { TypeOf } from "../../cluster/wire/codec.ts";
 import { firstShard, shardsOf } from "./bucket-index.ts";
 import { isGone } from "./gone-bucket.ts";
 import type { JobAlerts } from "./job-alerts.ts";
@@ -25,6 +26,7 @@ const DELETE_AGE_MS = 10 * 60_000;
 /** By clocks that may differ. What is left to do then takes moments. */
 const FROZEN_MS_MAX = 2 * 60_000;
 const PAGE = 100;
+const IMMEDIATE_CONCURRENCY = 16;
 
 export interface CollectorOptions {
   readonly client: Pick<ClusterClient, "operate" | "list">;
@@ -34,25 +36,90 @@ export interface CollectorOptions {
   readonly clock: Clock;
   /** Receives the error of each shard that fails. Without it, the first error ends the pass. */
   readonly alerts?: JobAlerts;
-  readonly intentAgeMs?: number;
-  readonly deleteAgeMs?: number;
+  /** Called for each deferred delete that has been carried out. */
+  readonly onDeleted?: (bytes: number) => void;
 }
+
+/** Returns the stripes that reads in flight are using, or undefined if that is not known. */
+export type FindPinned = () => Promise<ReadonlySet<string> | undefined>;
+
+type DeferredDeletes = TypeOf<typeof indexClass.oldDeletes.output>["deletes"];
 
 /** Until all shards were visited, or the signal is aborted. */
 export async function collect(options: CollectorOptions, signal: AbortSignal): Promise<void> {
-  const { client, pool, alerts } = options;
+  for await (const { isShard, ...shard } of indexObjects(options)) {
+    if (signal.aborted) return;
+    await isolated(options, shard, () => (isShard ? collectShard : forget)(options, shard));
+  }
+}
+
+/**
+ * Carries out deferred deletes without waiting for the grace period. Each page is listed before
+ * `findPinned` is called, so a read that begins too late to be reported cannot find any version on
+ * that page. No clocks are compared.
+ */
+export async function collectUnpinned(
+  options: CollectorOptions,
+  findPinned: FindPinned,
+): Promise<void> {
+  const deleteUnpinned = async (shard: ShardOf): Promise<void> => {
+    for await (const deletes of deferredPages(options, shard, async () => 0)) {
+      const pinned = await findPinned();
+      if (pinned === undefined) return;
+      const unpinned = deletes.filter(({ stripes }) => !stripes.some(({ id }) => pinned.has(id)));
+      await carryOutDeletes(options, shard, unpinned, IMMEDIATE_CONCURRENCY);
+    }
+  };
+  for await (const { isShard, ...shard } of indexObjects(options)) {
+    if (isShard) await isolated(options, shard, () => refusalOf(deleteUnpinned(shard)));
+  }
+}
+
+export interface IndexUsage {
+  /** Object versions and parts of unfinished uploads. */
+  storedBytes: number;
+  /** Deleted data that awaits collection. */
+  garbageBytes: number;
+}
+
+/** Sums over all shards. Changes nothing. */
+export async function measureUsage(options: CollectorOptions): Promise<IndexUsage> {
+  const { client, pool } = options;
+  const usage = { storedBytes: 0, garbageBytes: 0 };
+  const add = async (shard: ShardOf): Promise<void> => {
+    // A shard that a split is still filling refuses the listing, so its rows are not counted twice.
+    for await (const deletes of deferredPages(options, shard, async () => 0)) {
+      for (const { bytes } of deletes) usage.garbageBytes += bytes;
+    }
+    const { header } = await callIndex(
+      client,
+      { pool, object: shard.object },
+      indexClass.header,
+      {},
+    );
+    usage.storedBytes += header.counts.bytes;
+  };
+  for await (const { isShard, ...shard } of indexObjects(options)) {
+    if (isShard) await isolated(options, shard, () => refusalOf(add(shard)));
+  }
+  return usage;
+}
+
+/** Lists the shards, and the markers of deleted buckets. */
+async function* indexObjects({ client, pool }: CollectorOptions) {
   let cursor: Awaited<ReturnType<typeof client.list>>["cursor"];
   do {
     const page = await client.list(pool, { limit: PAGE, ...(cursor && { cursor }) });
     for (const { name: object } of page.objects) {
-      if (signal.aborted) return;
       const [, kind, bucket] = /^(index|gone)\.([^.]+\.[^.]+)/.exec(object) ?? [];
-      if (bucket === undefined) continue;
-      const visit = () => (kind === "index" ? collectShard : forget)(options, { object, bucket });
-      await (alerts?.isolate("GC_FAILED", object, visit) ?? visit());
+      if (bucket !== undefined) yield { object, bucket, isShard: kind === "index" };
     }
     cursor = page.cursor;
   } while (cursor !== undefined);
+}
+
+function isolated({ alerts }: CollectorOptions, { object }: ShardOf, work: () => Promise<unknown>) {
+  return alerts?.isolate("GC_FAILED", object, work) ?? work();
 }
 
 /** That a bucket is gone nobody has to know any more when its first shard is, which goes last. */
@@ -114,30 +181,56 @@ async function endFilling({ client, pool }: CollectorOptions, { object, bucket }
 }
 
 async function abandonIntents(options: CollectorOptions, { object, bucket }: ShardOf) {
-  const { client, pool, intentAgeMs: ageMs = INTENT_AGE_MS } = options;
+  const { client, pool } = options;
   const at = { pool, object };
   let from: Uint8Array | undefined;
   do {
-    const asked = { bucket, from, limit: PAGE, ageMs };
+    const asked = { bucket, from, limit: PAGE, ageMs: INTENT_AGE_MS };
     const { intents, end } = await callIndex(client, at, indexClass.oldIntents, asked);
     if (intents.length > 0) await callIndex(client, at, indexClass.abandon, { bucket, intents });
     from = end;
   } while (from !== undefined);
 }
 
-async function deleteStripes(options: CollectorOptions, { object, bucket }: ShardOf) {
-  const { client, pool, stripes: data, deleteAgeMs = DELETE_AGE_MS } = options;
+async function deleteStripes(options: CollectorOptions, shard: ShardOf): Promise<void> {
+  const minAgeMs = async () => Math.max(DELETE_AGE_MS, Math.ceil(await unreadAfterMs(options)));
+  for await (const deletes of deferredPages(options, shard, minAgeMs)) {
+    await carryOutDeletes(options, shard, deletes, 1);
+  }
+}
+
+async function* deferredPages(
+  { client, pool }: CollectorOptions,
+  { object, bucket }: ShardOf,
+  minAgeMs: () => Promise<number>,
+): AsyncGenerator<DeferredDeletes> {
   const at = { pool, object };
   let from: Uint8Array | undefined;
   do {
-    const ageMs = Math.max(deleteAgeMs, Math.ceil(await unreadAfterMs(options)));
-    const asked = { bucket, from, limit: PAGE, ageMs };
+    const asked = { bucket, from, limit: PAGE, ageMs: await minAgeMs() };
     const { deletes, end } = await callIndex(client, at, indexClass.oldDeletes, asked);
-    for (const { stripes } of deletes) for (const each of stripes) await removeStripes(data, each);
-    const rows = deletes.map(({ row }) => row);
-    if (rows.length > 0) await callIndex(client, at, indexClass.deleted, { bucket, deletes: rows });
+    if (deletes.length > 0) yield deletes;
     from = end;
   } while (from !== undefined);
+}
+
+async function carryOutDeletes(
+  { client, pool, stripes: data, onDeleted }: CollectorOptions,
+  { object, bucket }: ShardOf,
+  deletes: DeferredDeletes,
+  concurrency: number,
+): Promise<void> {
+  const queue = deletes.values();
+  const work = async (): Promise<void> => {
+    for (const { stripes, bytes } of queue) {
+      for (const each of stripes) await removeStripes(data, each);
+      onDeleted?.(bytes);
+    }
+  };
+  await Promise.all(Array.from({ length: concurrency }, work));
+  const at = { pool, object };
+  const rows = deletes.map(({ row }) => row);
+  if (rows.length > 0) await callIndex(client, at, indexClass.deleted, { bucket, deletes: rows });
 }
 
 async function exists(client: Operating, at: ObjectAddress): Promise<boolean> {

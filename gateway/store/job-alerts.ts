@@ -21,7 +21,7 @@ export class JobAlerts {
   }
 
   /** Runs the work for one shard or bucket. An error raises `code` instead of ending the job. */
-  async isolate(code: JobHealthCode, subject: string, work: () => Promise<void>): Promise<void> {
+  async isolate(code: JobHealthCode, subject: string, work: () => Promise<unknown>): Promise<void> {
     try {
       await work();
     } catch (error) {

@@ -2,7 +2,9 @@
  * What ListBuckets shows: an object for each user, with a row for each bucket. It cannot change together with the bucket, and who changes
  * both can die between them. So a row is unsure from before its bucket is made or deleted until it was compared with it.
  */
+
 import { EMPTY_BYTES, successorOf, textOf, utf8 } from "../../cluster/base/bytes.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import type { StepResult } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import {
@@ -12,7 +14,7 @@ import {
   type OwnedBucket,
   ownedBucket,
 } from "./bucket-record.ts";
-import { failed, type IndexPool, rowsIn } from "./operation.ts";
+import { callIndex, failed, type IndexPool, rowsIn } from "./operation.ts";
 
 const PAGE = 1_000;
 
@@ -54,6 +56,14 @@ export class OwnedBuckets {
       { type: "setRows", rows: [{ key: utf8(name), value }] },
     ]);
     if (result.type === "failed") throw failed(result.failure, at);
+  }
+
+  /** Like `doubt`, but also works on a full cluster. */
+  async markDeleting({ owner, name, id, createdMs }: BucketName & BucketRecord): Promise<void> {
+    const { client, pool } = this.#options;
+    const at = { pool, object: bucketsObject(owner) };
+    const value = encode(ownedBucket, { id, createdMs, state: "unsure" });
+    await callIndex(client, at, indexClass.setRowEvenIfFull, { key: utf8(name), value });
   }
 
   /** Makes the row say what the bucket says by now, and returns whether the owner has it. `id` is of the bucket that was in doubt. */

@@ -3,13 +3,17 @@
  * of them its gateway writes down since when it runs, every minute, until it has ended; and what that read could still need stays, too.
  * A gateway that dies writes nothing more, and is forgotten soon.
  */
-import { EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
+
+import { EMPTY_BYTES, textOf, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import type { ObjectData } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { failed, type Operating } from "./operation.ts";
+import { Signal } from "../../cluster/zookeeper/recipe/signal.ts";
+import { callIndex, failed, type Operating } from "./operation.ts";
 
 const LONG_MS = 5 * 60_000;
 const NEWS_EVERY_MS = 60_000;
@@ -24,7 +28,7 @@ const READERS = "readers";
 
 const longRead = versioned(1, record({ sinceMs: u53, untilMs: u53 }));
 
-interface ReadersPlace {
+export interface ReadersPlace {
   readonly client: Operating;
   readonly clock: Clock;
   /** Of the index. */
@@ -37,13 +41,20 @@ export interface ReadersOptions extends ReadersPlace {
   readonly log: Log;
 }
 
-interface Read {
+/** A GET or a copy, from before its index lookup until its last stripe is read. */
+export interface Read {
   readonly sinceMs: number;
+  /** ID of the version's first stripes, which identifies its deferred-delete row. */
+  stripes: string | undefined;
+  /** Raised when the lookup ends. Created only if `pinnedStripes` has to wait for that. */
+  lookedUp: Signal | undefined;
 }
 
 export class Readers {
   readonly #options: ReadersOptions;
-  /** In the order in which they began. */
+  /** Reads that do not know yet which version they will get. */
+  readonly #lookups = new Set<Read>();
+  /** Reads of striped versions. */
   readonly #running = new Set<Read>();
   #timer: Timer | undefined;
 
@@ -51,38 +62,79 @@ export class Readers {
     this.#options = options;
   }
 
-  /** The pieces of an object, held until all are read or nobody wants the rest. */
-  async *held(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    const read = this.#begin();
-    try {
-      yield* pieces;
-    } finally {
-      this.#end(read);
-    }
-  }
-
-  /** For work that reads an object while it runs. */
-  async during<T>(work: Promise<T>): Promise<T> {
-    const read = this.#begin();
-    try {
-      return await work;
-    } finally {
-      this.#end(read);
-    }
-  }
-
-  #begin(): Read {
-    const read = { sinceMs: Math.floor(this.#options.clock.wallMs()) };
-    this.#running.add(read);
-    this.#timer ??= this.#wait();
+  /** Call before the index lookup: the version may be deleted while the response is in flight. */
+  begin(): Read {
+    const read = this.#newRead();
+    this.#lookups.add(read);
     return read;
   }
 
-  #end(read: Read): void {
+  /** Records the result of the lookup. A read of inline data needs no `end` afterwards. */
+  pin(read: Read, data: ObjectData): void {
+    if (data.type === "striped") {
+      read.stripes = data.segments[0]?.stripes;
+      this.#track(read);
+    }
+    this.#endLookup(read);
+  }
+
+  /** Starts a placeholder that is recorded like any long read if it lasts for several minutes. */
+  beginPlaceholder(): Read {
+    const read = this.#newRead();
+    this.#track(read);
+    return read;
+  }
+
+  end(read: Read): void {
+    this.#endLookup(read);
     this.#running.delete(read);
     if (this.#running.size > 0) return;
     this.#timer?.cancel();
     this.#timer = undefined;
+  }
+
+  /** Ends the read with its response body. The caller must start iterating. */
+  async *held(read: Read, pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    try {
+      yield* pieces;
+    } finally {
+      this.end(read);
+    }
+  }
+
+  /** Runs a copy as one read. */
+  async during<T>(work: (read: Read) => Promise<T>): Promise<T> {
+    const read = this.begin();
+    try {
+      return await work(read);
+    } finally {
+      this.end(read);
+    }
+  }
+
+  /** The stripes in use. Covers every read that began before this call. */
+  async pinnedStripes(): Promise<string[]> {
+    const lookups = [...this.#lookups].map((read) => {
+      read.lookedUp ??= new Signal();
+      return read.lookedUp.raised;
+    });
+    await Promise.all(lookups);
+    return [...new Set([...this.#running].flatMap(({ stripes }) => stripes ?? []))];
+  }
+
+  #newRead(): Read {
+    const sinceMs = Math.floor(this.#options.clock.wallMs());
+    return { sinceMs, stripes: undefined, lookedUp: undefined };
+  }
+
+  #track(read: Read): void {
+    this.#running.add(read);
+    this.#timer ??= this.#wait();
+  }
+
+  #endLookup(read: Read): void {
+    this.#lookups.delete(read);
+    read.lookedUp?.raise();
   }
 
   #wait(): Timer {
@@ -96,38 +148,45 @@ export class Readers {
   async #tell(): Promise<void> {
     const { client, clock, pool, name } = this.#options;
     const nowMs = Math.floor(clock.wallMs());
-    const [oldest] = this.#running;
-    if (oldest === undefined || nowMs - oldest.sinceMs < LONG_MS) return;
-    const value = encode(longRead, { ...oldest, untilMs: nowMs + NEWS_LAST_MS });
+    let sinceMs = nowMs;
+    for (const read of this.#running) sinceMs = Math.min(sinceMs, read.sinceMs);
+    if (nowMs - sinceMs < LONG_MS) return;
+    const value = encode(longRead, { sinceMs, untilMs: nowMs + NEWS_LAST_MS });
     const at = { pool, object: READERS };
-    const result = await client.operate(at, [
-      { type: "create", isExclusive: false },
-      { type: "setRows", rows: [{ key: utf8(name), value }] },
-    ]);
-    if (result.type === "failed") throw failed(result.failure, at);
+    await callIndex(client, at, indexClass.setRowEvenIfFull, { key: utf8(name), value });
   }
 }
 
 /** How long ago something must have been deleted so that nobody reads it any more. */
-export async function unreadAfterMs({ client, clock, pool }: ReadersPlace): Promise<number> {
+export async function unreadAfterMs(place: ReadersPlace): Promise<number> {
+  const ages = [...(await longReadAges(place)).values()];
+  return Math.min(Math.max(0, ...ages.map((ageMs) => ageMs + SKEW_MS)), HELD_MS_MAX);
+}
+
+/** The age of the oldest read of each gateway that has recorded a long one. */
+export async function longReadAges({
+  client,
+  clock,
+  pool,
+}: ReadersPlace): Promise<Map<string, number>> {
   const at = { pool, object: READERS };
   const result = await client.operate(at, [
     { type: "getRange", from: EMPTY_BYTES, limit: GATEWAYS_MAX },
   ]);
   if (result.type === "failed") {
-    if (result.failure.code === "NOT_FOUND") return 0;
+    if (result.failure.code === "NOT_FOUND") return new Map();
     throw failed(result.failure, at);
   }
   const [found] = result.results;
   const rows = found?.type === "rows" ? found.rows : [];
   const nowMs = clock.wallMs();
-  let heldMs = 0;
+  const ages = new Map<string, number>();
   const over: Uint8Array[] = [];
   for (const { key, value } of rows) {
     const { sinceMs, untilMs } = decode(longRead, value);
     if (untilMs < nowMs) over.push(key);
-    else heldMs = Math.max(heldMs, nowMs - sinceMs + SKEW_MS);
+    else ages.set(textOf(key), nowMs - sinceMs);
   }
   if (over.length > 0) await client.operate(at, [{ type: "removeRows", keys: over }]);
-  return Math.min(heldMs, HELD_MS_MAX);
+  return ages;
 }

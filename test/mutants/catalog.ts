@@ -7,6 +7,7 @@ import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
 import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
+import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { SEALED_STORE_MUTANTS } from "./catalog/sealed-store.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
@@ -22,6 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...PAXOS_MUTANTS,
   ...PEERING_MUTANTS,
   ...REACHABILITY_MUTANTS,
+  ...RECLAIM_MUTANTS,
   ...REPLICATION_MUTANTS,
   ...SEALED_STORE_MUTANTS,
   ...ZOOKEEPER_MUTANTS,

@@ -49,10 +49,15 @@ export const collectionMethods = {
   async oldDeletes(context, { bucket, ageMs, ...range }) {
     const { rows, end } = await pageOf(openShard(context, bucket), "x", range);
     const deletes = rows.flatMap(({ key, value }) => {
-      const { stripes, sinceMs } = decode(deferredRow, value);
-      return sinceMs + ageMs <= context.wallMs ? [{ row: key, stripes }] : [];
+      const { stripes, sinceMs, bytes } = decode(deferredRow, value);
+      return sinceMs + ageMs <= context.wallMs ? [{ row: key, stripes, bytes }] : [];
     });
     return { deletes, end };
+  },
+
+  setRowEvenIfFull(context, { key, value }) {
+    context.setRow(key, value);
+    return {};
   },
 
   async deleted(context, { bucket, deletes: seen }) {
@@ -68,7 +73,7 @@ export const collectionMethods = {
       // In another row: who deletes the same at the same time speaks of the first time.
       const sinceMs = context.wallMs + REPEATED_AFTER_MS;
       const rows = new KeyRows(shard, positionOfKey(keyOfRow(row)));
-      deferDelete(rows, stripes, { repeats: false, sinceMs });
+      deferDelete(rows, stripes, { repeats: false, sinceMs, bytes: 0 });
     }
     shard.save();
     return {};

@@ -14,12 +14,14 @@ import {
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import {
   deferredDelete,
+  deferredDeleteV1,
   type IndexedVersion,
   indexedVersion,
   type KeyEntry,
   keyEntry,
   type Segment,
   type ShownVersion,
+  STRIPE_BYTES,
   type StoredDetails,
   type Stripes,
   storedDetails,
@@ -32,7 +34,10 @@ import type { KeyRows } from "./shard.ts";
 export const entryRow = versioned(1, keyEntry);
 export const olderRow = versioned(1, indexedVersion);
 export const detailsRow = versioned(1, storedDetails);
-export const deferredRow = versioned(1, deferredDelete);
+export const deferredRow = versioned(2, deferredDelete, {
+  previous: versioned(1, deferredDeleteV1),
+  migrate: (old) => ({ ...old, bytes: maxBytesOf(old.stripes) }),
+});
 
 export class KeyVersions {
   readonly #rows: KeyRows;
@@ -185,7 +190,7 @@ export class KeyVersions {
     if (isStriped) {
       const stored = await this.details(version);
       if (stored?.data.type === "striped") {
-        deferDelete(this.#rows, stored.data.segments.map(stripesOf));
+        deferSegments(this.#rows, stored.data.segments);
       }
     }
     this.#rows.shard.removeRow(this.#rows.rowKey("d", sequenceSuffix(sequence)), detailsSize);
@@ -197,18 +202,28 @@ export class KeyVersions {
   }
 }
 
-export function stripesOf({ stripes: id, size }: Pick<Segment, "stripes" | "size">): Stripes {
-  return { id, count: stripeCount(size) };
+/** Queues the stripes of a removed version, or of removed parts, for garbage collection. */
+export function deferSegments(
+  rows: KeyRows,
+  segments: readonly Pick<Segment, "stripes" | "size">[],
+): void {
+  if (segments.length === 0) return;
+  const stripes = segments.map(({ stripes: id, size }) => ({ id, count: stripeCount(size) }));
+  deferDelete(rows, stripes, { bytes: segments.reduce((sum, { size }) => sum + size, 0) });
+}
+
+function maxBytesOf(stripes: readonly Stripes[]): number {
+  return stripes.reduce((sum, { count }) => sum + count * STRIPE_BYTES, 0);
 }
 
 /** `repeats`: somebody may still be writing them. */
 export function deferDelete(
   rows: KeyRows,
   stripes: readonly Stripes[],
-  { repeats = false, sinceMs = rows.shard.wallMs } = {},
+  { repeats = false, sinceMs = rows.shard.wallMs, bytes = maxBytesOf(stripes) } = {},
 ): void {
   const { shard } = rows;
-  const deferred = { stripes, sinceMs, repeats };
+  const deferred = { stripes, sinceMs, repeats, bytes };
   const key = rows.rowKey("x", sequenceSuffix(shard.nextSequence()));
   shard.setRow(key, encode(deferredRow, deferred), 0);
 }

@@ -18,7 +18,6 @@ import {
   PARTS_MAX,
   type Segment,
   type StoredPart,
-  type Stripes,
   storedPart,
   uploadedPart,
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
@@ -26,7 +25,7 @@ import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
 import { checkWrite } from "./condition.ts";
-import { deferDelete, KeyVersions, stripesOf } from "./key-versions.ts";
+import { deferSegments, KeyVersions } from "./key-versions.ts";
 import { uploadRow } from "./listings.ts";
 import { endIntent, madeOf } from "./objects.ts";
 import {
@@ -77,7 +76,7 @@ export const uploadMethods = {
     if (before !== undefined) {
       const replaced = decode(partRow, before);
       countPart(rows.shard, replaced, -1);
-      deferDelete(rows, [stripesOf(replaced.part)]);
+      deferSegments(rows, [replaced.part]);
     }
     const modifiedMs = rows.shard.timestampOf(place);
     const stored = { part, modifiedMs, isCounted: true };
@@ -110,7 +109,7 @@ export const uploadMethods = {
       left.delete(number);
       return { stripes, size: part.size, part: number };
     });
-    discard(rows, [...left.values()].map(stripesOf));
+    deferSegments(rows, [...left.values()]);
     const size = segments.reduce((sum, segment) => sum + segment.size, 0);
     const data = { type: "striped", segments } as const;
     const version = await versions.add({ ...shown, size }, { details, data }, place);
@@ -121,9 +120,9 @@ export const uploadMethods = {
   async abortUpload(context, { upload, ...place }) {
     const rows = openForMutation(context, place);
     const parts = await takeUpload(rows, upload);
-    discard(
+    deferSegments(
       rows,
-      parts.map(({ uploaded }) => stripesOf(uploaded.part)),
+      parts.map(({ uploaded }) => uploaded.part),
     );
     rows.shard.save();
     return {};
@@ -137,9 +136,9 @@ export const uploadMethods = {
     for (const { key: row } of uploads) {
       const rows = new KeyRows(shard, positionOfKey(keyOfRow(row)));
       const parts = await takeUpload(rows, textOf(restOfRow(row)));
-      discard(
+      deferSegments(
         rows,
-        parts.map(({ uploaded }) => stripesOf(uploaded.part)),
+        parts.map(({ uploaded }) => uploaded.part),
       );
       // A second large upload could exceed the limits of one operation.
       if (parts.length > MAX_SINGLE_REMOVALS) {
@@ -192,10 +191,6 @@ async function partsFrom(
     uploaded: decode(partRow, value),
   }));
   return { parts, isComplete: page.isComplete };
-}
-
-function discard(rows: KeyRows, stripes: readonly Stripes[]): void {
-  if (stripes.length > 0) deferDelete(rows, stripes);
 }
 
 function partSuffix(upload: string, number: number): Uint8Array {

@@ -307,13 +307,15 @@ describe("bodies", () => {
     await upload(9 * MIB);
     await expect.poll(() => world.cluster.namesIn(DATA_POOL).length, PATIENT).toBeGreaterThan(0);
     const { client, stripes, clock } = world.gateway;
-    const options = { client, stripes, clock, pool: INDEX_POOL, intentAgeMs: 0, deleteAgeMs: 0 };
+    const options = { client, stripes, clock, pool: INDEX_POOL };
     await expect
       .poll(async () => {
+        world.cluster.skewMs += 3_600_000;
         await collect(options, new AbortController().signal);
         return world.cluster.namesIn(DATA_POOL);
       }, PATIENT)
       .toEqual([]);
+    world.cluster.skewMs = 0;
     expect((await world.client().head("/bucket/aborted")).status).toBe(404);
     await expect.poll(() => bytesInUse() - before, PATIENT).toBeLessThan(20 * MIB);
   });

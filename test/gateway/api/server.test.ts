@@ -208,9 +208,9 @@ function countStripes({ gateway: { client } }: HttpWorld): () => number {
 function untilLetGo({ gateway: { readers } }: HttpWorld): Promise<void> {
   return new Promise((resolve) => {
     const held = readers.held.bind(readers);
-    readers.held = async function* (pieces) {
+    readers.held = async function* (read, pieces) {
       try {
-        yield* held(pieces);
+        yield* held(read, pieces);
       } finally {
         resolve();
       }

@@ -1,7 +1,7 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
-import { collect } from "../../../gateway/store/collector.ts";
+import { collect, collectUnpinned, measureUsage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { DAY_MS, divide, startBucket, startWorld, VERSIONED } from "../api/gateway-world.ts";
 import { DATA_POOL, INDEX_POOL } from "./toy-cluster.ts";
@@ -218,4 +218,57 @@ test("a corrupt shard raises GC_FAILED and the other shards are still collected"
   expect(world.cluster.namesIn(DATA_POOL)).toEqual([]);
   const details = expect.arrayContaining(corrupt.map((object) => expect.stringContaining(object)));
   expect(alerts.all).toEqual([{ code: "GC_FAILED", count: 2, details }]);
+});
+
+describe("collection without the grace period", () => {
+  async function start() {
+    const world = await startBucket();
+    const { client, clock, stripes, readers } = world.gateway;
+    const options = { client, clock, stripes, pool: INDEX_POOL };
+    const alice = world.caller();
+    for (const key of ["a", "b"]) await alice.put(`/bucket/${key}`, LARGE);
+    await alice.delete("/bucket/a");
+    const findPinned = async () => new Set(await readers.pinnedStripes());
+    const stripeCount = () => world.cluster.namesIn(DATA_POOL).length;
+    return { world, alice, options, findPinned, stripeCount };
+  }
+
+  test("keeps only the version that a GET is reading", async () => {
+    const { world, alice, options, findPinned, stripeCount } = await start();
+    expect((await alice.get("/bucket/a")).status).toBe(404);
+    const body = await world.read("/bucket/b");
+    await alice.put("/bucket/b", "new");
+    expect(await measureUsage(options)).toEqual({ storedBytes: 3, garbageBytes: 2 * LARGE.length });
+    await collectUnpinned(options, findPinned);
+    expect(stripeCount()).toBe(1);
+    for await (const piece of body) expect(LARGE.equals(piece)).toBe(true);
+    await collectUnpinned(options, findPinned);
+    expect([stripeCount(), (await measureUsage(options)).garbageBytes]).toEqual([0, 0]);
+  });
+
+  test.each(["CopyObject", "UploadPartCopy"])("keeps the source of %s", async (operation) => {
+    const { world, alice, options, findPinned } = await start();
+    await alice.put("/bucket/b", Buffer.alloc(3 * STRIPE_BYTES));
+    const id = (await alice.post("/bucket/c?uploads")).one("UploadId");
+    world.gateway.client.before("intend", async () => {
+      await alice.delete("/bucket/b");
+      await collectUnpinned(options, findPinned);
+    });
+    const query = operation === "CopyObject" ? "" : `?partNumber=1&uploadId=${id}`;
+    const copied = await alice.put(`/bucket/c${query}`, "", { "x-amz-copy-source": "/bucket/b" });
+    expect([copied.outcome, await findPinned()]).toEqual(["200", new Set()]);
+    expect((await measureUsage(options)).garbageBytes).toBe(3 * STRIPE_BYTES);
+  });
+
+  test("keeps garbage created after the gateways responded", async () => {
+    const { alice, options, findPinned, stripeCount } = await start();
+    await collectUnpinned(options, () => findPinned().finally(() => alice.delete("/bucket/b")));
+    expect(stripeCount()).toBe(1);
+  });
+
+  test("deletes nothing if the reads in flight are unknown", async () => {
+    const { options, stripeCount } = await start();
+    await collectUnpinned(options, async () => undefined);
+    expect(stripeCount()).toBe(2);
+  });
 });

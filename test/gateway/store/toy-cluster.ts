@@ -48,6 +48,8 @@ export class ToyClock implements Clock {
 }
 
 export class ToyCluster {
+  /** How far the clocks of the OSDs are ahead. */
+  skewMs = 0;
   readonly #clock: Pick<Clock, "wallMs">;
   readonly #objects = new Map<string, ToyObject>();
   readonly #running = new Map<string, Promise<unknown>>();
@@ -84,7 +86,7 @@ export class ToyCluster {
     payload: Uint8Array,
   ): Promise<Result> {
     const object = this.#objects.get(name);
-    const wallMs = Math.floor(this.#clock.wallMs());
+    const wallMs = Math.floor(this.#clock.wallMs()) + this.skewMs;
     const planned = await planToy(object, steps, { payload, wallMs });
     if (planned.type === "damaged") throw new Error("nothing is damaged here");
     if (planned.type === "failed") return planned;

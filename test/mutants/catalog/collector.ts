@@ -13,7 +13,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     name: "collector/skips-grace-period",
     invariant: "G7: deleted stripes are kept for a grace period that covers short reads.",
     file: "gateway/store/collector.ts",
-    find: "Math.max(deleteAgeMs,",
+    find: "Math.max(DELETE_AGE_MS,",
     replace: "Math.max(0,",
     killedBy: { test: "test/sim/gateway-rules.test.ts", title: "a reader gets all of an object" },
   },

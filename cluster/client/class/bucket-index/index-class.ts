@@ -440,12 +440,25 @@ export const indexClass = declareClass("bucket-index", {
     output: versioned(
       1,
       record({
-        deletes: list(record({ row: bytes, stripes: list(stripes, { max: PARTS_MAX }) }), {
-          max: PAGE_MAX,
-        }),
+        deletes: list(
+          record({ row: bytes, stripes: list(stripes, { max: PARTS_MAX }), bytes: u53 }),
+          {
+            max: PAGE_MAX,
+          },
+        ),
         end: optional(bytes),
       }),
     ),
+  },
+  /**
+   * Sets a bookkeeping row outside the shards that deleting depends on: a long read, or a bucket
+   * that is being deleted. Unlike a plain row write, a full OSD accepts it.
+   */
+  setRowEvenIfFull: {
+    isMutation: true,
+    isFreeing: true,
+    input: versioned(1, record({ key: bytes, value: bytes })),
+    output: nothing,
   },
   /** They are gone. */
   deleted: {

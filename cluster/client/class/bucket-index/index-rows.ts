@@ -107,12 +107,15 @@ export type StoredPart = TypeOf<typeof storedPart>;
 export const intent = record({ count: u32, sinceMs: u53 });
 export type Intent = TypeOf<typeof intent>;
 
-export const deferredDelete = record({
+const deferredFields = {
   stripes: list(stripes, { max: PARTS_MAX }),
   sinceMs: u53,
   /** Whoever wrote them may still be doing so: they are deleted once more an hour later. */
   repeats: bool,
-});
+} as const;
+export const deferredDeleteV1 = record(deferredFields);
+/** `bytes` is the size of the stripes, or an upper bound if their upload never finished. */
+export const deferredDelete = record({ ...deferredFields, bytes: u53 });
 export type DeferredDelete = TypeOf<typeof deferredDelete>;
 
 export const VERSIONING = ["off", "enabled", "suspended"] as const;

@@ -1,5 +1,12 @@
 import { beforeEach, expect, test } from "vitest";
 import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
+import {
+  deferredDeleteV1,
+  STRIPE_BYTES,
+} from "../../../../cluster/client/class/bucket-index/index-rows.ts";
+import { decode, encode } from "../../../../cluster/wire/codec.ts";
+import { versioned } from "../../../../cluster/wire/versioned.ts";
+import { deferredRow } from "../../../../osd/class/bucket-index/key-versions.ts";
 import { BUCKET, HEADER, IndexWorld, striped } from "./index-world.ts";
 
 /** What the call gave; a refusal fails the test. */
@@ -90,4 +97,10 @@ test("what moves to another shard while it is collected is left to that one", as
   await world.call(indexClass.abandon, { bucket, intents });
   await world.call(indexClass.deleted, { bucket, deletes });
   expect((await world.header()).counts).toEqual(counts);
+});
+
+test("reads deferred deletes that were written without a size", () => {
+  const old = { stripes: [{ id: "s", count: 2 }], sinceMs: 1, repeats: false };
+  const row = encode(versioned(1, deferredDeleteV1), old);
+  expect(decode(deferredRow, row)).toEqual({ ...old, bytes: 2 * STRIPE_BYTES });
 });

@@ -1,0 +1,61 @@
+import type { Mutant } from "../mutant.ts";
+
+export const RECLAIM_MUTANTS: readonly Mutant[] = [
+  {
+    name: "reclaim/deletes-pinned-stripes",
+    invariant: "G7: gc --now keeps the stripes that a read is using.",
+    file: "gateway/store/collector.ts",
+    find: "pinned.has(id)",
+    replace: "pinned.has(id.slice(1))",
+    killedBy: {
+      test: "test/gateway/store/collector.test.ts",
+      title: "keeps only the version that a GET is reading",
+    },
+  },
+  {
+    name: "reclaim/ignores-lookups",
+    invariant: "G7: a survey covers reads whose index lookup is still in flight.",
+    file: "gateway/store/readers.ts",
+    find: "await Promise.all(lookups);",
+    replace: "void Promise.all(lookups);",
+    killedBy: {
+      test: "test/gateway/jobs/read-survey.test.ts",
+      title: "collects the current reads",
+    },
+  },
+  {
+    name: "reclaim/accepts-stale-response",
+    invariant: "G7: only a response to the current survey counts.",
+    file: "gateway/jobs/read-survey.ts",
+    find: "requests.includes(id)",
+    replace: "requests.includes(id) || pinned.length === 0",
+    killedBy: { test: "test/gateway/jobs/read-survey.test.ts", title: "lost its session" },
+  },
+  {
+    name: "reclaim/forgets-partitioned-gateway",
+    invariant: "G7: a live gateway without monitors keeps the grace period in force.",
+    file: "gateway/jobs/read-survey.ts",
+    find: "this.#placeholder = readers.beginPlaceholder();",
+    replace: "this.#placeholder = undefined;",
+    killedBy: { test: "test/gateway/jobs/read-survey.test.ts", title: "is never forgotten" },
+  },
+  {
+    name: "reclaim/range-removal-bypasses-split",
+    invariant: "G3: a split sees every change to the rows that it moves.",
+    file: "osd/class/bucket-index/shard.ts",
+    find: 'if (split.isFrozen) refuse(this.context, "BUSY");\n      //',
+    replace: "//",
+    killedBy: {
+      test: "test/osd/class/bucket-index/uploads.test.ts",
+      title: "never bypasses a split",
+    },
+  },
+  {
+    name: "reclaim/compacts-without-space",
+    invariant: "A compaction starts only if its output fits on the disk.",
+    file: "osd/store/compactor.ts",
+    find: "outputBytes + SPARE_BYTES",
+    replace: "Math.min(outputBytes, SPARE_BYTES)",
+    killedBy: { test: "test/osd/store/compactor.test.ts", title: "postpones a compaction" },
+  },
+];

@@ -1,0 +1,100 @@
+/** Disk space comes back in clusters of real processes. */
+import { symlink } from "node:fs/promises";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { addGateway } from "../../bench/load/s3-cluster.ts";
+import { expectStatus, S3Connection } from "../../bench/load/s3-connection.ts";
+import { osdId } from "../../cluster/base/ids.ts";
+import { VERSIONED } from "../gateway/api/gateway-world.ts";
+import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
+import { directoryBytes } from "../support/directory-bytes.ts";
+import { OsdCluster } from "./process/osd-cluster.ts";
+
+const { KELP_LONG } = process.env;
+const MIB = 1 << 20;
+const DISK_BYTES = 256 * MIB;
+const BODY = Buffer.alloc(2 * MIB, "kelp");
+const SLOW = { timeout: 1_200_000 };
+const PATIENT = { timeout: KELP_LONG === "1" ? 900_000 : 120_000, interval: 500 };
+
+test("an idle OSD shrinks after its PGs migrate and after its pool is deleted", SLOW, async () => {
+  const cluster = await OsdCluster.start({ osds: 2 });
+  onTestFinished(() => cluster.close());
+  await cluster.set("controller", "pool-delete-allowed", "true");
+  const pool = await cluster.createPool({ name: "data", size: 1, minSize: 1, pgNum: 8 });
+  const client = await cluster.client();
+  const write = [{ type: "writeFull", length: BODY.length } as const];
+  for (let index = 0; index < 16; index++) {
+    await client.operate({ pool, object: `${index}` }, write, { data: BODY });
+  }
+  const bytesOn = (osd: number) => directoryBytes(join(cluster.monitors.directory, `osd-${osd}`));
+
+  expect(bytesOn(0)).toBeGreaterThan(2 * MIB);
+  await cluster.order({ type: "osdOut", osds: [osdId(0)] });
+  await expect.poll(() => bytesOn(0), PATIENT).toBeLessThan(MIB);
+
+  expect(bytesOn(1)).toBeGreaterThan(32 * MIB);
+  await cluster.order({ type: "poolDelete", name: "data", nameAgain: "data", confirm: true });
+  await expect.poll(() => bytesOn(1), PATIENT).toBeLessThan(MIB);
+});
+
+async function startOnSmallDisks() {
+  const disks = [0, 1].map(() => SmallDisk.mount(DISK_BYTES));
+  onTestFinished(() => {
+    for (const disk of disks) disk.unmount();
+  });
+  const cluster = await OsdCluster.start({ osds: 0 });
+  let close = () => cluster.close();
+  onTestFinished(() => close());
+  for (const [id, { directory }] of disks.entries()) {
+    await symlink(directory, join(cluster.monitors.directory, `osd-${id}`));
+    await cluster.addOsd();
+  }
+  const gateway = await addGateway(cluster, 4);
+  close = gateway.close;
+  return { cluster, kelp: gateway.kelp, s3: await S3Connection.open(gateway.place) };
+}
+
+test.runIf(canMountTmpfs())("a full cluster is writable again after S3 deletes", SLOW, async () => {
+  const { cluster, kelp, s3 } = await startOnSmallDisks();
+  const send = async (method: string, target: string, body?: Uint8Array) =>
+    expectStatus(await s3.send(method, target, body), method === "DELETE" ? 204 : 200).text ?? "";
+  for (const bucket of ["/plain", "/versioned"]) await send("PUT", bucket);
+  await send("PUT", "/versioned?versioning=", Buffer.from(VERSIONED));
+  await send("PUT", "/versioned/key", BODY);
+  const [, upload] = /<UploadId>([^<]+)/.exec(await send("POST", "/plain/parts?uploads=")) ?? [];
+  await send("PUT", `/plain/parts?partNumber=1&uploadId=${upload}`, BODY);
+
+  // Small enough that the gateway keeps the connection open when it refuses the body.
+  const object = BODY.subarray(0, MIB);
+  const paths: string[] = [];
+  const putNext = () => s3.send("PUT", `/plain/${paths.length}`, object);
+  while ((await putNext()).status === 200) paths.push(`/plain/${paths.length}`);
+  // Usage dips when LevelDB replaces a log by a table. Lower ratios keep the OSDs full regardless.
+  await cluster.order({ type: "ratiosSet", nearfull: 0.8, backfillfull: 0.85, full: 0.88 });
+  await cluster.until("all OSDs are full", ({ osds }) =>
+    [...osds.values()].every(({ fullness }) => fullness === "full"),
+  );
+
+  await send("DELETE", `/plain/parts?uploadId=${upload}`);
+  await send("DELETE", "/versioned/key");
+  const versions = await send("GET", "/versioned?versions=");
+  for (const [, id] of versions.matchAll(/<VersionId>([^<]+)/g)) {
+    await send("DELETE", `/versioned/key?versionId=${id}`);
+  }
+  await send("DELETE", "/versioned");
+  const batch = Buffer.from("<Delete><Object><Key>0</Key></Object></Delete>");
+  expect(await send("POST", "/plain?delete=", batch)).toContain("<Deleted>");
+  // Scattered deletes leave live data in every table, so compaction needs the reserve.
+  for (const path of paths.filter((_, index) => index % 3 === 0)) await send("DELETE", path);
+  expect((await putNext()).text).toContain("no room left");
+
+  // The long variant waits out the grace period instead.
+  if (KELP_LONG !== "1") await kelp("gateway", "gc", "--now");
+  await expect.poll(async () => (await putNext()).status, PATIENT).toBe(200);
+  for (const path of paths.filter((_, index) => index % 3 !== 0)) {
+    expect(await s3.send("GET", path)).toMatchObject({ status: 200, length: object.length });
+  }
+  expect([...cluster.osds.values()].map(({ isRunning }) => isRunning)).toEqual([true, true]);
+  s3.close();
+});
