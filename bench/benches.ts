@@ -10,6 +10,7 @@ import { osdMapBench } from "./osd-map.ts";
 import { paxosBench } from "./paxos.ts";
 import { peersBench } from "./peers.ts";
 import { placementBench } from "./placement.ts";
+import { reclaimBench } from "./reclaim.ts";
 import { recoveryBench } from "./recovery.ts";
 import { s3Bench } from "./s3.ts";
 import { simBench } from "./sim.ts";
@@ -37,5 +38,6 @@ export const BENCHES: readonly Bench[] = [
   s3Bench,
   bucketsBench,
   healingBench,
+  reclaimBench,
   peersBench,
 ];

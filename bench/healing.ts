@@ -5,13 +5,11 @@
  *
  * BENCH_MIB=512 says how much is stored, BENCH_PICTURE=docs/healing.svg where to draw how an OSD's data moved elsewhere.
  */
-import { execFile } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
-import { promisify } from "node:util";
 import { paintFor } from "../cli/paint.ts";
 import { pgKinds } from "../cli/status/pg-bar.ts";
 import { statusLines } from "../cli/status/status-screen.ts";
@@ -20,15 +18,13 @@ import type { Ready } from "../cli/up/ready-report.ts";
 import { followCluster, type WatchedCluster } from "../cli/watch/cluster-feed.ts";
 import { createPrng, randomBytes } from "../cluster/base/prng.ts";
 import type { ClusterEvent } from "../cluster/coordination/cluster-log.ts";
-import { KELP_SCRIPT } from "../test/support/kelp-script.ts";
 import type { Bench, Measurement, Scale } from "./bench.ts";
-import { givenBytes, type PgCopies } from "./load/given-bytes.ts";
+import { givenBytes } from "./load/given-bytes.ts";
+import { Kelp, placeOf } from "./load/local-kelp.ts";
 import { cpuSeconds, processesWith, proportionalMiB } from "./load/processes.ts";
 import { expectStatus, S3Connection, type S3Place } from "./load/s3-connection.ts";
 import { SteadyClients } from "./load/steady-clients.ts";
 import { type TerminalScreen, terminalSvg } from "./load/terminal-svg.ts";
-
-const execute = promisify(execFile);
 
 const BUCKET = "/bench";
 const MIB = 1 << 20;
@@ -216,11 +212,6 @@ async function idleCost(kelp: Kelp, { calmMs, idleMs }: Sizes): Promise<Measurem
 
 const secondsSince = (startMs: number): number => (performance.now() - startMs) / 1_000;
 
-function placeOf({ s3: { endpoint, accessKey, secretKey } }: Ready): S3Place {
-  const { hostname: host, port } = new URL(endpoint);
-  return { host, port: Number(port), accessKey, secretKey };
-}
-
 async function fill(place: S3Place, count: number): Promise<void> {
   const body = randomBytes(createPrng(1), LARGE);
   let next = 0;
@@ -245,30 +236,6 @@ const isWell = ({ status }: WatchedCluster): boolean =>
 /** Rates are of the last seconds, so they end some seconds after the work. */
 const isIdle = (cluster: WatchedCluster): boolean =>
   isWell(cluster) && cluster.status.rates.recoveredBytes === 0;
-
-/** The command, about one cluster. */
-class Kelp {
-  readonly directory: string;
-
-  constructor(directory: string) {
-    this.directory = directory;
-  }
-
-  async run(...words: string[]): Promise<string> {
-    const all = [KELP_SCRIPT, ...words, "--dir", this.directory];
-    return (await execute(process.execPath, all)).stdout;
-  }
-
-  async pgs(): Promise<readonly PgCopies[]> {
-    return JSON.parse(await this.run("pg", "ls", "--json"));
-  }
-
-  processOf(daemon: string): number {
-    const [pid] = processesWith(join(this.directory, daemon));
-    if (pid === undefined) throw new Error(`${daemon} does not run`);
-    return pid;
-  }
-}
 
 /** `kelp watch`, for somebody who waits for something. */
 class Watch {

@@ -1,0 +1,40 @@
+/** Runs `kelp` commands against the `kelp up` cluster in a directory. */
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import type { Ready } from "../../cli/up/ready-report.ts";
+import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
+import type { PgCopies } from "./given-bytes.ts";
+import { processesWith } from "./processes.ts";
+import type { S3Place } from "./s3-connection.ts";
+
+const execute = promisify(execFile);
+
+/** The command, about one cluster. */
+export class Kelp {
+  readonly directory: string;
+
+  constructor(directory: string) {
+    this.directory = directory;
+  }
+
+  async run(...words: string[]): Promise<string> {
+    const all = [KELP_SCRIPT, ...words, "--dir", this.directory];
+    return (await execute(process.execPath, all)).stdout;
+  }
+
+  async pgs(): Promise<readonly PgCopies[]> {
+    return JSON.parse(await this.run("pg", "ls", "--json"));
+  }
+
+  processOf(daemon: string): number {
+    const [pid] = processesWith(join(this.directory, daemon));
+    if (pid === undefined) throw new Error(`${daemon} does not run`);
+    return pid;
+  }
+}
+
+export function placeOf({ s3: { endpoint, accessKey, secretKey } }: Ready): S3Place {
+  const { hostname: host, port } = new URL(endpoint);
+  return { host, port: Number(port), accessKey, secretKey };
+}
