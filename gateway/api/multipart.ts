@@ -1,7 +1,8 @@
 /** Uploads in parts. */
 import { createHash } from "node:crypto";
 import { utf8Size } from "../../cluster/base/bytes.ts";
-import { ID_SIZE_MAX, indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { ID_SIZE_MAX } from "../../cluster/client/class/bucket-index/index-fields.ts";
 import {
   positionAfterKey,
   positionAfterPrefix,

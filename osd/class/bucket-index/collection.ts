@@ -1,9 +1,7 @@
 /** What the collector sees and does: stripes whose writer is gone, and stripes that nobody refers to any more (G4, G7). */
 import { textOf } from "../../../cluster/base/bytes.ts";
-import {
-  type indexClass,
-  PAGE_MAX,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { PAGE_MAX } from "../../../cluster/client/class/bucket-index/index-fields.ts";
 import {
   afterRow,
   keyOfRow,

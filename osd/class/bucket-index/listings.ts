@@ -1,9 +1,7 @@
 /** Pages of objects, of versions and of uploads. */
 import { compareBytes, textOf } from "../../../cluster/base/bytes.ts";
-import {
-  type indexClass,
-  PAGE_MAX,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { PAGE_MAX } from "../../../cluster/client/class/bucket-index/index-fields.ts";
 import {
   afterRow,
   type IndexPosition,

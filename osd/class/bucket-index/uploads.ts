@@ -3,10 +3,8 @@
  * bytes count as those of versions do: they take as much room, and quotas are about that.
  */
 import { prefixEnd, textOf, utf8 } from "../../../cluster/base/bytes.ts";
-import {
-  type indexClass,
-  PAGE_MAX,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { PAGE_MAX } from "../../../cluster/client/class/bucket-index/index-fields.ts";
 import {
   afterRow,
   keyOfRow,

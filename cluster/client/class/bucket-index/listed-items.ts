@@ -9,7 +9,7 @@
 import { list, record, str, type TypeOf, u53, union } from "../../../wire/codec.ts";
 import { Reader } from "../../../wire/reader.ts";
 import { Writer } from "../../../wire/writer.ts";
-import { PAGE_MAX } from "./index-class.ts";
+import { PAGE_MAX } from "./index-fields.ts";
 import { shownVersion } from "./index-rows.ts";
 
 /** What both functions below do in a shorter way. */
