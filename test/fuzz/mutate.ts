@@ -122,6 +122,8 @@ export function mutateBytes(prng: Prng, bytes: Buffer): Buffer {
   return oneOf<Buffer>(
     prng,
     () => bytes.subarray(0, at),
+    // A cut within the closing delimiter or trailer is noticed only after processing has begun.
+    () => bytes.subarray(0, -1 - randomInt(prng, 32)),
     () =>
       Buffer.concat([
         bytes.subarray(0, at),

@@ -27,6 +27,7 @@ const WORKFLOWS: readonly (readonly Operation[])[] = [
   ["PostObject", "PostObject", "GetObject"],
   ["CreateMultipartUpload", "UploadPart", "UploadPartCopy", "ListParts", "CompleteMultipartUpload"],
   ["CreateMultipartUpload", "ListMultipartUploads", "AbortMultipartUpload"],
+  ["PostObject", "PostObject", "ListObjectsV2"],
   ["PutBucketCors", "Preflight"],
   ["PutBucketPolicy", "DeleteObjects"],
   ["PutBucketLifecycleConfiguration", "PutObject"],
