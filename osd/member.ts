@@ -203,6 +203,7 @@ export class OsdMember {
     if (map.osds.get(this.#options.osd)?.downAt === map.epoch) {
       this.#formerPeers = [...this.#heartbeatState.peers.keys()];
     }
+    if (this.isUp) this.#whyNotUp = undefined;
     this.#options.onMap(map, record);
     this.#submit({ type: "mapChanged", map, sharing: this.#options.sharing() });
     this.#maybeBoot();

@@ -17,6 +17,8 @@ import { findingOf } from "./probes.ts";
 
 /** How long a link must be reported beyond the grace period. All peers notice within this time. */
 export const CONFIRM_MS = 2_500;
+/** Pings are more frequent than keepalives, so heartbeat reports arrive closer together. */
+const CONFIRM_HEARTBEAT_MS = 2_000;
 /** Maximum number of peers named per symptom. */
 const NAMED_PEERS_MAX = 4;
 
@@ -103,7 +105,8 @@ function* reportedLinks(state: Membership, map: OsdMap, ownMs: number): Generato
       if (!isEligible(reporter) || ownMs - saidMs > REPORT_FRESH_MS) continue;
       if (link.port === "heartbeat" && !isObserved) continue;
       const reportedForMs = saidMs - Math.max(firstSaidMs, sinceMs + options.heartbeatGrace);
-      yield { isConfirmed: reportedForMs >= CONFIRM_MS, ...link };
+      const confirmMs = link.port === "heartbeat" ? CONFIRM_HEARTBEAT_MS : CONFIRM_MS;
+      yield { isConfirmed: reportedForMs >= confirmMs, ...link };
     }
   }
 }
