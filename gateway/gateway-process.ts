@@ -172,6 +172,7 @@ async function joinCluster(options: RunGatewayOptions): Promise<ZooKeeperClient>
     clock: realClock,
     network: tcpNetwork,
     sessionTimeoutMs,
+    log,
     onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
   });
   shutdown.register({ name: "session", phase: "close stores", close: () => tree.close() });

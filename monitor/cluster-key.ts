@@ -1,7 +1,6 @@
 /**
- * The key by which members know each other when there is no key file: made from what all members' files have in common, so
- * that an ordinary zoo.cfg is enough. It keeps strangers' accidents out, not strangers: the lines are no secret, so with it
- * only the members' own addresses are listened to, and the log says that peers are not authenticated.
+ * The peer key used with `kelp.allowUnauthenticatedPeers`, derived from the server lines. These are
+ * not secret, so the key only prevents accidental connections between ensembles.
  */
 import { createHash } from "node:crypto";
 import { formatServer, type ServerLine } from "./zookeeper/zoo-cfg-server.ts";

@@ -62,6 +62,7 @@ export async function runController(options: RunControllerOptions): Promise<Runn
     clock: realClock,
     network: tcpNetwork,
     sessionTimeoutMs,
+    log,
     onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
   });
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });

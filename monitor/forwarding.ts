@@ -3,6 +3,7 @@ import { utf8Size } from "../cluster/base/bytes.ts";
 import { decode, encode, list } from "../cluster/wire/codec.ts";
 import { ENTRY_BYTES_MAX } from "./message/limits.ts";
 import { BATCH_ENTRY_COUNT_MAX, type Entry, entry, identityBytes } from "./tree/batch.ts";
+import { treeSettings } from "./tree/settings.ts";
 
 const entriesCodec = list(entry, { max: BATCH_ENTRY_COUNT_MAX });
 /** Near what the fields other than these take in a batch. */
@@ -27,9 +28,7 @@ export function entryBytes(entry: Entry): number {
     case "reap":
       return ENTRY_OVERHEAD + utf8Size(entry.path);
     case "settings":
-      return (
-        ENTRY_OVERHEAD + utf8Size(entry.settings.superDigest) + entry.settings.config.byteLength
-      );
+      return ENTRY_OVERHEAD + encode(treeSettings, entry.settings).byteLength;
     default:
       return ENTRY_OVERHEAD;
   }

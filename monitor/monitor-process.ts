@@ -5,10 +5,12 @@
 import { randomBytes } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { getHeapStatistics } from "node:v8";
 import { present } from "../cluster/base/assert.ts";
 import { ClusterError, isClusterError } from "../cluster/base/error.ts";
 import type { Log } from "../cluster/base/log.ts";
 import { createPrng } from "../cluster/base/prng.ts";
+import { treeIdentity } from "../cluster/coordination/identity.ts";
 import { readClusterKey } from "../cluster/coordination/key-file.ts";
 import { type LevelStore, openLevelStore } from "../cluster/kv/level-store.ts";
 import { openSealedStore } from "../cluster/kv/sealed-store.ts";
@@ -31,6 +33,7 @@ import { connectionsWithin, readOpenFilesMax } from "./open-files.ts";
 import { guardedNetwork, KnownHosts } from "./peer-network.ts";
 import { ClientPort, CONNECTIONS_MAX } from "./port/client-port.ts";
 import { addServerMetrics } from "./port/server-metrics.ts";
+import { isClusterClient } from "./tree/quota.ts";
 import type { TreeSettings } from "./tree/settings.ts";
 import {
   dynamicConfigFileOf,
@@ -44,6 +47,14 @@ import type { ConfigText } from "./zookeeper/zoo-cfg-text.ts";
 
 const ANY_HOST = "0.0.0.0";
 const STORE_CACHE_BYTES = 8 << 20;
+/**
+ * Default budget of the tree, and of watches. Accounted bytes can take several times their size on
+ * the heap, and a state transfer holds two trees.
+ */
+const MEMORY_BUDGET_BYTES = Math.min(
+  512 << 20,
+  Math.floor(getHeapStatistics().heap_size_limit / 8),
+);
 
 export interface MonitorConfig {
   readonly cfg: ZooCfg;
@@ -78,6 +89,10 @@ export interface RunOptions {
   readonly config: MonitorConfig;
   /** Members to form a new ensemble without, by an operator's word. */
   readonly absent?: readonly NodeId[];
+  /** See `MembersOptions`. */
+  readonly forceStandalone?: boolean | undefined;
+  /** Used instead of reading `kelp.clusterKeyFile`. */
+  readonly clusterKey?: Uint8Array;
   /** In place of the one in its directory. */
   readonly store?: KvStore;
   readonly version: string;
@@ -111,14 +126,17 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     store: cfg.storeDir,
   });
   for (const remark of cfg.remarks) log.warn(remark);
+  const key = options.clusterKey ?? (await loadClusterKey(cfg, log));
+  const settings = settingsOf(cfg, key);
   const store = options.store ?? (await openStore(cfg));
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
 
-  const peers = await createPeers(config, { log, fail });
+  const peers = createPeers(config, key, { log, fail });
   const monitor: Monitor = await Monitor.start({
     self: member.id,
     members,
     absent: options.absent ?? [],
+    forceStandalone: options.forceStandalone,
     store,
     clock: realClock,
     log,
@@ -129,9 +147,9 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
       minSessionTimeoutMs: cfg.minSessionTimeoutMs,
       maxSessionTimeoutMs: cfg.maxSessionTimeoutMs,
       wordsWhitelist: cfg.wordsWhitelist,
-      limits: { requests: cfg.globalOutstandingLimit },
+      limits: { requests: cfg.globalOutstandingLimit, watchBytes: MEMORY_BUDGET_BYTES },
     },
-    settings: settingsOf(cfg),
+    settings,
     reapIntervalMs: cfg.reapIntervalMs,
     fail,
   });
@@ -153,6 +171,9 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     juteMaxBuffer: cfg.juteMaxBuffer,
     connectionsPerAddressMax: cfg.maxClientCnxns,
     connectionsMax: connectionsMaxOf(cfg, { openFilesMax, log }),
+    isClusterClient:
+      key &&
+      ((id) => isClusterClient(settings, monitor.state.server.clients.get(id)?.identities ?? [])),
     submit: (event) => monitor.submit(event),
     room: () => monitor.room(),
     facts: () => facts.now(),
@@ -213,19 +234,32 @@ interface Peers {
   close(): Promise<void>;
 }
 
-async function createPeers(
-  { cfg, member }: MonitorConfig,
-  { log, fail }: { readonly log: Log; readonly fail: (error: unknown) => void },
-): Promise<Peers> {
-  const { clusterKeyFile, servers } = cfg;
-  const isAuthenticated = clusterKeyFile !== undefined;
-  const clusterKey = isAuthenticated ? await readClusterKey(clusterKeyFile) : keyOfServers(servers);
-  if (servers.length > 1 && !isAuthenticated) {
-    log.warn(
-      "members are known by their addresses alone; set kelp.clusterKeyFile to authenticate them",
+/** Undefined if there is no key file, which an ensemble of several members must opt in to. */
+async function loadClusterKey(cfg: ZooCfg, log: Log): Promise<Uint8Array | undefined> {
+  if (cfg.clusterKeyFile !== undefined) return await readClusterKey(cfg.clusterKeyFile);
+  if (cfg.servers.length <= 1) return undefined;
+  if (!cfg.allowUnauthenticatedPeers) {
+    throw new ClusterError(
+      "CONFIG_INVALID",
+      "kelp.clusterKeyFile is not set, so any process on a member's host could act as a monitor. " +
+        'Create a key with "openssl rand -hex 32 > cluster.key && chmod 600 cluster.key" and set ' +
+        "it in every member's zoo.cfg, or accept the risk with kelp.allowUnauthenticatedPeers=true",
     );
   }
-  const network = isAuthenticated ? tcpNetwork : ownHostsOnly(cfg, log);
+  log.warn(
+    "members are known by their addresses alone; set kelp.clusterKeyFile to authenticate them",
+  );
+  return undefined;
+}
+
+function createPeers(
+  { cfg, member }: MonitorConfig,
+  key: Uint8Array | undefined,
+  { log, fail }: { readonly log: Log; readonly fail: (error: unknown) => void },
+): Peers {
+  const { servers } = cfg;
+  const clusterKey = key ?? keyOfServers(servers);
+  const network = key === undefined ? ownHostsOnly(cfg, log) : tcpNetwork;
   let messenger: Messenger<MonitorMessage> | undefined;
   return {
     attach: (handler) => {
@@ -284,13 +318,17 @@ async function openHttp(
   return address;
 }
 
-export function settingsOf(cfg: ZooCfg): TreeSettings {
+export function settingsOf(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
   const lines = cfg.servers.map((server) => `server.${server.id}=${formatServer(server)}`);
   return {
     superDigest: cfg.superDigest ?? "",
     skipAcl: cfg.skipAcl,
     extendedTypes: cfg.extendedTypes,
     ipv6Acls: true,
+    quota: {
+      maxBytes: cfg.maxTreeBytes || MEMORY_BUDGET_BYTES,
+      clusterDigest: key === undefined ? "" : treeIdentity(key).digest,
+    },
     config: Buffer.from(lines.length === 0 ? "" : `${lines.join("\n")}\nversion=0`),
   };
 }

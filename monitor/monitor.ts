@@ -7,7 +7,7 @@ import type { Clock, Timer } from "../cluster/base/clock.ts";
 import { ClusterError } from "../cluster/base/error.ts";
 import { type PeerName, peerName } from "../cluster/base/ids.ts";
 import type { Log } from "../cluster/base/log.ts";
-import type { KvStore, Write } from "../cluster/kv/store.ts";
+import type { Write } from "../cluster/kv/store.ts";
 import { LONG_TICK_SLACK_MS } from "../cluster/runtime/core.ts";
 import { Loop } from "../cluster/runtime/loop.ts";
 import type {
@@ -33,6 +33,7 @@ import { recoverReplica } from "./replica/recover.ts";
 import { createReplica } from "./replica/replica.ts";
 import { rowsOf } from "./replica/rows.ts";
 import { sendRows } from "./replica/transfer.ts";
+import { type MembersOptions, verifyMembers } from "./stored-members.ts";
 import type { TreeSettings } from "./tree/settings.ts";
 import { TreeMachine } from "./tree-machine.ts";
 import type { ClientEffect } from "./zookeeper/server-effects.ts";
@@ -54,12 +55,10 @@ const QUIET_MS_MIN = 500;
 /** How long a leader tries to hand over before it leaves without. */
 const RESIGN_MS = 1_000;
 
-export interface MonitorOptions {
+export interface MonitorOptions extends MembersOptions {
   readonly self: NodeId;
-  readonly members: readonly NodeId[];
   /** Members that an operator said to form an ensemble without. */
   readonly absent?: readonly NodeId[];
-  readonly store: KvStore;
   readonly clock: Clock;
   readonly log: Log;
   /** A random whole number in [1, 2^53): for names that must never come twice, and seeds. */
@@ -123,6 +122,7 @@ export class Monitor {
     const machine = new TreeMachine();
     const recovered = await recoverReplica(store, machine);
     refuseOthersStore(recovered.consensus.identity, options.self);
+    await verifyMembers(recovered.consensus.identity, machine.tree.settings, options);
     const nowMs = clock.nowMs();
     const consensus = createConsensus({
       ...options,

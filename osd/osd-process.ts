@@ -74,6 +74,7 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
     clock,
     network,
     sessionTimeoutMs,
+    log,
     onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
   });
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });

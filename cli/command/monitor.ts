@@ -27,6 +27,7 @@ interface Options {
   readonly config: string;
   readonly sessionTimeout: number;
   readonly logLevel: LogLevel;
+  readonly forceStandalone?: true;
   readonly without?: readonly number[];
 }
 
@@ -44,6 +45,7 @@ export function registerMonitor(program: Command): void {
     .addArgument(new Argument("[action]", "what to do").choices(ACTIONS).default("run"))
     .requiredOption("--config <file>", "a zoo.cfg")
     .option("--without <ids>", "for form: members to begin without, as 3 or 3,5", parseIds)
+    .option("--force-standalone", "disaster recovery: permanently drop all other members")
     .addOption(
       new Option(
         "--session-timeout <duration>",
@@ -61,12 +63,12 @@ export function registerMonitor(program: Command): void {
 }
 
 async function run(version: string, options: Options): Promise<void> {
-  const { config: path, sessionTimeout, logLevel, without: absent = [] } = options;
+  const { config: path, sessionTimeout, logLevel, without: absent = [], forceStandalone } = options;
   const config = await readMonitorConfig(path);
   refuseAbsent(config, absent);
   const name = `mon.${config.member.id}`;
   await runInForeground({ name, what: "the monitor", level: logLevel }, async (foreground) => {
-    const running = await runMonitor({ ...foreground, config, absent, version });
+    const running = await runMonitor({ ...foreground, config, absent, forceStandalone, version });
     const http = running.httpAddress === undefined ? "" : `, http://${running.httpAddress}`;
     process.stdout.write(`${name}: clients at ${running.clientAddress}${http}\n`);
     runController(config, { ...foreground, name, sessionTimeoutMs: sessionTimeout });

@@ -74,7 +74,9 @@ export class LocalDaemons {
   async start(region: string): Promise<Serving> {
     const { layout, key, monitors, listen } = this.#place;
     const running = await Promise.all(
-      monitors.map((monitor) => runMonitor({ ...monitor, ...this.#daemon() })),
+      monitors.map((monitor) =>
+        runMonitor({ ...monitor, ...this.#daemon(), clusterKey: this.#place.key }),
+      ),
     );
     this.#coordinator = running.map(({ clientAddress }) => clientAddress).join(",");
     await this.#until(() => running.every(({ monitor }) => monitor.whyNotServing === undefined));

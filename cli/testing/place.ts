@@ -63,8 +63,7 @@ async function ensemble(layout: Layout): Promise<MonitorConfig[]> {
   const { ports } = await freePorts(layout.ports);
   return monitorIds(layout).map((id) => {
     const text = zooCfg(id, { ...layout, ports }, NOWHERE);
-    // There is no file with a key, so they have one that follows from their addresses.
-    const cfg = { ...parseZooCfg({ path: NOWHERE, text }), clusterKeyFile: undefined };
+    const cfg = parseZooCfg({ path: NOWHERE, text });
     return { cfg, member: memberOf(cfg, { path: NOWHERE, text: `${id}` }) };
   });
 }

@@ -18,6 +18,10 @@ import { DIRECTORIES, PATHS } from "./paths.ts";
 /** Of everything below /kelp; a program refuses a tree of a later one. */
 export const TREE_FORMAT = 1;
 
+const FOREIGN_ROOT_ADVICE =
+  `If another client created ${PATHS.root}, use a different root (--coordinator host:port/path) ` +
+  'or remove it as the super user (see "Removing protected znodes" in docs/monitors.md)';
+
 const clusterNode = versioned(1, record({ id: str, createdMs: u53, format: u32 }));
 
 export interface ClusterIdentity {
@@ -82,7 +86,10 @@ function decodeCluster(data: Uint8Array): ClusterIdentity {
     return decode(clusterNode, data);
   } catch (cause) {
     if (!(cause instanceof CodecError)) throw cause;
-    throw invalid(`${PATHS.cluster} is not Kelp's: ${cause.message}`, cause);
+    throw invalid(
+      `${PATHS.cluster} is not Kelp's: ${cause.message}. ${FOREIGN_ROOT_ADVICE}`,
+      cause,
+    );
   }
 }
 
@@ -105,8 +112,8 @@ async function makeClosed(
   });
   if (sameAcl(found, acl)) return;
   throw invalid(
-    `${path} exists with another ACL than the cluster's (${describe(found)}); ` +
-      "if nobody needs it, remove it with kelp znode deleteall, or give the coordinator a path of its own: host:port/path",
+    `${path} exists with another ACL than the cluster's (${describe(found)}). ` +
+      FOREIGN_ROOT_ADVICE,
   );
 }
 
@@ -116,7 +123,10 @@ async function asOwner<T>(attempt: () => Promise<T>): Promise<T> {
     return await attempt();
   } catch (cause) {
     if (!isZooKeeperError(cause, "NOAUTH")) throw cause;
-    throw invalid(`${PATHS.root} there is closed to this key; name that cluster's key file`, cause);
+    throw invalid(
+      `${PATHS.root} there is closed to this key; name that cluster's key file. ${FOREIGN_ROOT_ADVICE}`,
+      cause,
+    );
   }
 }
 

@@ -11,7 +11,6 @@
  *   /kelp/controller/...      candidates
  *   /kelp/janitor/...         gateways that stand for the work that one of them does
  *   /kelp/job/<gateway>       outcome of the background jobs that this gateway runs
-
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
  *   /kelp/gc/...              the survey of reads in flight for `kelp gateway gc --now`
  *   /kelp/config/<who>/<key>  central configuration

@@ -33,7 +33,7 @@ export interface Step<Old, T> {
 export function versioned<T, Old = never>(
   version: number,
   codec: Codec<T>,
-  step?: Step<Old, T>,
+  step?: Step<Old, NoInfer<T>>,
 ): Versioned<T> {
   assert(
     Number.isInteger(version) && version > 0,

@@ -70,6 +70,8 @@ export interface ZooKeeperClientOptions extends Partial<SessionConfig> {
   /** What a node is created with if nothing else is said; open to everybody by default. */
   readonly acl?: readonly Acl[];
   readonly onStatus?: StatusListener;
+  /** Called with the error of each failed request, even if a recipe then retries it. */
+  readonly onError?: (error: Error) => void;
 }
 
 const RESPONSE_SIZE_MAX = 64 << 20;
@@ -89,6 +91,7 @@ export class ZooKeeperClient {
   readonly #acl: readonly Acl[];
   readonly #waiting = new Map<number, Waiting>();
   readonly #status = new StatusFeed();
+  readonly #onError: ZooKeeperClientOptions["onError"];
   #lastId = 0;
   #isClosing = false;
 
@@ -101,10 +104,12 @@ export class ZooKeeperClient {
       responseSizeMax,
       acl,
       onStatus,
+      onError,
       ...config
     } = options;
     const { servers, chroot } = parseConnectString(text);
     this.clock = clock;
+    this.#onError = onError;
     this.#chroot = new Chroot(chroot);
     this.#acl = acl ?? OPEN_ACL;
     this.#state = createSessionState({ ...config, servers, prng: createPrng(seed) });
@@ -381,7 +386,11 @@ export class ZooKeeperClient {
     assert(waiting !== undefined, "every request is answered once");
     this.#waiting.delete(id);
     if (outcome.type === "answered") waiting.resolve(outcome.response);
-    else waiting.reject(outcomeError(outcome, waiting));
+    else {
+      const error = outcomeError(outcome, waiting);
+      this.#onError?.(error);
+      waiting.reject(error);
+    }
   }
 
   #notified(watchers: readonly Watcher[], { type, path }: WatchEvent): void {

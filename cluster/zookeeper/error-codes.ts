@@ -72,7 +72,8 @@ export const ERROR_MEANINGS: Readonly<Record<ErrorName, string>> = {
   REQUESTTIMEOUT: "the servers did not agree in time; it may or may not have had an effect",
   RECONFIGDISABLED: "changing the configuration is not enabled on the server",
   SESSIONCLOSEDREQUIRESASLAUTH: "the server wants clients to authenticate, and this one did not",
-  QUOTAEXCEEDED: "a quota on the path or above it is used up; delete something or raise it",
+  QUOTAEXCEEDED:
+    "the tree or this path is over its quota; delete znodes or raise the quota (kelp.maxTreeMiB on Kelp monitors)",
   THROTTLEDOP: "the server has too much to do and did not carry this out; try again later",
 };
 

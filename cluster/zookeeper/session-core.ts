@@ -22,7 +22,7 @@ import { unreachable } from "../base/assert.ts";
 import type { Tick } from "../runtime/core.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { Reader } from "../wire/reader.ts";
-import { ERRORS } from "./error-codes.ts";
+import { ERRORS, errorName } from "./error-codes.ts";
 import { type ReplyHeader, replyHeader, XIDS } from "./header-records.ts";
 import { end, lose } from "./session-ending.ts";
 import { addAuth, receiveAuthReply, receiveWelcome, sayHello } from "./session-handshake.ts";
@@ -204,7 +204,12 @@ function receiveAnswer(
   state.lastZxid = Math.max(state.lastZxid, header.zxid);
   if (pending.operation === "closeSession") end(state, "closed", "as asked for", effects);
   if (header.xid === XIDS.setWatches && header.err !== ERRORS.OK) {
-    lose(state, `it does not set watches again (${header.err})`, nowMs, effects);
+    lose(
+      state,
+      `the server refused to restore watches (${errorName(header.err) ?? header.err})`,
+      nowMs,
+      effects,
+    );
   }
 }
 

@@ -27,6 +27,7 @@ import type { BallotPromise } from "../message/consensus.ts";
 import { identityWrite, promiseWrite } from "./keys.ts";
 import { restartFollower } from "./leader.ts";
 import { fetchFrom } from "./learner.ts";
+import { COMPLAINT_MS } from "./sense.ts";
 import type { ConsensusEffect } from "./state.ts";
 import {
   type ConsensusMessage,
@@ -76,6 +77,7 @@ export function sayHello(
       last: log.last,
       commit,
       leads: role.type === "leader",
+      members: state.members,
     },
   };
   out.push({ type: "persist", writes: [], then: [hello] });
@@ -84,10 +86,11 @@ export function sayHello(
 export function onHello(
   state: ConsensusState,
   from: NodeId,
-  message: MessageOf<"hello">,
+  hello: MessageOf<"hello">,
   nowMs: number,
   out: Effects,
 ): void {
+  const message = screenMembers(state, from, hello, nowMs, out);
   const { life, answers, ticket, knows } = message;
   // An answer to an earlier life of ours is old news.
   if (answers !== 0 && answers !== state.life) return;
@@ -106,6 +109,30 @@ export function onHello(
   if (knows === state.life) member.knowsUs = true;
   if (isForeign(state, member)) tellForeign(state, from, out);
   advance(state, nowMs, out);
+}
+
+/**
+ * Majorities of different member sets need not intersect, so a sender with another set is treated
+ * as belonging to no ensemble and never counted. Dropping its hello would not be enough: it would
+ * keep the standing recorded for its previous incarnation.
+ */
+function screenMembers(
+  state: ConsensusState,
+  from: NodeId,
+  hello: MessageOf<"hello">,
+  nowMs: number,
+  out: Effects,
+): MessageOf<"hello"> {
+  const [theirs, ours] = [hello.members.join(", "), state.members.join(", ")];
+  if (theirs === ours) return hello;
+  if (nowMs >= state.complaintDueMs) {
+    state.complaintDueMs = nowMs + COMPLAINT_MS;
+    const message =
+      `ignoring mon.${from}: it has members ${theirs}, but this monitor has ${ours}; ` +
+      "every zoo.cfg must list the same server ids";
+    out.push({ type: "log", level: "error", message, fields: {} });
+  }
+  return { ...hello, standing: "empty", ensemble: undefined, knows: 0 };
 }
 
 export function onForm(
@@ -287,7 +314,7 @@ function become(
 ): void {
   state.standing = standing;
   state.ensemble = ensemble;
-  const identity = identityWrite({ ensemble, node: state.self, standing });
+  const identity = identityWrite({ ensemble, node: state.self, standing, members: state.members });
   out.push({ type: "persist", writes: [...writes, identity], then: [] });
   out.push({
     type: "log",

@@ -1,15 +1,24 @@
 /**
  * Rows that the consensus keeps. All begin with "c"; the tree's rows begin with other letters.
  *
- *   c i                    identity: ensemble, own number, standing
+ *   c i                    identity: ensemble, own number, standing, member ids
  *   c p                    promise: round, node
  *   c l  slot (u64, big-endian)   an accepted entry: round, then the value
  */
 
 import type { Write } from "../../cluster/kv/store.ts";
-import { decode, encode, oneOf, record, type TypeOf, u32, u53 } from "../../cluster/wire/codec.ts";
+import {
+  decode,
+  encode,
+  oneOf,
+  optional,
+  record,
+  type TypeOf,
+  u32,
+  u53,
+} from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { type BallotPromise, promiseCodec } from "../message/consensus.ts";
+import { type BallotPromise, membersCodec, promiseCodec } from "../message/consensus.ts";
 import type { LogEntry } from "./log.ts";
 
 const C = 0x63;
@@ -24,10 +33,16 @@ export const PROMISE_KEY = Uint8Array.of(C, P);
 /** Every key of an accepted entry is at least the first and below the second. */
 export const LOG_KEYS = { gte: Uint8Array.of(C, L), lt: Uint8Array.of(C, L + 1) } as const;
 
-const identityCodec = versioned(
-  1,
-  record({ ensemble: u53, node: u32, standing: oneOf("forming", "rejoining", "acceptor") }),
-);
+const IDENTITY_V1 = {
+  ensemble: u53,
+  node: u32,
+  standing: oneOf("forming", "rejoining", "acceptor"),
+};
+/** `members` is absent only in a migrated record, until the next start fills it in. */
+const identityCodec = versioned(2, record({ ...IDENTITY_V1, members: optional(membersCodec) }), {
+  previous: versioned(1, record(IDENTITY_V1)),
+  migrate: (old) => old,
+});
 /** What is durable of who a member is; none is stored while it is empty. */
 export type Identity = TypeOf<typeof identityCodec>;
 const storedPromise = versioned(1, promiseCodec);

@@ -21,7 +21,7 @@ const SLOT_MAX = 2 ** 52;
 /** A rejoining member wants the log to reach what others have accepted; that is never so far ahead of what we have. */
 const WANTED_AHEAD_MAX = 4_096;
 /** A member that makes no sense may go on with it at any rate. */
-const COMPLAINT_MS = 1_000;
+export const COMPLAINT_MS = 1_000;
 
 /** Undefined if it may be meant. */
 export function nonsenseIn(

@@ -30,6 +30,9 @@ export type Standing = (typeof STANDINGS)[number];
 export const promiseCodec = record({ round: u53, node: u32 });
 export type BallotPromise = TypeOf<typeof promiseCodec>;
 
+const MAX_MEMBERS = 1_024;
+export const membersCodec = list(u32, { max: MAX_MEMBERS });
+
 const acceptedEntry = record({ round: u53, size: u32 });
 
 export const CONSENSUS_MESSAGES = {
@@ -40,7 +43,7 @@ export const CONSENSUS_MESSAGES = {
   hello: {
     id: 0x0200,
     body: versioned(
-      1,
+      2,
       record({
         life: u53,
         answers: u53,
@@ -52,6 +55,8 @@ export const CONSENSUS_MESSAGES = {
         last: u53,
         commit: u53,
         leads: bool,
+        /** The sender's member ids, ascending. */
+        members: membersCodec,
       }),
     ),
   },

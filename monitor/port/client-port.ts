@@ -8,15 +8,19 @@
  * - If the loop's queue is full, events wait here in order, and the connections that they came from
  *   are not read. So one chunk per connection is the most that waits.
  * - A connection is bounded before it costs anything: per address, and in total.
+ * - Part of the total is reserved for the cluster's daemons. A client's identity is unknown when it
+ *   connects, so a connection over the public limits is accepted provisionally, and closed unless it
+ *   authenticates with the cluster key in time.
  * - Bytes that a client has not taken are the stream's to count; the core is told when they have
  *   become fewer by TOLD_BYTES, or none, so it hears little of a client that keeps up.
  */
 import { assert } from "../../cluster/base/assert.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
+import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { ByteStream, Listener, StreamNetwork } from "../../cluster/runtime/stream.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { PacketDecoder } from "../../cluster/zookeeper/packet-decoder.ts";
+import { PUBLIC_SHARE } from "../tree/quota.ts";
 import { splitAddress } from "../zookeeper/credentials.ts";
 import type { ServerEvent } from "../zookeeper/server-core.ts";
 import type { ClientEffect } from "../zookeeper/server-effects.ts";
@@ -31,6 +35,10 @@ const PASSWORD_SIZE = 16;
 const TOLD_BYTES = 256 << 10;
 const CONNECTION_NUMBER_MAX = 2 ** 32 - 1;
 const REJECTION_LOG_MS = 1_000;
+/** Time that a provisional connection has to authenticate. */
+export const PROVISIONAL_MS = 5_000;
+/** Maximum provisional connections. At the limit, a new one displaces the oldest. */
+const MAX_PROVISIONAL = 256;
 
 export interface ClientPortOptions {
   readonly network: StreamNetwork;
@@ -42,6 +50,8 @@ export interface ClientPortOptions {
   readonly connectionsPerAddressMax: number;
   /** 0: CONNECTIONS_MAX. */
   readonly connectionsMax: number;
+  /** Whether a connection has authenticated with the cluster key. If absent, nothing is reserved. */
+  readonly isClusterClient?: ((connection: number) => boolean) | undefined;
   /** PARTIAL_BYTES_MAX by default. */
   readonly partialBytesMax?: number;
   /** To the loop of the core; false if its queue is full. */
@@ -76,6 +86,8 @@ export class ClientPort {
   readonly #options: ClientPortOptions;
   readonly #connections = new Map<number, Connection>();
   readonly #perHost = new Map<string, number>();
+  /** Provisional connections with their deadlines, oldest first. */
+  readonly #provisional = new Map<Connection, Timer>();
   #listener: Listener | undefined;
   #nextId = 1;
   #dirty: Connection[] = [];
@@ -147,8 +159,8 @@ export class ClientPort {
 
   #accept(stream: ByteStream): void {
     const { host } = splitAddress(stream.remoteAddress);
-    const count = this.#perHost.get(host) ?? 0;
-    const why = this.#refusal(count);
+    const overLimit = this.#checkPublicLimits(host);
+    const why = this.#refusal(overLimit);
     if (why !== undefined) {
       this.#reject(stream, why);
       return;
@@ -169,7 +181,13 @@ export class ClientPort {
     };
     this.#nextId += 1;
     this.#connections.set(connection.id, connection);
-    this.#perHost.set(host, count + 1);
+    this.#perHost.set(host, (this.#perHost.get(host) ?? 0) + 1);
+    if (overLimit !== undefined) {
+      const deadline = this.#options.clock.after(PROVISIONAL_MS, () =>
+        this.#confirmOrClose(connection, overLimit),
+      );
+      this.#provisional.set(connection, deadline);
+    }
     this.#submit({
       type: "clientOpened",
       client: connection.id,
@@ -183,17 +201,51 @@ export class ClientPort {
     });
   }
 
-  #refusal(perHostCount: number): string | undefined {
-    const { connectionsPerAddressMax, connectionsMax } = this.#options;
-    if (this.#isClosed) return "the port is closing";
-    const total = connectionsMax === 0 ? CONNECTIONS_MAX : connectionsMax;
-    if (this.#connections.size >= total) return `${total} connections are open already`;
-    // A number is never used twice: the log knows connections by it.
-    if (this.#nextId > CONNECTION_NUMBER_MAX) return "connection numbers ran out; restart it";
-    if (connectionsPerAddressMax > 0 && perHostCount >= connectionsPerAddressMax) {
-      return `${connectionsPerAddressMax} connections come from there already (maxClientCnxns)`;
+  get #connectionsMax(): number {
+    return this.#options.connectionsMax || CONNECTIONS_MAX;
+  }
+
+  /** Describes the limit that one more connection without the cluster key would exceed. */
+  #checkPublicLimits(host: string): string | undefined {
+    const { connectionsPerAddressMax: perAddress, isClusterClient } = this.#options;
+    const total = Math.ceil(
+      this.#connectionsMax * (isClusterClient === undefined ? 1 : PUBLIC_SHARE),
+    );
+    if (this.#connections.size - this.#provisional.size >= total)
+      return `${total} connections are open already`;
+    if (perAddress > 0 && (this.#perHost.get(host) ?? 0) >= perAddress) {
+      return `${perAddress} connections come from there already (maxClientCnxns)`;
     }
     return undefined;
+  }
+
+  #refusal(overLimit: string | undefined): string | undefined {
+    if (this.#isClosed) return "the port is closing";
+    // A number is never used twice: the log knows connections by it.
+    if (this.#nextId > CONNECTION_NUMBER_MAX) return "connection numbers ran out; restart it";
+    if (this.#options.isClusterClient === undefined) return overLimit;
+    return this.#freeSlot() ? undefined : `${this.#connectionsMax} connections are open already`;
+  }
+
+  /** Displaces provisional connections until one more connection fits. False if that fails. */
+  #freeSlot(): boolean {
+    while (
+      this.#connections.size >= this.#connectionsMax ||
+      this.#provisional.size >= MAX_PROVISIONAL
+    ) {
+      const [oldest] = this.#provisional.keys();
+      if (oldest === undefined) return false;
+      this.#confirmOrClose(oldest, "the remaining connections are reserved for the cluster");
+    }
+    return true;
+  }
+
+  #confirmOrClose(connection: Connection, why: string): void {
+    this.#provisional.get(connection)?.cancel();
+    this.#provisional.delete(connection);
+    if (this.#options.isClusterClient?.(connection.id) === true) return;
+    this.#reject(connection.stream, why);
+    this.#closed(connection); // Frees the slot now; the stream reports its close later.
   }
 
   #reject(stream: ByteStream, why: string): void {
@@ -268,10 +320,12 @@ export class ClientPort {
   }
 
   #closed(connection: Connection): void {
+    if (!this.#connections.delete(connection.id)) return;
+    this.#provisional.get(connection)?.cancel();
+    this.#provisional.delete(connection);
     connection.isDeaf = true;
     this.#notePartial(connection);
     connection.gathered = [];
-    this.#connections.delete(connection.id);
     this.#pausedByQueue.delete(connection);
     const count = (this.#perHost.get(connection.host) ?? 1) - 1;
     if (count > 0) this.#perHost.set(connection.host, count);

@@ -1,5 +1,6 @@
 /** What a monitor's server tells Prometheus. Its core only counts; this reads the counts. */
 import { counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
+import { usedBytes } from "../tree/quota.ts";
 import type { ServerState } from "../zookeeper/server-state.ts";
 
 const SERVER_METRICS = {
@@ -18,6 +19,11 @@ const SERVER_METRICS = {
   znodes: gauge({ name: "monitor_znodes", help: "Nodes of the tree" }),
   ephemerals: gauge({ name: "monitor_ephemerals", help: "Ephemeral nodes of the tree" }),
   dataBytes: gauge({ name: "monitor_data_bytes", help: "Paths and data of the tree" }),
+  quotaUsed: gauge({
+    name: "monitor_quota_used_bytes",
+    help: "Size of the tree as charged to its quota",
+  }),
+  quota: gauge({ name: "monitor_quota_bytes", help: "Size limit of the tree" }),
   sessions: gauge({ name: "monitor_sessions", help: "Sessions of the whole ensemble" }),
   isServing: gauge({
     name: "monitor_serving",
@@ -66,6 +72,8 @@ export function addServerMetrics(
   live.znodes.read((set) => set(state.tree.znodes.count));
   live.ephemerals.read((set) => set(state.tree.ephemeralCount));
   live.dataBytes.read((set) => set(state.tree.dataSize));
+  live.quotaUsed.read((set) => set(usedBytes(state.tree)));
+  live.quota.read((set) => set(state.tree.settings.quota?.maxBytes ?? 0));
   live.sessions.read((set) => set(state.tree.sessions.count));
   live.isServing.read((set) => set(state.isServing ? 1 : 0));
   const advance = [

@@ -1,11 +1,20 @@
 /** Every ACL that a node has, once: almost all nodes share a few. */
 import { assert, present } from "../../cluster/base/assert.ts";
 import { type Acl, OPEN_ACL } from "../../cluster/zookeeper/acl.ts";
+import { aclSize } from "./acl.ts";
 import { Hasher } from "./digest.ts";
 
 export type AclId = number;
 /** Of world:anyone with all permissions, which is always there. */
 export const OPEN_ACL_ID: AclId = 0;
+
+/** Replicated behaviour depends on this value: changing it needs a new `RULES_VERSION`. */
+const ACL_ENTRY_OVERHEAD = 128;
+
+/** Bytes charged to the quota for each node with this ACL. Every node's row holds a copy. */
+export function aclCost(list: readonly Acl[]): number {
+  return list.length * ACL_ENTRY_OVERHEAD + aclSize(list);
+}
 
 export interface AclEntry {
   readonly list: readonly Acl[];
@@ -24,6 +33,7 @@ export class AclTable {
   readonly #idsByKey = new Map<string, AclId>();
   readonly #free: AclId[] = [];
   readonly #hasher = new Hasher();
+  #totalCost = 0;
 
   constructor() {
     this.take(OPEN_ACL);
@@ -32,6 +42,11 @@ export class AclTable {
   /** How many different ones nodes have. */
   get count(): number {
     return this.#idsByKey.size;
+  }
+
+  /** Sum of `aclCost` over all references. */
+  get totalCost(): number {
+    return this.#totalCost;
   }
 
   get(id: AclId): AclEntry {
@@ -48,6 +63,7 @@ export class AclTable {
       this.#entries[id] = this.#entryOf(list, key);
     }
     present(this.#entries[id], "an ACL that has a key").nodeCount += 1;
+    this.#totalCost += aclCost(list);
     return id;
   }
 
@@ -55,6 +71,7 @@ export class AclTable {
   release(id: AclId): void {
     const entry = present(this.#entries[id], "an ACL that a node had");
     entry.nodeCount -= 1;
+    this.#totalCost -= aclCost(entry.list);
     if (entry.nodeCount > 0) return;
     assert(id !== OPEN_ACL_ID, "the open ACL always stays");
     this.#idsByKey.delete(entry.key);

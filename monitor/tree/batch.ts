@@ -25,7 +25,7 @@ import {
   union,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { treeSettings } from "./settings.ts";
+import { treeSettings, treeSettingsV1 } from "./settings.ts";
 
 export const BATCH_ENTRY_COUNT_MAX = 65_536;
 /** A client has one for its address and one for each time it sent credentials. */
@@ -63,7 +63,7 @@ const place = { server: u53, connection: u32 };
  * - reap: removes a container without children or a node that has outlived itself, if it still is.
  * - settings: replaces all of them.
  */
-export const entry = union({
+const ENTRIES = {
   request: {
     id: 1,
     body: record({
@@ -83,12 +83,24 @@ export const entry = union({
   expireSession: { id: 4, body: record({ session: u53 }) },
   reap: { id: 5, body: record({ path: str, kind: oneOf("container", "ttl") }) },
   settings: { id: 6, body: record({ settings: treeSettings }) },
-});
+} as const;
+export const entry = union(ENTRIES);
 export type Entry = TypeOf<typeof entry>;
 export type EntryOf<Type extends Entry["type"]> = Extract<Entry, { readonly type: Type }>;
 
-export const batch = versioned(
+const HEADER = { epoch, index: u53, wallMs: u53 };
+const entryV1 = union({
+  ...ENTRIES,
+  settings: { id: 6, body: record({ settings: treeSettingsV1 }) },
+});
+const batchV1 = versioned(
   1,
-  record({ epoch, index: u53, wallMs: u53, entries: list(entry, { max: BATCH_ENTRY_COUNT_MAX }) }),
+  record({ ...HEADER, entries: list(entryV1, { max: BATCH_ENTRY_COUNT_MAX }) }),
+);
+
+export const batch = versioned(
+  2,
+  record({ ...HEADER, entries: list(entry, { max: BATCH_ENTRY_COUNT_MAX }) }),
+  { previous: batchV1, migrate: (old) => old },
 );
 export type Batch = TypeOf<typeof batch>;

@@ -13,8 +13,10 @@ import {
   parentPathOf,
   type WriteContext,
 } from "./access.ts";
+import { aclCost } from "./acl-table.ts";
 import { createZnode } from "./mutation.ts";
 import { CONTAINER_OWNER, isEphemeral, NO_OWNER, TTL_MAX, ttlOwner } from "./owner.ts";
+import { allowedShare, exceedsQuota, ZNODE_OVERHEAD } from "./quota.ts";
 import type { Tree } from "./state.ts";
 import { CVERSION, OWNER, ZNODE_COUNT_MAX, type ZnodeId } from "./znode.ts";
 
@@ -79,6 +81,10 @@ export function applyCreate(tree: Tree, context: WriteContext, command: CreateCo
     : command.path;
   const error = refusal(tree, path, parent);
   if (error !== undefined) return { error };
+  const maxCount = ZNODE_COUNT_MAX * allowedShare(tree.settings, identities);
+  if (tree.znodes.count >= maxCount) return { error: ERRORS.SYSTEMERROR };
+  const growth = ZNODE_OVERHEAD + path.length + (command.data?.byteLength ?? 0) + aclCost(acl);
+  if (exceedsQuota(tree, identities, growth)) return { error: ERRORS.QUOTAEXCEEDED };
   const id = createZnode(tree, context, {
     path,
     parent,
@@ -94,7 +100,7 @@ function refusal(tree: Tree, path: string, parent: ZnodeId): Exclude<ErrorCode, 
   if (!isValidPath(path)) return ERRORS.BADARGUMENTS;
   if (znodes.find(path) !== undefined) return ERRORS.NODEEXISTS;
   if (isEphemeral(znodes.double(parent, OWNER), settings)) return ERRORS.NOCHILDRENFOREPHEMERALS;
-  return znodes.count >= ZNODE_COUNT_MAX ? ERRORS.SYSTEMERROR : undefined;
+  return undefined;
 }
 
 /** ZooKeeper lets createTTL without a time to live through, and then its server stops. */

@@ -32,7 +32,7 @@ import type { AclEntry } from "./acl-table.ts";
 import { OPEN_ACL_ID } from "./acl-table.ts";
 import { unpackBytes } from "./packed-bytes.ts";
 import type { Session, SessionId } from "./session-table.ts";
-import { treeSettings } from "./settings.ts";
+import { treeSettings, treeSettingsV1 } from "./settings.ts";
 import type { Tree } from "./state.ts";
 import { digestOf } from "./tree.ts";
 import {
@@ -91,18 +91,11 @@ export const sessionRow = versioned(
   }),
 );
 
-export const metaRow = versioned(
-  1,
-  record({
-    appliedSlot: u53,
-    rulesVersion: u32,
-    epoch: u53,
-    nextIndex: u53,
-    counter: u53,
-    settings: treeSettings,
-    digest: u64,
-  }),
-);
+const POSITION = { appliedSlot: u53, rulesVersion: u32, epoch: u53, nextIndex: u53, counter: u53 };
+export const metaRow = versioned(2, record({ ...POSITION, settings: treeSettings, digest: u64 }), {
+  previous: versioned(1, record({ ...POSITION, settings: treeSettingsV1, digest: u64 })),
+  migrate: (old) => old,
+});
 export type MetaRow = TypeOf<typeof metaRow>;
 
 /**

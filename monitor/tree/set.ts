@@ -3,9 +3,12 @@ import { type Acl, PERMS } from "../../cluster/zookeeper/acl.ts";
 import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
 import { ANY_VERSION } from "../../cluster/zookeeper/node-records.ts";
 import { aclFor, isValidPath, mayAccess, type WriteContext } from "./access.ts";
+import { aclCost } from "./acl-table.ts";
 import { changeAcl, changeData } from "./mutation.ts";
+import { packedSize } from "./packed-bytes.ts";
+import { exceedsQuota } from "./quota.ts";
 import type { Tree } from "./state.ts";
-import { AVERSION, VERSION, type ZnodeId } from "./znode.ts";
+import { ACL, AVERSION, VERSION, type ZnodeId } from "./znode.ts";
 
 export type Found =
   | { readonly error: typeof ERRORS.OK; readonly id: ZnodeId }
@@ -24,6 +27,8 @@ export function applySetData(tree: Tree, context: WriteContext, command: SetData
   if (found.error !== ERRORS.OK) return found;
   const present = tree.znodes.int(found.id, VERSION);
   if (!isExpected(present, version)) return { error: ERRORS.BADVERSION };
+  const growth = (command.data?.byteLength ?? 0) - packedSize(tree.znodes.data(found.id));
+  if (exceedsQuota(tree, context.identities, growth)) return { error: ERRORS.QUOTAEXCEEDED };
   changeData(tree, context, found.id, { data: command.data, version: following(present) });
   return found;
 }
@@ -43,6 +48,8 @@ export function applySetAcl(tree: Tree, context: WriteContext, command: SetAclCo
   if (found.error !== ERRORS.OK) return found;
   const present = tree.znodes.int(found.id, AVERSION);
   if (!isExpected(present, version)) return { error: ERRORS.BADVERSION };
+  const growth = aclCost(acl) - aclCost(tree.acls.get(tree.znodes.int(found.id, ACL)).list);
+  if (exceedsQuota(tree, context.identities, growth)) return { error: ERRORS.QUOTAEXCEEDED };
   changeAcl(tree, found.id, tree.acls.take(acl), following(present));
   return found;
 }

@@ -64,6 +64,10 @@ export function digestOf({ sum, hasher, ...tree }: Tree): bigint {
   hasher.text(settings.superDigest);
   hasher.bytes(settings.config);
   hasher.word(flagsOf([settings.skipAcl, settings.extendedTypes, settings.ipv6Acls]));
+  if (settings.quota !== undefined) {
+    hasher.number(settings.quota.maxBytes);
+    hasher.text(settings.quota.clusterDigest);
+  }
   hasher.finish();
   const whole = { ...sum };
   addHash(whole, hasher);

@@ -44,9 +44,8 @@ export function startHandshake(state: ServerState, client: Client, packet: Uint8
     closeClient(state, client, { how: "destroy", why });
     return;
   }
-  const { minSessionTimeoutMs, maxSessionTimeoutMs } = state.options;
   state.counts.connectRequests += 1;
-  client.timeoutMs = Math.min(Math.max(request.timeOut, minSessionTimeoutMs), maxSessionTimeoutMs);
+  client.timeoutMs = negotiateTimeout(state, request);
   client.knowsReadOnly = request.readOnly !== undefined;
   client.identities = [addressIdentity(client.address)];
   const entry = entryFor(state, client, request);
@@ -91,6 +90,19 @@ export function finishHandshake(
   if (client.backlog.length > 0) state.waiting.add(client);
   else resumeClient(state, client);
   state.hasReleased = true;
+}
+
+/**
+ * Sessions are created before clients authenticate, so none can be reserved for the cluster.
+ * Instead, new sessions get the minimum timeout while there are many, and abandoned ones expire
+ * before they can fill the table. An existing session keeps its timeout: its locks depend on it.
+ */
+function negotiateTimeout({ options, limits, tree }: ServerState, request: ConnectRequest): number {
+  const { minSessionTimeoutMs, maxSessionTimeoutMs } = options;
+  const timeoutMs = Math.min(Math.max(request.timeOut, minSessionTimeoutMs), maxSessionTimeoutMs);
+  if (tree.sessions.count < limits.longSessions) return timeoutMs;
+  if (request.sessionId === NO_SESSION) return minSessionTimeoutMs;
+  return tree.sessions.find(Number(request.sessionId))?.timeoutMs ?? timeoutMs;
 }
 
 function decodeRequest(packet: Uint8Array): ConnectRequest | undefined {

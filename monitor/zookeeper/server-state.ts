@@ -4,6 +4,7 @@
  */
 import type { Writer } from "../../cluster/wire/writer.ts";
 import type { Entry, Identity } from "../tree/batch.ts";
+import { allowedShare } from "../tree/quota.ts";
 import type { Tree } from "../tree/state.ts";
 import { type Latency, newLatency } from "./latency.ts";
 import { type PendingRequest, RequestQueue } from "./request-queue.ts";
@@ -32,6 +33,8 @@ export interface ServerLimits {
   /** What the watches of one connection hold, and of all. */
   readonly watchBytesPerConnection: number;
   readonly watchBytes: number;
+  /** Session count from which new sessions get only the minimum timeout. */
+  readonly longSessions: number;
 }
 
 export const SERVER_LIMITS: ServerLimits = {
@@ -46,6 +49,7 @@ export const SERVER_LIMITS: ServerLimits = {
   outputBytesTotal: 512 << 20,
   watchBytesPerConnection: 64 << 20,
   watchBytes: 512 << 20,
+  longSessions: 100_000,
 };
 
 export interface ServerOptions {
@@ -206,7 +210,7 @@ export interface ServerState {
 export function createServer(options: ServerOptions, nowMs: number): ServerState {
   const limits = { ...SERVER_LIMITS, ...options.limits };
   const { watchBytesPerConnection, watchBytes } = limits;
-  return {
+  const state: ServerState = {
     options,
     limits,
     tree: options.tree,
@@ -215,6 +219,7 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
     watches: new WatchTable({
       bytesPerConnectionMax: watchBytesPerConnection,
       bytesMax: watchBytes,
+      shareOf: (id) => allowedShare(state.tree.settings, state.clients.get(id)?.identities ?? []),
     }),
     isServing: false,
     outstanding: 0,
@@ -242,6 +247,7 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
     closings: [],
     writers: [],
   };
+  return state;
 }
 
 export function newClient(

@@ -4,11 +4,14 @@
  * the order of the request and before its reply; the other watches are set. Between the two nothing
  * can get lost, because the tree does not change within a step.
  */
+
+import { ERRORS } from "../../cluster/zookeeper/error-codes.ts";
+import { XIDS } from "../../cluster/zookeeper/header-records.ts";
 import type { SetWatches2 } from "../../cluster/zookeeper/watch-records.ts";
 import { findZnode } from "../tree/access.ts";
 import { MZXID, PZXID } from "../tree/znode.ts";
 import { closeClient } from "./closing.ts";
-import { encodeEvent, writeEvent } from "./output.ts";
+import { encodeEvent, writeEvent, writeReply } from "./output.ts";
 import type { Client, ServerState } from "./server-state.ts";
 import type { TriggerType, WatchKind } from "./watch-table.ts";
 
@@ -42,9 +45,16 @@ export function replayWatches(state: ServerState, client: Client, request: SetWa
   for (const path of request.persistentRecursiveWatches) {
     if (!watches.addPersistent(client.id, path, true)) isComplete = false;
   }
-  if (!isComplete) {
+  if (!isComplete && client.phase === "open") {
+    // Reply with the client's own zxid: a newer one would make its next replay miss events.
+    writeReply(state, client, {
+      xid: XIDS.setWatches,
+      zxid: relativeZxid,
+      error: ERRORS.THROTTLEDOP,
+      response: undefined,
+    });
     const why = "it has more watches than there is room for";
-    closeClient(state, client, { how: "destroy", why, level: "warn" });
+    closeClient(state, client, { how: "end", why, level: "warn" });
   }
   return isComplete;
 }

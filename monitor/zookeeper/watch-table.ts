@@ -23,6 +23,8 @@ export type WatchKind = "data" | "child";
 export interface WatchLimits {
   readonly bytesPerConnectionMax: number;
   readonly bytesMax: number;
+  /** The fraction of `bytesMax` that a connection can fill; the rest is reserved. */
+  readonly shareOf: (connection: number) => number;
 }
 
 export class WatchTable {
@@ -120,7 +122,7 @@ export class WatchTable {
   #hasRoom(connection: number, weight: number): boolean {
     return (
       (this.#bytes.get(connection) ?? 0) + weight <= this.#limits.bytesPerConnectionMax &&
-      this.#totalBytes + weight <= this.#limits.bytesMax
+      this.#totalBytes + weight <= this.#limits.bytesMax * this.#limits.shareOf(connection)
     );
   }
 

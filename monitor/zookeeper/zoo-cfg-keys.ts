@@ -106,12 +106,14 @@ export const ZOO_SETTINGS = {
   "jute.maxbuffer": juteMaxBuffer,
   "metricsProvider.httpHost": text("0.0.0.0", "an address of this machine"),
   "metricsProvider.httpPort": port,
+  "kelp.allowUnauthenticatedPeers": flag(false),
   "kelp.clusterKeyFile": text(undefined, "the file with the cluster key"),
   "kelp.controllerAddress": text(undefined, "an address of this machine"),
   "kelp.controllerPort": port,
   "kelp.dataDir": text(undefined, "the directory for Kelp's own files"),
   "kelp.httpAddress": text(undefined, "an address of this machine"),
   "kelp.httpPort": port,
+  "kelp.maxTreeMiB": whole({ min: 0, default: 0 }),
   "kelp.reapIntervalMs": whole({ min: REAP_INTERVAL_MS_MIN, default: REAP_INTERVAL_MS }),
 } as const satisfies Readonly<Record<string, Setting<unknown>>>;
 

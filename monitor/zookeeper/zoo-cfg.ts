@@ -49,6 +49,9 @@ export interface ZooCfg {
   readonly extendedTypes: boolean;
   readonly quorumListenOnAllIps: boolean;
   readonly clusterKeyFile: string | undefined;
+  readonly allowUnauthenticatedPeers: boolean;
+  /** 0: derived from the heap limit. */
+  readonly maxTreeBytes: number;
   readonly http: HostPort | undefined;
   /** Where a controller in this monitor's process is asked; without it there is none. */
   readonly controller: HostPort | undefined;
@@ -289,6 +292,8 @@ function complete(draft: Draft, path: string): ZooCfg | undefined {
     extendedTypes: settingOf(draft, "extendedTypesEnabled"),
     quorumListenOnAllIps: settingOf(draft, "quorumListenOnAllIPs"),
     clusterKeyFile: settingOf(draft, "kelp.clusterKeyFile"),
+    allowUnauthenticatedPeers: settingOf(draft, "kelp.allowUnauthenticatedPeers"),
+    maxTreeBytes: settingOf(draft, "kelp.maxTreeMiB") * 2 ** 20,
     http:
       listening(draft, { path, host: "kelp.httpAddress", port: "kelp.httpPort" }) ??
       listening(draft, {

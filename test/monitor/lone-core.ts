@@ -131,6 +131,7 @@ export class Core {
       payload: EMPTY,
       message: {
         type: "hello",
+        members: this.state.replica.consensus.members,
         life: 100 + node,
         answers: 0,
         knows: 11,

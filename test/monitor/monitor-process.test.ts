@@ -5,6 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { type Log, SILENT_LOG } from "../../cluster/base/log.ts";
+import { openTree } from "../../cluster/coordination/identity.ts";
+import { createKeyFile } from "../../cluster/coordination/key-file.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { tcpNetwork } from "../../cluster/runtime/tcp.ts";
@@ -19,6 +21,7 @@ import {
 } from "../../monitor/monitor-process.ts";
 import { fourLetterWord } from "../interop/zookeeper/four-letter-word.ts";
 import { freePorts } from "../support/free-ports.ts";
+import { RawClient } from "./port/raw-client.ts";
 
 let directory: string;
 let path: string;
@@ -143,6 +146,35 @@ describe("a monitor that runs", () => {
     expect(lines[0]).toBe("starts as mon.0 of a single monitor");
     expect(lines[1]).toMatch(/zoo\.cfg:4:1: autopurge\.purgeInterval is ignored/);
     await expect.poll(() => lines).toContain("serves clients");
+  });
+
+  test("refuses to run with several members and no key file", async () => {
+    await writeFile(join(directory, "data", "myid"), "1");
+    await expect(run("server.1=a:1:2", "server.2=b:1:2")).rejects.toThrow(
+      "kelp.allowUnauthenticatedPeers=true",
+    );
+  });
+
+  test("serves the cluster after strangers have filled the tree and the port", async () => {
+    const keyFile = join(directory, "key");
+    const key = await createKeyFile(keyFile);
+    const { running } = await run(
+      `kelp.clusterKeyFile=${keyFile}`,
+      "kelp.maxTreeMiB=1",
+      "maxCnxns=4",
+    );
+    const servers = running.clientAddress;
+    const machine = { network: tcpNetwork, clock: realClock };
+    const stranger = new ZooKeeperClient({ ...machine, servers, seed: 1 });
+    const data = new Uint8Array(400_000);
+    await stranger.create("/a", data);
+    await expect(stranger.create("/b", data)).rejects.toMatchObject({ code: "QUOTAEXCEEDED" });
+    for (let count = 0; count < 6; count++) await new RawClient(servers).connect();
+    const daemon = openTree({ ...machine, coordinator: servers, key });
+    await daemon.create("/b", data);
+    await new RawClient(servers).closed();
+    expect(daemon.status).toBe("connected");
+    await Promise.all([stranger.close(), daemon.close()]);
   });
 
   test("leaves nothing open when it has closed", async () => {

@@ -87,6 +87,7 @@ describe("a monitor's name among the others", () => {
 /** Of a member of an ensemble that exists already. */
 const HELLO = {
   type: "hello",
+  members: [1, 2, 3],
   life: 5,
   answers: 0,
   ticket: 1,
@@ -113,6 +114,18 @@ describe("a monitor in a process", () => {
     await again.run(2_000);
     expect(again.monitor.state.machine.tree.epoch).toBeGreaterThan(epoch);
     expect([...failures, ...again.failures]).toEqual([]);
+  });
+
+  test("refuses to restart with other members than it joined with", async () => {
+    const store = new MemoryStore();
+    const { monitor, handler, run } = await start([1, 2, 3], store);
+    void handler.receive({ from: nameOf(2), message: HELLO, payload: EMPTY });
+    await run(100);
+    await Promise.all([monitor.close(), run(2_000)]);
+    for (const members of [[1], [1, 2, 4], [1, 2, 3, 4, 5]]) {
+      await expect(start(members, store)).rejects.toThrow("ensemble with members 1, 2, 3, but");
+    }
+    await start([3, 1, 2], store);
   });
 
   test("says hello to the others, and does not serve without them", async () => {
@@ -167,11 +180,11 @@ describe("a monitor in a process", () => {
     void handler.receive({ from: nameOf(2), message: HELLO, payload: EMPTY });
     const entries = [{ round: 1, size: 1 }];
     const message = { type: "chosen", prev: 0, commit: 1, entries } as const;
-    void handler.receive({ from: nameOf(2), message, payload: Uint8Array.of(2) });
+    void handler.receive({ from: nameOf(2), message, payload: Uint8Array.of(3) });
     await run(100);
     expect(failures).toHaveLength(1);
     expect(String(failures[0])).toMatch(
-      /wrote slot 1: version 2, .*; upgrade Kelp on this member$/,
+      /wrote slot 1: version 3, .*; upgrade Kelp on this member$/,
     );
     expect(failures[0]).toMatchObject({ code: "PROGRAM_OUTDATED" });
   });

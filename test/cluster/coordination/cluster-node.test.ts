@@ -94,7 +94,9 @@ describe("what is not a cluster of this key or program is refused:", () => {
     world.server.change("/kelp", utf8(""));
     await expect(world.until(init(client))).rejects.toMatchObject({
       code: "CONFIG_INVALID",
-      message: expect.stringMatching(/^\/kelp exists with another ACL .*world:anyone:cdrwa/),
+      message: expect.stringMatching(
+        /^\/kelp exists with another ACL .*world:anyone:cdrwa.*super user/,
+      ),
     });
     expect(world.server.nodes.has(PATHS.map)).toBe(false);
   });

@@ -208,7 +208,7 @@ async function layOut(options: EnsembleOptions): Promise<Ensemble> {
     await writeFile(join(directory, "data", "myid"), `${number}\n`);
     const lines = [
       ...baseLines(options, directory, clientPort),
-      ...(size === 1 ? [] : serverLines),
+      ...(size === 1 ? [] : [...serverLines, "kelp.allowUnauthenticatedPeers=true"]),
     ];
     await writeFile(join(directory, "zoo.cfg"), `${lines.join("\n")}\n`);
     return new Member(kind, directory, clientPort);

@@ -76,6 +76,7 @@ describe("who is not in the configuration", () => {
   function hello(ensemble: number): ConsensusMessage {
     return {
       type: "hello",
+      members: [1, 2, 3],
       life: 5,
       answers: 0,
       ticket: 1,

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { isPeer } from "../../../monitor/consensus/formation.ts";
 import type { ConsensusMessage, NodeId } from "../../../monitor/consensus/state.ts";
 import { Script } from "./script.ts";
 
@@ -39,6 +40,7 @@ function helloOf(script: Script, from: NodeId, to: NodeId, changes: Partial<Hell
     last: log.last,
     commit,
     leads: false,
+    members: script.members,
     ...changes,
   };
 }
@@ -259,5 +261,24 @@ describe("a life of a member", () => {
         });
       }
     }
+  });
+});
+
+describe("a monitor with a different member set", () => {
+  test("does not count towards forming an ensemble", () => {
+    const script = new Script(THREE);
+    Object.assign(script.state(3), { members: FIVE });
+    run(script, 2_000);
+    expect(standings(script)).toEqual(["empty", "empty", "empty"]);
+  });
+
+  test("stops being a peer, although its previous incarnation was one", () => {
+    const script = Script.formed(THREE);
+    script.crash(3);
+    script.restart(3);
+    Object.assign(script.state(3), { members: FIVE });
+    run(script, 2_000);
+    expect([2, 3].map((node) => isPeer(script.state(1), node))).toEqual([true, false]);
+    expect(isPeer(script.state(3), 1)).toBe(false);
   });
 });

@@ -26,8 +26,8 @@ describe("the rows of the consensus", () => {
   test.each([
     {
       what: "who a member is",
-      write: identityWrite({ ensemble: 0x0102, node: 3, standing: "acceptor" }),
-      hex: ["6369", "0102010000000000000300000002"],
+      write: identityWrite({ ensemble: 0x0102, node: 3, standing: "acceptor", members: [3] }),
+      hex: ["6369", "0202010000000000000300000002010100000003000000"],
     },
     {
       what: "what it promised",

@@ -28,6 +28,7 @@ const is = <Type extends string>(type: Type) => fc.constant(type);
 const messages = fc.oneof(
   fc.record({
     type: is("hello"),
+    members: fc.constantFrom([1, 2, 3], [1, 2]),
     life: lives,
     answers: lives,
     ticket: numbers,

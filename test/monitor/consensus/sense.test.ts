@@ -21,6 +21,7 @@ function led(): Script {
 
 const HELLO: ConsensusMessage = {
   type: "hello",
+  members: [1, 2, 3],
   life: 5,
   answers: 0,
   ticket: 1,

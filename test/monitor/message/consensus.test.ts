@@ -13,6 +13,7 @@ function u53(value: number): string {
 const M = CONSENSUS_MESSAGES;
 const promise = { round: 3, node: 2 };
 const hello = {
+  members: [3],
   life: 1,
   answers: 2,
   ticket: 9,
@@ -30,12 +31,12 @@ const GOLDEN: readonly [string, string, string][] = [
   [
     "hello",
     toHex(encode(M.hello.body, hello)),
-    `01${[1, 2, 9, 8].map(u53).join("")}0301${u53(4)}${u53(3)}02000000${u53(5)}${u53(6)}01`,
+    `02${[1, 2, 9, 8].map(u53).join("")}0301${u53(4)}${u53(3)}02000000${u53(5)}${u53(6)}010100000003000000`,
   ],
   [
     "hello of an empty member",
     toHex(encode(M.hello.body, { ...hello, standing: "empty", ensemble: undefined, leads: false })),
-    `01${[1, 2, 9, 8].map(u53).join("")}0000${u53(3)}02000000${u53(5)}${u53(6)}00`,
+    `02${[1, 2, 9, 8].map(u53).join("")}0000${u53(3)}02000000${u53(5)}${u53(6)}000100000003000000`,
   ],
   ["form", toHex(encode(M.form.body, { ensemble: 1, life: 2 })), `01${u53(1)}${u53(2)}`],
   ["preVote", toHex(encode(M.preVote.body, { round: 1, commit: 2 })), `01${u53(1)}${u53(2)}`],

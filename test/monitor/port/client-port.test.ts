@@ -1,8 +1,13 @@
-import { afterEach, describe, expect, test } from "vitest";
+import { afterEach, describe, expect, test, vi } from "vitest";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { openTree, treeIdentity } from "../../../cluster/coordination/identity.ts";
+import { THIS_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { existsRequest } from "../../../cluster/zookeeper/node-records.ts";
 import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
-import type { ClientPort } from "../../../monitor/port/client-port.ts";
+import { type ClientPort, PROVISIONAL_MS } from "../../../monitor/port/client-port.ts";
+import { Scheduler } from "../../sim/scheduler.ts";
+import { virtualClock } from "../../support/virtual-clock.ts";
 import { rawPacket } from "../zookeeper/server-world.ts";
 import { RawClient } from "./raw-client.ts";
 import {
@@ -189,4 +194,39 @@ test("a connection that breaks is forgotten, and closing the port ends all", asy
   await monitor.close();
   await two.closed();
   expect(port.connectionCount).toBe(0);
+});
+
+test("a connection over the public limits is closed unless it authenticates in time", async () => {
+  const scheduler = new Scheduler();
+  const clock = virtualClock(scheduler);
+  const monitor = await start({
+    port: { clock, connectionsPerAddressMax: 1, isClusterClient: (id) => id === 2 },
+  });
+  await client(monitor).connect();
+  await client(monitor).connect();
+  const stranger = client(monitor);
+  await stranger.connect();
+  await scheduler.run(() => false, scheduler.nowMs + PROVISIONAL_MS + 1);
+  expect(monitor.port.connectionCount).toBe(2);
+  await stranger.closed();
+});
+
+test("watch capacity is reserved for the cluster, and a refused client logs why", async () => {
+  const { address: coordinator, server } = await start({ limits: { watchBytes: 4_000 } });
+  const key = new Uint8Array(32).fill(1);
+  const quota = { maxBytes: 1 << 20, clusterDigest: treeIdentity(key).digest };
+  server.tree.settings = { ...server.tree.settings, quota };
+  const log = { ...SILENT_LOG, warn: vi.fn() };
+  const stranger = openTree({ ...THIS_MACHINE, coordinator, key: new Uint8Array(32), log });
+  const daemon = openTree({ ...THIS_MACHINE, coordinator, key });
+  const watch = (): void => {};
+  await stranger.exists("/".padEnd(2_800, "x"), { watch });
+  for (const path of ["/a", "/b"]) {
+    await expect(stranger.exists(path, { watch })).rejects.toMatchObject({ code: "THROTTLEDOP" });
+    await daemon.exists(path, { watch });
+  }
+  expect(log.warn.mock.calls).toEqual([
+    [expect.stringContaining("watch limit"), { operation: "exists", path: "/a" }],
+  ]);
+  await Promise.all([stranger.close(), daemon.close()]);
 });

@@ -38,9 +38,13 @@ export class Ensemble {
     const ports = await freePorts(size * 3);
     const portOf = (index: number): number => present(ports[index], "a free port");
     const lines = [
-      ...Object.entries({ tickTime: 2000, initLimit: 10, syncLimit: 5, ...settings }).map(
-        ([key, value]) => `${key}=${value}`,
-      ),
+      ...Object.entries({
+        tickTime: 2000,
+        initLimit: 10,
+        syncLimit: 5,
+        "kelp.allowUnauthenticatedPeers": true,
+        ...settings,
+      }).map(([key, value]) => `${key}=${value}`),
       ...(size === 1
         ? []
         : ids.map(

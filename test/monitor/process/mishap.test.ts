@@ -131,10 +131,9 @@ describe("a member with a directory that is not its own", () => {
       const member = ensemble.member(3);
       await member.end("SIGTERM");
       await rm(member.storeDir, { recursive: true });
-      const elsewhere = await Ensemble.layOut({ size: 1 });
+      const elsewhere = await Ensemble.layOut({ size: 3 });
       try {
-        const stranger = elsewhere.member(1);
-        await writeFile(join(stranger.dataDir, "myid"), "3\n");
+        const stranger = elsewhere.member(3);
         await elsewhere.start();
         await elsewhere.client().create("/from-elsewhere");
         await stranger.end("SIGTERM");

@@ -79,7 +79,14 @@ export class Stage {
   static following(): Stage {
     const stage = new Stage([1, 2, 3]);
     const promise = { round: 1, node: 2 };
-    const hello = { type: "hello", life: 5, answers: 0, ticket: 1, knows: 0 } as const;
+    const hello = {
+      type: "hello",
+      members: [1, 2, 3],
+      life: 5,
+      answers: 0,
+      ticket: 1,
+      knows: 0,
+    } as const;
     const rest = {
       standing: "acceptor",
       ensemble: 5,

@@ -10,6 +10,7 @@ test("settings are the same after a way over the wire", () => {
 test.each([
   { superDigest: "super:x" },
   { skipAcl: true },
+  { quota: { maxBytes: 1, clusterDigest: "" } },
   { extendedTypes: true },
   { ipv6Acls: false },
   { config: Uint8Array.of(1) },

@@ -159,3 +159,13 @@ test("a connection that closes meanwhile leaves no trace here", () => {
   expect([client.connected, world.server.bySession.size]).toEqual([undefined, 0]);
   expect(world.tree.sessions.count).toBe(1);
 });
+
+test("under session pressure, new sessions get the minimum timeout and old ones keep theirs", () => {
+  const world = new ServerWorld({ limits: { longSessions: 1 } });
+  const clients = [world.session({ timeOut: 30_000 }), world.session({ timeOut: 30_000 })];
+  const reattached = clients.map((client) =>
+    world.session({ timeOut: 40_000, sessionId: client.session, passwd: passwordOf(client) }),
+  );
+  const timeouts = [...clients, ...reattached].map(({ connected }) => connected?.timeOut);
+  expect(timeouts).toEqual([30_000, 4_000, 30_000, 4_000]);
+});

@@ -89,7 +89,8 @@ test("a client whose watches do not all fit is closed rather than left without s
   const client = world.session();
   const path = "/".padEnd(900, "x");
   const existWatches = Array.from({ length: 70 }, (_, index) => path + index);
-  client.ask("setWatches2", { ...NONE, relativeZxid: world.zxid, existWatches }, -8);
-  expect([client.take(), client.state]).toEqual([[], "destroyed"]);
+  client.ask("setWatches2", { ...NONE, relativeZxid: 1, existWatches }, -8);
+  expect(client.lastReply().zxid).toBe(1);
+  expect([client.take(), client.state]).toEqual([["-8:-127"], "ended"]);
   expect(world.server.watches.size).toBe(0);
 });

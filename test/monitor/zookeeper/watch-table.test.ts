@@ -10,7 +10,7 @@ import {
 } from "../../../monitor/zookeeper/watch-table.ts";
 
 const newTable = (limits: { bytesPerConnectionMax?: number; bytesMax?: number } = {}): WatchTable =>
-  new WatchTable({ bytesPerConnectionMax: 1e6, bytesMax: 1e6, ...limits });
+  new WatchTable({ bytesPerConnectionMax: 1e6, bytesMax: 1e6, shareOf: () => 1, ...limits });
 
 const TYPES: readonly TriggerType[] = [
   "nodeCreated",

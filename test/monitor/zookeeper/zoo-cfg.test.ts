@@ -70,6 +70,8 @@ test("what is not said has ZooKeeper's default", () => {
     juteMaxBuffer: 1_048_575,
     reapIntervalMs: 60_000,
     superDigest: undefined,
+    allowUnauthenticatedPeers: false,
+    maxTreeBytes: 0,
     skipAcl: false,
     extendedTypes: false,
     servers: [],

@@ -192,6 +192,7 @@ function checkRuns(look: (before: OsdMap, command: Command, after: OsdMap) => vo
       let draft = start;
       for (const { command, isPublished } of steps) {
         const context = contextOf({
+          force: true,
           settings: { poolDefaultSize: 3, poolDeleteAllowed: true, pgsPerOsdMax: 250 },
           stats: { reports: () => cleanReports(published), movedAt: published.epoch },
           inverseOf: (of) => history.get(of),

@@ -1,0 +1,37 @@
+/**
+ * The size limit of the tree, and capacity reserved for the cluster's own daemons.
+ *
+ * The limit and the cluster's identity are replicated settings, and usage depends only on the
+ * tree's contents, so all members refuse the same writes. A write that does not grow the tree
+ * always succeeds, even above the limit.
+ */
+import type { Identity } from "./batch.ts";
+import type { TreeSettings } from "./settings.ts";
+import type { Tree } from "./state.ts";
+
+// Replicated behaviour depends on these two values: changing them needs a new `RULES_VERSION`.
+
+/** Bytes charged for a node in addition to its path, data and ACL. */
+export const ZNODE_OVERHEAD = 128;
+/** The fraction of a limit that clients without the cluster key can fill. */
+export const PUBLIC_SHARE = 0.75;
+
+export function isClusterClient({ quota }: TreeSettings, identities: readonly Identity[]): boolean {
+  return identities.some(({ scheme, id }) => scheme === "digest" && id === quota?.clusterDigest);
+}
+
+/** The fraction of a limit that a client with these identities can fill. */
+export function allowedShare(settings: TreeSettings, identities: readonly Identity[]): number {
+  const hasReserve = settings.quota !== undefined && settings.quota.clusterDigest !== "";
+  return hasReserve && !isClusterClient(settings, identities) ? PUBLIC_SHARE : 1;
+}
+
+export function usedBytes({ dataSize, znodes, acls }: Tree): number {
+  return dataSize + znodes.count * ZNODE_OVERHEAD + acls.totalCost;
+}
+
+export function exceedsQuota(tree: Tree, identities: readonly Identity[], growth: number): boolean {
+  const { settings } = tree;
+  if (growth <= 0 || settings.quota === undefined) return false;
+  return usedBytes(tree) + growth > settings.quota.maxBytes * allowedShare(settings, identities);
+}

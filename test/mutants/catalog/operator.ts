@@ -1,0 +1,62 @@
+/** Mutants of the checks that refuse operator mistakes and bound the znode tree. */
+import type { Mutant } from "../mutant.ts";
+
+export const OPERATOR_MUTANTS: readonly Mutant[] = [
+  {
+    name: "operator/changed-members",
+    invariant: "A monitor does not start with other members than its store records.",
+    file: "monitor/consensus/formation.ts",
+    find: "standing, members: state.members }",
+    replace: "standing }",
+    killedBy: {
+      test: "test/monitor/monitor.test.ts",
+      title: "refuses to restart with other members",
+    },
+  },
+  {
+    name: "operator/foreign-member-set",
+    invariant: "A peer with another member set is never counted.",
+    file: "monitor/consensus/formation.ts",
+    find: 'return { ...hello, standing: "empty", ensemble: undefined, knows: 0 };',
+    replace: "return { ...hello, knows: 0 };",
+    killedBy: { test: "test/monitor/consensus/formation.test.ts", title: "stops being a peer" },
+  },
+  {
+    name: "operator/stranger-uses-reserve",
+    invariant: "Only the cluster key gives access to reserved capacity.",
+    file: "monitor/tree/quota.ts",
+    find: "id === quota?.clusterDigest",
+    replace: "id.slice(0, 5) === quota?.clusterDigest.slice(0, 5)",
+    killedBy: { test: "test/monitor/tree/quota.test.ts", title: "last quarter of the tree" },
+  },
+  {
+    name: "operator/quota-drift",
+    invariant: "Quota usage depends on the tree's contents, not on its history.",
+    file: "monitor/tree/acl-table.ts",
+    find: "this.#totalCost -= aclCost(entry.list);",
+    replace: "",
+    killedBy: { test: "test/monitor/tree/quota.test.ts", title: "same limit and usage" },
+  },
+  {
+    name: "operator/unchecked-rule-change",
+    invariant: "No unforced edit leaves a pool without OSDs.",
+    file: "monitor/controller/command/pool-hazards.ts",
+    find: " && settings === before.poolSettings.get(pool)",
+    replace: "",
+    killedBy: {
+      test: "test/monitor/controller/command/pool-hazards.test.ts",
+      title: "refuses a rule change",
+    },
+  },
+  {
+    name: "operator/recreated-gateway-pool",
+    invariant: "A gateway never replaces a deleted pool with an empty one.",
+    file: "gateway/store/pools.ts",
+    find: "if (recorded !== undefined) {",
+    replace: "if (recorded === 0) {",
+    killedBy: {
+      test: "test/gateway/store/pools.test.ts",
+      title: "refuses to start after a pool is deleted",
+    },
+  },
+];
