@@ -292,13 +292,8 @@ export async function completeMultipartUpload(call: Call): Promise<Answer> {
     etag,
   });
   const condition = asIndexCondition(readWriteCondition(call.options.request));
-  const input = {
-    upload: id,
-    parts: parts.map(({ number, part }) => ({ number, stripes: part.stripes })),
-    shown,
-    details,
-    condition,
-  };
+  const manifest = parts.map(({ number, part }) => ({ number, stripes: part.stripes }));
+  const input = { upload: id, parts: manifest, shown, details, condition };
   const { gateway, key } = call;
   const made = await withQuota({ gateway, bucket, key }, 1, async ({ reserve }) => {
     // The parts already count towards the byte quota.
