@@ -1,11 +1,14 @@
 /** npm run mutants -- [NAME...]. Exits with 0 only if every selected mutant is killed. */
+import { availableParallelism } from "node:os";
 import { Command } from "commander";
 import { present } from "../../cluster/base/assert.ts";
 import { parseCount } from "../support/run-options.ts";
 import { MUTANTS } from "./catalog.ts";
 import type { Mutant } from "./mutant.ts";
-import { Sandbox } from "./sandbox.ts";
+import { type Overlay, Sandbox } from "./sandbox.ts";
 import { runKiller } from "./verdict.ts";
+
+const MAX_SANDBOXES = 8;
 
 const command = new Command("npm run mutants --")
   .description("Injects each bug of the catalog and checks that the tests detect it.")
@@ -32,19 +35,31 @@ function print(line: string): void {
 }
 
 const mutants = selectMutants(command.args);
-const sandbox = new Sandbox(".");
-process.once("exit", () => sandbox.remove());
-process.once("SIGINT", () => process.exit(130));
+const queue = [...mutants];
+const counts = { killed: 0, survived: 0, invalid: 0 };
+
+async function drainQueue(sandbox: Sandbox, overlays: ReadonlyMap<Mutant, Overlay>): Promise<void> {
+  for (let mutant = queue.shift(); mutant !== undefined; mutant = queue.shift()) {
+    const overlay = present(overlays.get(mutant), mutant.name);
+    const { status, detail } = await runKiller(sandbox, overlay, selectKiller(mutant));
+    counts[status] += 1;
+    const done = counts.killed + counts.survived + counts.invalid;
+    print(`[${done}/${mutants.length}] ${status} ${mutant.name}\n    ${detail}`);
+    if (status === "survived") print(`    untested invariant: ${mutant.invariant}`);
+  }
+}
+
+const first = Sandbox.fromCheckout(".");
+const sandboxes = [first];
+process.once("exit", () => {
+  for (const sandbox of sandboxes) sandbox.remove();
+});
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 
 print(`compiling ${mutants.length} mutants`);
-const overlays = await sandbox.compile(mutants).catch((error) => command.error(error.message));
-const counts = { killed: 0, survived: 0, invalid: 0 };
-for (const [index, mutant] of mutants.entries()) {
-  const overlay = present(overlays.get(mutant), mutant.name);
-  const { status, detail } = await runKiller(sandbox, overlay, selectKiller(mutant));
-  counts[status] += 1;
-  print(`[${index + 1}/${mutants.length}] ${status} ${mutant.name}\n    ${detail}`);
-  if (status === "survived") print(`    untested invariant: ${mutant.invariant}`);
-}
+const overlays = await first.compile(mutants).catch((error) => command.error(error.message));
+const parallelism = Math.min(availableParallelism(), MAX_SANDBOXES, mutants.length);
+while (sandboxes.length < parallelism) sandboxes.push(first.clone());
+await Promise.all(sandboxes.map((sandbox) => drainQueue(sandbox, overlays)));
 print(`mutants: ${counts.killed} killed, ${counts.survived} survived, ${counts.invalid} invalid`);
 process.exitCode = counts.killed === mutants.length ? 0 : 1;

@@ -52,7 +52,7 @@ describe("the mutant runner", () => {
     }
     fs.symlinkSync(resolve("node_modules"), join(checkout, "node_modules"));
     execFileSync("git", ["init", "--quiet"], { cwd: checkout });
-    sandbox = new Sandbox(checkout);
+    sandbox = Sandbox.fromCheckout(checkout);
   });
 
   afterAll(() => {

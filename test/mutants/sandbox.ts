@@ -22,7 +22,8 @@ export class Sandbox {
   readonly #root = fs.mkdtempSync(join(tmpdir(), "kelp-mutants-"));
 
   /** Copies the files of `checkout` that git does not ignore. */
-  constructor(checkout: string) {
+  static fromCheckout(checkout: string): Sandbox {
+    const sandbox = new Sandbox();
     const listing = execFileSync(
       "git",
       ["-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
@@ -30,9 +31,16 @@ export class Sandbox {
     );
     for (const path of listing.split("\0").filter(Boolean)) {
       const source = join(checkout, path);
-      if (fs.existsSync(source)) fs.cpSync(source, join(this.#root, path));
+      if (fs.existsSync(source)) fs.cpSync(source, join(sandbox.#root, path));
     }
-    fs.symlinkSync(resolve(checkout, "node_modules"), join(this.#root, "node_modules"));
+    fs.symlinkSync(resolve(checkout, "node_modules"), join(sandbox.#root, "node_modules"));
+    return sandbox;
+  }
+
+  clone(): Sandbox {
+    const copy = new Sandbox();
+    fs.cpSync(this.#root, copy.#root, { recursive: true });
+    return copy;
   }
 
   /**
@@ -70,7 +78,12 @@ export class Sandbox {
   }
 
   run(command: string, args: readonly string[]): Promise<CommandResult> {
-    const options = { cwd: this.#root, timeout: COMMAND_TIMEOUT_MS, maxBuffer: MAX_OUTPUT_BYTES };
+    const options = {
+      cwd: this.#root,
+      env: { ...process.env, KELP_PROPERTY_SEED: "1" },
+      timeout: COMMAND_TIMEOUT_MS,
+      maxBuffer: MAX_OUTPUT_BYTES,
+    };
     return new Promise((settle) => {
       execFile(command, args, options, (error, stdout, stderr) => {
         settle({ succeeded: error === null, output: stdout + stderr });

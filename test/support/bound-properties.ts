@@ -4,4 +4,7 @@
  */
 import { configureGlobal } from "fast-check";
 
-configureGlobal({ interruptAfterTimeLimit: 20_000 });
+// The mutant runner sets a seed, so that a property test kills its mutant on every run.
+const { KELP_PROPERTY_SEED: seed } = process.env;
+
+configureGlobal({ interruptAfterTimeLimit: 20_000, ...(seed && { seed: Number(seed) }) });

@@ -103,4 +103,59 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     replace: "!sync && needsDriveCacheFlush()",
     killedBy: { test: "test/cluster/kv/level-store.test.ts", title: "flushes the drive cache" },
   },
+  {
+    name: "journal/unapplied-records-released",
+    invariant: "Journal space is reused only after LevelDB has its records.",
+    file: "osd/store/write-ahead.ts",
+    find: "journal.release(until);",
+    replace: "journal.release(this.#durable);",
+    killedBy: {
+      test: "test/osd/store/write-ahead.test.ts",
+      title: "records appended during a flush",
+    },
+  },
+  {
+    name: "journal/metadata-applied-without-sync",
+    invariant: "LevelDB is synced before the journal records are released.",
+    file: "osd/store/write-ahead.ts",
+    find: "await meta.batch(writes, DURABLE);\n    this.#applied",
+    replace: "await meta.batch(writes, { durable: false });\n    this.#applied",
+    killedBy: {
+      test: "test/osd/store/kv-object-store.crash.test.ts",
+      title: "a crash leaves whole prefixes and nothing besides: seeds 1 to 30",
+    },
+  },
+  {
+    name: "journal/large-transaction-overtakes",
+    invariant: "A transaction that bypasses the journal commits after all earlier ones.",
+    file: "osd/store/write-ahead.ts",
+    find: "await this.applied();\n      numbering.bypassJournal();",
+    replace: "numbering.bypassJournal();",
+    killedBy: {
+      test: "test/osd/store/kv-object-store.crash.test.ts",
+      title: "a crash leaves whole prefixes and nothing besides: seeds 1 to 30",
+    },
+  },
+  {
+    name: "journal/replayed-extents-not-synced",
+    invariant: "Replay syncs extents before it marks their records as applied.",
+    file: "osd/store/write-ahead.ts",
+    find: "extents.batch(extentRows, DURABLE)",
+    replace: "extents.batch(extentRows, { durable: false })",
+    killedBy: {
+      test: "test/osd/store/kv-object-store.crash.test.ts",
+      title: "a crash leaves whole prefixes and nothing besides: seeds 1 to 30",
+    },
+  },
+  {
+    name: "journal/wrap-overwrites-live-record",
+    invariant: "A record written at the start of the file ends before the oldest live one.",
+    file: "osd/store/journal.ts",
+    find: "wholeBlocks(size) <= (oldest?.from ?? this.#file.size)",
+    replace: "wholeBlocks(size) <= this.#file.size",
+    killedBy: {
+      test: "test/osd/store/journal.test.ts",
+      title: "a start finds what was appended and not released: seed 1",
+    },
+  },
 ];

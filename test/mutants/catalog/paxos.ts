@@ -100,4 +100,37 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     replace: "  state.accepting.to = role.durableTo = slot;",
     killedBy: { scenario: "monitors", seed: 1 },
   },
+  {
+    name: "paxos/commit-beyond-accepted-prefix",
+    invariant: "A follower commits only entries that it accepted in the leader's round.",
+    file: "monitor/consensus/acceptor.ts",
+    find: "Math.min(commit, state.accepting.to)",
+    replace: "Math.min(commit, state.log.last)",
+    killedBy: {
+      test: "test/monitor/consensus/acceptor.test.ts",
+      title: "believes a commit only as far as it holds that leader's values",
+    },
+  },
+  {
+    name: "paxos/promises-misaligned-after-commit",
+    invariant: "A new leader proposes each recovered value in its original slot.",
+    file: "monitor/consensus/learner.ts",
+    find: 'state.role = { type: "follower" };',
+    replace: "",
+    killedBy: {
+      test: "test/monitor/consensus/election.test.ts",
+      title: "takes rows before its own promise is durable",
+    },
+  },
+  {
+    name: "paxos/recovered-value-not-persisted",
+    invariant: "A new leader persists recovered values under its own round.",
+    file: "monitor/consensus/leader.ts",
+    find: "writes.push(entryWrite(slot, { round, value }));",
+    replace: "",
+    killedBy: {
+      test: "test/monitor/consensus/consensus.prop.test.ts",
+      title: "3 members agree and go on, disks lost: false",
+    },
+  },
 ];

@@ -58,4 +58,48 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     replace: "before.epoch < 0;",
     killedBy: { test: "test/sim/osd-history-rules.test.ts", title: "epochs are missing" },
   },
+  {
+    name: "peering/stale-interval-log-wins",
+    invariant: "The authoritative log comes from the last interval that went active.",
+    file: "osd/pg/authority.ts",
+    find: "!isWhole(info) || info.started < started",
+    replace: "!isWhole(info)",
+    killedBy: {
+      test: "test/osd/pg/authority.test.ts",
+      title: "the log counts of the newest interval, though another goes further",
+    },
+  },
+  {
+    name: "peering/divergent-write-kept",
+    invariant: "An object changed by a divergent entry is recovered to its prior version.",
+    file: "osd/pg/adoption.ts",
+    find: " else missing.set({ object, hash, need: prior, have: undefined, rows: [] });",
+    replace: "",
+    killedBy: {
+      test: "test/osd/pg/adoption.test.ts",
+      title: "by getting the object as it was before it",
+    },
+  },
+  {
+    name: "peering/min-size-interval-forgotten",
+    invariant: "An interval with exactly min_size members may have accepted writes.",
+    file: "osd/pg/past-intervals.ts",
+    find: "members.length < minSize",
+    replace: "members.length <= minSize",
+    killedBy: {
+      test: "test/osd/pg/past-intervals.test.ts",
+      title: "when its primary was known to be alive in it",
+    },
+  },
+  {
+    name: "peering/peer-leases-ignored",
+    invariant: "A new primary waits for read leases that its peers granted to the old one.",
+    file: "osd/pg/peering.ts",
+    find: "leasesEndMs = Math.max(leasesEndMs, host.clock.nowMs() + left);",
+    replace: "",
+    killedBy: {
+      test: "test/osd/pg/peering.test.ts",
+      title: "reads nothing old, though nobody who let it read is asked any more (O2)",
+    },
+  },
 ];

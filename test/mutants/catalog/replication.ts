@@ -98,4 +98,59 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     replace: "let isPartial = false;",
     killedBy: { test: "test/sim/osd-rules.test.ts", title: "O7:" },
   },
+  {
+    name: "replication/primary-disk-not-awaited",
+    invariant: "A write commits only after it is durable on the primary.",
+    file: "osd/pg/replication.ts",
+    find: "Math.min(this.#ownNumber, ",
+    replace: "Math.min(this.#copy.log.head.number, ",
+    killedBy: {
+      test: "test/osd/pg/replication.test.ts",
+      title: "until the primary's own disk has it",
+    },
+  },
+  {
+    name: "replication/newer-write-not-tracked",
+    invariant: "A read waits for the newest in-flight write to its object.",
+    file: "osd/pg/replication.ts",
+    find: " && this.#inFlight.get(object) === next",
+    replace: "",
+    killedBy: {
+      test: "test/osd/pg/replication.test.ts",
+      title: "a read waits for the second write",
+    },
+  },
+  {
+    name: "replication/uncommitted-log-trimmed",
+    invariant: "The PG log is trimmed only up to the last committed write.",
+    file: "osd/pg/replication.ts",
+    find: "Math.min(oldest, this.#committedNumber)",
+    replace: "oldest",
+    killedBy: {
+      test: "test/osd/pg/replication.test.ts",
+      title: "keeps uncommitted entries",
+    },
+  },
+  {
+    name: "replication/stale-push-applied",
+    invariant: "A delayed recovery push never overwrites a newer write.",
+    file: "osd/pg/follower.ts",
+    find: "this.#copy.log.mayHaveSince(at, piece.object)",
+    replace: "Boolean(false)",
+    killedBy: {
+      test: "test/osd/pg/follower.test.ts",
+      title: "undoes no append",
+    },
+  },
+  {
+    name: "replication/corrupt-replica-acknowledges",
+    invariant: "A replica does not acknowledge a write that it could not apply.",
+    file: "osd/pg/follower.ts",
+    find: "Math.min(logged, ...lost.map((object) => object.number - 1))",
+    replace: "logged",
+    killedBy: {
+      test: "test/osd/pg/recovery.test.ts",
+      title: "holds nothing up, though nobody hears at first that it is whole again",
+    },
+  },
 ];

@@ -20,6 +20,7 @@ const [REPLICA, TARGET] = [osdId(1), osdId(2)];
 
 let replication: Replication;
 let interval: Interval;
+let copy: PgCopy;
 /** Of this OSD's own disk, in the order of the writes. */
 let syncs: (() => void)[];
 /** Whether the data went along with the entry, by member. */
@@ -50,9 +51,10 @@ beforeEach(() => {
   };
   interval = new Interval(epoch(1), SITUATION, clock);
   const members = [new PgMember(REPLICA, undefined), new PgMember(TARGET, NOTHING_BACKFILLED)];
+  copy = new PgCopy({ pool: POOL, seed: 0 });
   replication = new Replication(
     host as PgHost,
-    new PgCopy({ pool: POOL, seed: 0 }),
+    copy,
     interval,
     members,
     () =>
@@ -145,4 +147,31 @@ test("at the end of an interval nobody knows what becomes of the writes under wa
   await ended();
   expect(committed).toEqual(["1 unknown"]);
   await expect(replication.untilAllCommitted()).rejects.toBeInstanceOf(IntervalOver);
+});
+
+test("a write is not committed until the primary's own disk has it", async () => {
+  write(1);
+  for (const osd of [REPLICA, TARGET]) acked(osd, 1);
+  await ended();
+  expect(committed).toEqual([]);
+  syncs[0]?.();
+  await ended();
+  expect(committed).toEqual(["1"]);
+});
+
+test("a read waits for the second write to an object after the first has committed", async () => {
+  for (const number of [1, 2]) write(number);
+  for (const sync of syncs) sync();
+  for (const osd of [REPLICA, TARGET]) acked(osd, 1);
+  await ended();
+  const read = replication.untilSettled("o")?.then(() => committed.push("read"));
+  for (const osd of [REPLICA, TARGET]) acked(osd, 2);
+  await read;
+  expect(committed).toEqual(["1", "2", "read"]);
+});
+
+test("the PG log keeps uncommitted entries beyond its configured length", () => {
+  for (let number = 1; number <= 200; number++) write(number);
+  // Peering needs these entries to roll back the writes if they turn out to be divergent.
+  expect(copy.log.at(1)).toBeDefined();
 });

@@ -165,3 +165,26 @@ test("stores that fail end it, also when nobody waits for them, and nothing is l
   await begin();
   expect(await stored("a")).toBe("a");
 });
+
+test("records appended during a flush stay in the journal until the next flush ends", async () => {
+  const flushes: (() => void)[] = [];
+  const batch = inner.batch.bind(inner);
+  const slowDisk = vi.spyOn(inner, "batch").mockImplementation(async (writes) => {
+    await new Promise<void>((resolve) => flushes.push(resolve));
+    await batch(writes);
+  });
+  await put("flushed");
+  const firstFlush = ahead.applied();
+  for (const key of ["a", "b"]) await put(key);
+  await vi.waitUntil(() => flushes.length === 1);
+  flushes[0]?.();
+  await firstFlush;
+
+  // Fill the journal while the second flush hangs, then crash.
+  const stalled = () => new Promise((resolve) => setImmediate(resolve, "stalled"));
+  while ((await Promise.race([put("filler"), stalled()])) !== "stalled");
+  slowDisk.mockRestore();
+  meta = await openSealedStore(inner, { name: "a store", remedy: "replace it" });
+  await begin();
+  expect([await stored("a"), await stored("b")]).toEqual(["a", "b"]);
+});

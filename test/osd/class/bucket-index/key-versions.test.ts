@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from "vitest";
+import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
 import { IndexWorld } from "./index-world.ts";
 
 let world: IndexWorld;
@@ -41,4 +42,29 @@ test("while versions are suspended, the null version is replaced, wherever it is
   await world.remove("a", NULL);
   expect(kept).toMatchObject({ isNull: false });
   expect(await world.etag("a")).toBe("kept");
+});
+
+test("deleting a noncurrent version leaves the null version addressable", async () => {
+  await world.put("a", "null");
+  await world.version("enabled");
+  await world.put("a", "one");
+  const noncurrent = sequence((await world.header()).sequence);
+  await world.put("a", "two");
+  await world.remove("a", noncurrent);
+  expect(await world.etag("a", NULL)).toBe("null");
+});
+
+test("a delayed settings update does not suspend versioning again", async () => {
+  await world.version("suspended");
+  const { bucket, generation, versioning } = await world.header();
+  await world.version("enabled");
+  await world.call(indexClass.configure, { bucket, generation, versioning });
+  for (const etag of ["one", "two"]) await world.put("a", etag);
+  expect(await world.header()).toMatchObject({ counts: { objects: 2 } });
+});
+
+test("a shard that DeleteBucket has closed refuses new versions", async () => {
+  const { bucket, generation } = await world.header();
+  await world.call(indexClass.close, { bucket, generation: generation + 1 });
+  expect(await world.put("a", "late")).toBe("CLOSING");
 });

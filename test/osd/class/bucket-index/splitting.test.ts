@@ -170,3 +170,9 @@ test("nobody waits for a key with many versions to move", async () => {
   const begin = { ...SPLIT, target: "n", written: "k29" };
   expect(await done(old.call(indexClass.beginSplit, begin))).toMatchObject({ isFrozen: false });
 });
+
+test("a new shard continues the version sequence of its parent", async () => {
+  const shard = await IndexWorld.start({ state: "filling", token: SPLIT.token });
+  await done(shard.call(indexClass.openFilled, { ...SPLIT, sequence: 41 }));
+  expect(await shard.put("a", "x")).toMatchObject({ sequence: 42 });
+});
