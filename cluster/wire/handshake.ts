@@ -75,7 +75,7 @@ const transcript = record({ hello: bytes, challenge: bytes });
 type Hello = TypeOf<typeof hello>;
 
 /** Grows when frames change: daemons that would misunderstand each other refuse to talk. */
-const WIRE_VERSION = 2;
+const WIRE_VERSION = 3;
 
 export interface HandshakeIdentity {
   readonly name: PeerName;
