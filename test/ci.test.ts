@@ -122,7 +122,7 @@ describe("the run", () => {
     const { line, status, calls } = run({ npm: passing });
     expect({ line, status }).toEqual({ line: "1 passed, 0 failed, 0 skipped", status: 0 });
     expect(calls).toMatch(
-      /npm ci\nnpm run check\nnpm run sim .*\nnpm run fuzz -- --minutes 1 .*\nnpm run chaos -- --minutes 2 .*\n$/,
+      /npm ci\nnpm run check\n(npm run sim .*\n)+npm run mutants\nnpm run fuzz -- --minutes 1 .*\nnpm run chaos -- --minutes 2 .*\n$/,
     );
     expect(calls).not.toContain("apt-get");
   });
@@ -143,7 +143,7 @@ describe("the run", () => {
     expect({ line, status }).toEqual({ line: "0 passed, 1 failed, 0 skipped", status: 1 });
   });
 
-  test.each(["sim", "fuzz", "chaos"])(
+  test.each(["sim", "mutants", "fuzz", "chaos"])(
     "says that something failed when %s finds something",
     (script) => {
       const { line, status } = run({ npm: `[ "$2" != ${script} ] || exit 1; ${passing}` });
