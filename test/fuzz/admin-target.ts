@@ -21,7 +21,13 @@ function adminRequests(name: string): Record<string, Draft> {
     quota: { bytesMax: 1_000, objectsMax: 10 },
   };
   return {
-    AdminCreateUser: json("POST /v1/users", { name, id: name, tenant: "", ...settings }),
+    AdminCreateUser: json("POST /v1/users", {
+      name,
+      id: name,
+      tenant: "",
+      reuseId: true,
+      ...settings,
+    }),
     AdminGetUser: draftOf(`GET ${user}`),
     AdminUpdateUser: json(`PATCH ${user}`, { isSuspended: true, ...settings }),
     AdminGetUsage: draftOf(`GET ${user}/usage`),
