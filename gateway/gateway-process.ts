@@ -31,6 +31,7 @@ import { Janitor, type Job } from "./jobs/janitor.ts";
 import { runLifecycle } from "./jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "./jobs/read-survey.ts";
 import type { PublicUrl } from "./s3/public-url.ts";
+import { XmlParseQueue } from "./s3/xml-parse-queue.ts";
 import { Buckets } from "./store/buckets.ts";
 import { collect } from "./store/collector.ts";
 import { withRequestTimeout } from "./store/operation.ts";
@@ -107,12 +108,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   );
   const users = await openUsers(options, tree);
   const requestClient = withRequestTimeout(client);
-  const buckets = new Buckets({
-    client: requestClient,
-    clock: realClock,
-    pool: pools.index,
-    newId,
-  });
+  const indexPool = { client: requestClient, pool: pools.index };
+  const buckets = new Buckets({ ...indexPool, clock: realClock, newId });
   const metrics = new Metrics();
   // They watch the whole process, which is not the gateway's where nobody asks for them.
   if (options.http !== undefined || options.admin !== undefined) metrics.addProcessMetrics();
@@ -121,6 +118,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     quotas: new Quotas(buckets, realClock),
     stripes: { client: requestClient, pool: pools.data },
     uploads: new UploadShares(),
+    xmlQueue: new XmlParseQueue(),
     readers: new Readers({ client, clock: realClock, pool: pools.index, name, log }),
     users,
     authenticator: new Authenticator({ keyOf: (id) => users.byAccessKey(id), publicUrls }),

@@ -18,7 +18,7 @@ import { type PublicUrl, publicUrlOf } from "../s3/public-url.ts";
 import type { Route } from "../s3/route.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { encodeUri } from "../s3/uri.ts";
-import { parseXmlInSlices, XML_SIZE_MAX, type XmlElement } from "../s3/xml-reader.ts";
+import { XML_SIZE_MAX, type XmlElement } from "../s3/xml-reader.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { retryOnConflict } from "../store/conflict.ts";
 import type { User } from "../users/user.ts";
@@ -187,7 +187,8 @@ export class Call {
 
   /** Reads and parses an XML body that may be large. */
   async xml(sizeMax = XML_SIZE_MAX, headers = this.headers): Promise<XmlElement> {
-    return await parseXmlInSlices(await this.document(sizeMax, headers), () => this.nextTurn());
+    const bytes = await this.document(sizeMax, headers);
+    return await this.gateway.xmlQueue.parse(bytes, () => this.nextTurn());
   }
 
   /** Yields to the event loop. Concurrent callers resume in separate turns. */

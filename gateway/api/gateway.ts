@@ -4,6 +4,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import type { Accounts } from "../access/grantee.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { PublicUrl } from "../s3/public-url.ts";
+import type { XmlParseQueue } from "../s3/xml-parse-queue.ts";
 import type { Buckets } from "../store/buckets.ts";
 import type { Quotas } from "../store/quotas.ts";
 import type { Readers } from "../store/readers.ts";
@@ -36,6 +37,7 @@ export interface Gateway {
   readonly stripes: StripePool;
   readonly readers: Readers;
   readonly uploads: UploadShares;
+  readonly xmlQueue: XmlParseQueue;
   readonly quotas: Quotas;
   readonly users: Users;
   readonly authenticator: Authenticator;

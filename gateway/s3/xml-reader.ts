@@ -13,7 +13,7 @@ const DEPTH_MAX = 16;
 const ELEMENTS_MAX = 100_000;
 const ATTRIBUTES_PER_ELEMENT_MAX = 16;
 /** Characters parsed per event-loop turn. A whole document can take more than half a second. */
-const SLICE_LENGTH = 32 << 10;
+export const SLICE_LENGTH = 32 << 10;
 /** Maximum length of one value. Values are echoed in responses; the longest valid one is a key. */
 const VALUE_LENGTH_MAX = 2_048;
 
