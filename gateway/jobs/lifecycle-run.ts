@@ -30,6 +30,8 @@ import type { PageQuery, ShardPage } from "../store/listing.ts";
 import { isRefused } from "../store/operation.ts";
 
 const PAGE = 1_000;
+/** A page of long keys checked against 1,000 rules would block the event loop for seconds. */
+const RULE_CHECKS_PER_TURN = 2_000;
 const SKEW_CHECK_INTERVAL_MS = 10_000;
 
 export interface LifecycleOptions extends BucketListing {
@@ -66,6 +68,7 @@ class LifecycleRun {
   readonly #signal: AbortSignal;
   #nextSkewCheckMs = Number.NEGATIVE_INFINITY;
   #isPaused = false;
+  #ruleChecks = 0;
 
   constructor(options: LifecycleOptions, signal: AbortSignal) {
     this.#options = options;
@@ -177,11 +180,22 @@ class LifecycleRun {
   ): Promise<T | undefined> {
     const { buckets } = this.#options.gateway;
     try {
-      return await retryOnConflict(async () => await expire(await buckets.refresh(bucket)));
+      return await retryOnConflict(async () => {
+        const current = await buckets.refresh(bucket);
+        await this.#yieldIfBusy(lifecycleOf(current).length);
+        return await expire(current);
+      });
     } catch (error) {
       if (!isRefused(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD")) throw error;
       return undefined;
     }
+  }
+
+  async #yieldIfBusy(ruleChecks: number): Promise<void> {
+    this.#ruleChecks += ruleChecks;
+    if (this.#ruleChecks < RULE_CHECKS_PER_TURN) return;
+    this.#ruleChecks = 0;
+    await new Promise<void>((resolve) => this.#options.gateway.clock.soon(resolve));
   }
 
   /** Evaluates a rule at the current time. Nothing is due while the cluster reports clock skew. */

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { DAY_MS, divide, type GatewayWorld, startBucket, VERSIONED } from "../api/gateway-world.ts";
 import type { S3Caller } from "../api/s3-caller.ts";
 import { ToyClock } from "../store/toy-cluster.ts";
@@ -231,4 +231,14 @@ describe("clock skew", () => {
     ]);
     expect(await remaining()).toEqual(ALL);
   });
+});
+
+test("yields to the event loop while it evaluates many rules", async () => {
+  const world = await startBucket();
+  const alice = world.caller();
+  await alice.put("/bucket?lifecycle", rules(...Array(1_000).fill(EXPIRES)));
+  for (let key = 0; key < 20; key++) await alice.put(`/bucket/${key}`, "x");
+  const soon = vi.spyOn(world.clock, "soon");
+  await run(world);
+  expect(soon).toHaveBeenCalledTimes(10);
 });
