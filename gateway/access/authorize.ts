@@ -57,9 +57,10 @@ export function decide(question: AccessQuestion): Verdict {
   const { action, bucket, requester } = question;
   const { policy, publicAccessBlock } = bucket;
   const isOwner = ownsIt(question);
+  // Checked first, because the evaluation throws if it exceeds its budget.
+  if (isOwner && POLICY_ACTIONS.includes(action)) return "allowed as owner";
   const effect = policy && evaluatePolicy(policy, { ...question, resource: resourceOf(question) });
-  const isKept = isOwner && POLICY_ACTIONS.includes(action);
-  if (effect === "Deny" && !isKept) return "denied by policy";
+  if (effect === "Deny") return "denied by policy";
   const isRestricted = publicAccessBlock?.restrictPublicBuckets === true && policy?.isPublic;
   if (effect === "Allow" && !(isRestricted && !isOfAccount(requester, bucket.acl.owner))) {
     return "allowed by policy";

@@ -54,3 +54,12 @@ test("DeleteObjects yields to the event loop between policy evaluations", async 
   expect((await world.caller("").post("/bucket?delete", body)).all("Code")).toHaveLength(100);
   expect(soon).toHaveBeenCalledTimes(100);
 });
+
+test("the owner can delete a policy that exceeds the budget", async () => {
+  const alice = (await startBucket()).caller();
+  const Condition = { StringLike: { "aws:UserAgent": Array(170).fill(`*${"?".repeat(100)}!`) } };
+  await alice.put("/bucket?policy", policyOf({ Condition }));
+  const headers = { "user-agent": "a".repeat(200) };
+  expect((await alice.get("/bucket", headers)).text).toContain("too expensive");
+  expect((await alice.delete("/bucket?policy", headers)).outcome).toBe("204");
+});
