@@ -76,7 +76,7 @@ export function changedAcl({ headers, accounts, bucket, current, body }: Changed
   return checkNotBlocked(fromHeaders ?? readAcl(body, owner, accounts), bucket);
 }
 
-function checkNotBlocked(acl: Acl, { publicAccessBlock }: BucketFacts): Acl {
+export function checkNotBlocked(acl: Acl, { publicAccessBlock }: BucketFacts): Acl {
   if (publicAccessBlock?.blockPublicAcls !== true || !isPublicAcl(acl)) return acl;
   throw new S3Error("AccessDenied", "The public access block of the bucket forbids public ACLs.");
 }

@@ -14,6 +14,7 @@ import type {
   UploadedPart,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
+import { checkNotBlocked } from "../access/requested-acl.ts";
 import { announcedDigests, checksumHeaders } from "../body/checksum-headers.ts";
 import { startHash } from "../body/checksums.ts";
 import {
@@ -45,7 +46,7 @@ import { collectPages } from "../store/listing.ts";
 import { isRefused } from "../store/operation.ts";
 import type { Read } from "../store/readers.ts";
 import { type Answer, document, NOTHING } from "./answer.ts";
-import { storedAcl, storedTags } from "./bucket-facts.ts";
+import { factsOf, storedAcl, storedTags } from "./bucket-facts.ts";
 import type { Call } from "./call.ts";
 import { CopiedBytes, copySource, sourceVersion } from "./copy-object.ts";
 import { madeVersionHeader } from "./found-object.ts";
@@ -283,9 +284,10 @@ export async function completeMultipartUpload(call: Call): Promise<Answer> {
     );
   checkObjectChecksum(call.headers, checksum);
   const etag = etagOfParts(parts.map(({ part }) => part.etag));
+  const acl = decode(storedAcl, started.details.acl);
   const { shown, details } = storedVersion({
     about: { headers: about.headers, checksum, upload: { id, checksums } },
-    acl: decode(storedAcl, started.details.acl),
+    acl,
     tags: decode(storedTags, started.details.tags),
     storageClass: started.storageClass,
     size,
@@ -298,9 +300,11 @@ export async function completeMultipartUpload(call: Call): Promise<Answer> {
   const made = await withQuota({ gateway, bucket, key }, 1, async ({ reserve }) => {
     // The parts already count towards the byte quota.
     await reserve(0);
-    return await call.commit((current) =>
-      gateway.buckets.mutate(current, indexClass.completeUpload, key, input),
-    );
+    return await call.commit((current) => {
+      // Public ACLs may have been blocked since the upload was initiated.
+      checkNotBlocked(acl, factsOf(current));
+      return gateway.buckets.mutate(current, indexClass.completeUpload, key, input);
+    });
   });
   if (made.isLarge) splitSoon(call.gateway, bucket, call.key);
   return completed(call, bucket, { etag, checksum }, made.version);

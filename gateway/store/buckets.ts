@@ -121,11 +121,11 @@ export class Buckets {
     key: string,
     rest: Omit<Input, keyof KeyMutation>,
   ): Promise<Output> {
-    const { id, generation, index } = bucket;
+    const { id, generation, versioning, index } = bucket;
     const gatewayMs = Math.floor(this.#options.clock.wallMs());
-    const input = { bucket: id, key, generation, gatewayMs, ...rest } as unknown as Input;
+    const input = { bucket: id, key, generation, versioning, gatewayMs, ...rest };
     try {
-      return await index.at(method, positionOfKey(key), input);
+      return await index.at(method, positionOfKey(key), input as unknown as Input);
     } catch (error) {
       if (!isRefused(error, "CONFLICT")) throw error;
       this.#forget(bucket);

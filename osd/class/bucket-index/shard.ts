@@ -179,6 +179,15 @@ export function openForKey(context: MethodContext, { bucket, key }: ToKey): KeyR
 export function openForMutation(context: MethodContext, mutation: KeyMutation): KeyRows {
   const rows = openForKey(context, mutation);
   if (mutation.generation < rows.shard.header.generation) refuse(context, "CONFLICT");
+  const { generation, versioning } = mutation;
+  // A PutBucketVersioning that failed halfway has changed the bucket record but not every shard.
+  // Catch up, or the write would destroy a version. Versioning never returns to "off".
+  if (versioning !== "off" && versioning !== rows.shard.header.versioning) {
+    Object.assign(rows.shard.header, { generation, versioning });
+    // The target of a split has a copy of the old header.
+    rows.shard.endSplit();
+    rows.shard.save();
+  }
   return rows;
 }
 

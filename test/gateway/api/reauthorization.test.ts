@@ -1,5 +1,6 @@
 /** Requests whose permissions, target or quota change between authorization and commit. */
 import { describe, expect, test } from "vitest";
+import { ClusterError } from "../../../cluster/base/error.ts";
 import { Secret } from "../../../cluster/runtime/config-value.ts";
 import { slowCallerTo } from "./assembled-gateway.ts";
 import { divide, type GatewayWorld, limitUsers, startBucket, VERSIONED } from "./gateway-world.ts";
@@ -8,6 +9,8 @@ import type { S3Answer, S3Caller } from "./s3-caller.ts";
 const DENIED = "403 AccessDenied";
 const PUBLIC = { "x-amz-acl": "public-read" };
 const COPY = { "x-amz-copy-source": "/bucket/key" };
+const BLOCK_PUBLIC_ACLS =
+  "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls></PublicAccessBlockConfiguration>";
 const TAGS = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
 
 function policy(...statements: readonly object[]): string {
@@ -25,8 +28,8 @@ function postForm(caller: S3Caller, fields: Record<string, string> = {}): Promis
   return caller.post("/bucket", `${parts.join("")}--b--`, headers);
 }
 
-async function startUpload(caller: S3Caller, key = "key") {
-  const id = (await caller.post(`/bucket/${key}?uploads`)).one("UploadId");
+async function startUpload(caller: S3Caller, key = "key", headers = {}) {
+  const id = (await caller.post(`/bucket/${key}?uploads`, "", headers)).one("UploadId");
   const path = `/bucket/${key}?uploadId=${id}`;
   const { etag } = await caller.put(`${path}&partNumber=1`, "part");
   const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
@@ -147,10 +150,8 @@ test.each(["/bucket/key", "/bucket/key?acl", "/bucket?acl"])(
   "a public access block applies to a pending PUT %s",
   async (path) => {
     const { world, alice } = await start();
-    const block =
-      "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls></PublicAccessBlockConfiguration>";
     const bob = slowCallerTo(world.gateway, "bob", () =>
-      alice.put("/bucket?publicAccessBlock", block),
+      alice.put("/bucket?publicAccessBlock", BLOCK_PUBLIC_ACLS),
     );
     expect((await bob.put(path, "", PUBLIC)).outcome).toBe(DENIED);
   },
@@ -275,4 +276,24 @@ describe("quota", () => {
     expect((await alice.post(first.path, first.parts)).outcome).toBe("200");
     expect((await alice.post(second.path, second.parts)).outcome).toBe(EXCEEDED);
   });
+});
+
+test("a public access block applies to a multipart upload that was initiated earlier", async () => {
+  const { world, alice } = await start();
+  const bob = world.caller("bob");
+  const { path, parts } = await startUpload(bob, "new", PUBLIC);
+  await alice.put("/bucket?publicAccessBlock", BLOCK_PUBLIC_ACLS);
+  expect((await bob.post(path, parts)).outcome).toBe(DENIED);
+  expect((await alice.get("/bucket/new")).status).toBe(404);
+});
+
+test("versioning that is reported as enabled applies even if enabling it timed out", async () => {
+  const { world } = await start();
+  const alice = world.caller();
+  const timeout = new ClusterError("TIMEOUT", "shard unavailable");
+  world.gateway.client.before("configure", () => Promise.reject(timeout));
+  expect((await alice.put("/bucket?versioning", VERSIONED)).status).toBe(503);
+  expect((await alice.get("/bucket?versioning")).one("Status")).toBe("Enabled");
+  await alice.put("/bucket/key", "new");
+  expect((await alice.get("/bucket/key?versionId=null")).text).toBe("original");
 });

@@ -4,6 +4,17 @@ const scenario = "gateway-access";
 
 export const ACCESS_MUTANTS: readonly Mutant[] = [
   {
+    name: "access/shard-ignores-versioning",
+    invariant: "A write keeps the previous version if the bucket reports versioning as enabled.",
+    file: "osd/class/bucket-index/shard.ts",
+    find: "Object.assign(rows.shard.header, { generation, versioning });",
+    replace: "Object.assign(rows.shard.header, { generation });",
+    killedBy: {
+      test: "test/gateway/api/reauthorization.test.ts",
+      title: "even if enabling it timed out",
+    },
+  },
+  {
     name: "access/amend-replacement",
     invariant: "An ACL or tag change commits only against the version it was authorized for.",
     file: "osd/class/bucket-index/objects.ts",

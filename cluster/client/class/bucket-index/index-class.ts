@@ -75,6 +75,8 @@ const mutationFields = {
   ...toKey,
   /** Generation of the bucket settings that the mutation was authorized against (invariant G1). */
   generation: u32,
+  /** The bucket's versioning state in that generation. */
+  versioning: oneOf(...VERSIONING),
   /** The gateway's wall clock when it sent the mutation. */
   gatewayMs: u53,
 } as const;

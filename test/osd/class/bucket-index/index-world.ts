@@ -19,7 +19,7 @@ import { ClassWorld } from "../class-world.ts";
 
 export const BUCKET = "b1";
 /** Fields for a mutation that is never out of date and leaves timestamps to the OSD. */
-export const AUTHORIZED = { generation: 2 ** 32 - 1, gatewayMs: 0 };
+export const AUTHORIZED = { generation: 2 ** 32 - 1, versioning: "off", gatewayMs: 0 } as const;
 export const CURRENT: WhichVersion = { type: "current" };
 export const NO_DETAILS = { about: EMPTY_BYTES, acl: EMPTY_BYTES, tags: EMPTY_BYTES };
 
