@@ -11,10 +11,10 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "bucket-index/accepts-moved-key",
-    invariant: "G3: a shard rejects keys that have moved to another shard.",
+    invariant: "G3: a shard rejects writes to keys that have moved to another shard.",
     file: "osd/class/bucket-index/shard.ts",
-    find: 'if (!shard.has(position)) refuse(context, "ELSEWHERE");',
-    replace: "",
+    find: "= openForKey(context, mutation);",
+    replace: "= new KeyRows(openShard(context, mutation.bucket), positionOfKey(mutation.key));",
     killedBy: { test: "test/sim/gateway-rules.test.ts", title: "a key that has moved" },
   },
   {
@@ -34,11 +34,11 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/sim/gateway-rules.test.ts", title: "G4:" },
   },
   {
-    name: "bucket-index/ignores-delete-condition",
+    name: "bucket-index/expires-replacement",
     invariant: "G6: lifecycle deletes only the version that it evaluated.",
-    file: "osd/class/bucket-index/objects.ts",
-    find: "checkRemoval(context, condition, target);",
-    replace: "",
+    file: "osd/class/bucket-index/expiration.ts",
+    find: 'versions.find({ type: "sequence", sequence })',
+    replace: 'versions.find({ type: "current" })',
     killedBy: { test: "test/sim/gateway-rules.test.ts", title: "G6:" },
   },
   {
