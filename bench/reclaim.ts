@@ -135,7 +135,7 @@ async function putAll(
   }
 }
 
-/** Returns when the target was reached or the wait was given up, and where disk usage settled. */
+/** Returns the time to reach the target (or time out), and the size at which usage settled. */
 async function awaitShrinking(
   { kelp, progress }: Run,
   { runsGc, targetBytes, maxSeconds }: { runsGc: boolean; targetBytes: number; maxSeconds: number },

@@ -1,4 +1,4 @@
-/** Keeps a daemon of a multi-host cluster from publishing an address only its own host can reach. */
+/** Prevents a daemon in a multi-host cluster from advertising a loopback address. */
 import { lookup } from "node:dns/promises";
 import { BlockList } from "node:net";
 import { parseAddress } from "../cluster/runtime/tcp.ts";
@@ -26,7 +26,7 @@ export async function refuseLoopback({ coordinator, flag, address }: ListenOptio
       EXIT_CODE.usage,
       `${flag} ${address} is a loopback address, but the coordinator is at ${server}; ` +
         `set ${flag} to an address that other hosts can reach. ` +
-        "If all daemons and commands run on this host, name the loopback address with --advertise",
+        "If all daemons and commands run on this host, pass the loopback address to --advertise",
     );
   }
 }

@@ -247,7 +247,7 @@ async function loadClusterKey(cfg: ZooCfg, log: Log): Promise<Uint8Array | undef
     );
   }
   log.warn(
-    "members are known by their addresses alone; set kelp.clusterKeyFile to authenticate them",
+    "peers are identified only by their addresses; set kelp.clusterKeyFile to authenticate them",
   );
   return undefined;
 }

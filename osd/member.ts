@@ -188,7 +188,7 @@ export class OsdMember {
         return { type: "connectedBack", failedPort };
       }
       default:
-        throw new ClusterError("REMOTE_FAILED", `an OSD does not answer ${message.type} here`);
+        throw new ClusterError("REMOTE_FAILED", `unexpected ${message.type} on the heartbeat port`);
     }
   }
 

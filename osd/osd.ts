@@ -113,7 +113,7 @@ export class Osd {
   #leasedMs = 0;
   #reportMs = 0;
   #reportCount = 0;
-  /** Client writes until the next report: fast writers could use up the reserve within a period. */
+  /** Bytes left until an early usage report, which keeps fast writers from using up the reserve. */
   #bytesUntilReport = Number.POSITIVE_INFINITY;
   #sequence = 0;
 
@@ -252,7 +252,7 @@ export class Osd {
   #startReport(): void {
     this.#reportMs = this.#options.clock.nowMs() + REPORT_MS;
     this.#bytesUntilReport = Number.POSITIVE_INFINITY;
-    // The controller may be late; a disk that cannot even say how full it is does not come back.
+    // An unreachable controller is tolerated. A failure to read the disk usage is fatal.
     this.#report().catch((error: unknown) => {
       if (!this.#isClosed) this.#options.fail(error);
     });

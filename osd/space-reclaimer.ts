@@ -6,7 +6,7 @@ import type { ObjectStore } from "./store/object-store.ts";
 /** Waiting for a pause in writes avoids rewriting data that a bulk delete is about to remove. */
 const QUIET_MS = 3_000;
 export const MAX_DELAY_MS = 3 * 60_000;
-/** The scheduler forgives larger debts, so I/O is requested in pieces of this size. */
+/** The scheduler caps the cost it charges per request, so I/O is requested in small pieces. */
 const PIECE_BYTES = 4 << 20;
 
 export interface SpaceReclaimerOptions {

@@ -10,7 +10,7 @@ import type { S3Place } from "./s3-connection.ts";
 
 const execute = promisify(execFile);
 
-/** The command, about one cluster. */
+/** The `kelp` CLI, bound to one cluster directory. */
 export class Kelp {
   readonly directory: string;
 
@@ -18,8 +18,8 @@ export class Kelp {
     this.directory = directory;
   }
 
-  async run(...words: string[]): Promise<string> {
-    const all = [KELP_SCRIPT, ...words, "--dir", this.directory];
+  async run(...args: string[]): Promise<string> {
+    const all = [KELP_SCRIPT, ...args, "--dir", this.directory];
     return (await execute(process.execPath, all)).stdout;
   }
 
@@ -29,7 +29,7 @@ export class Kelp {
 
   processOf(daemon: string): number {
     const [pid] = processesWith(join(this.directory, daemon));
-    if (pid === undefined) throw new Error(`${daemon} does not run`);
+    if (pid === undefined) throw new Error(`${daemon} is not running`);
     return pid;
   }
 }

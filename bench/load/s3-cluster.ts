@@ -20,7 +20,7 @@ export interface S3Server {
 export interface S3Cluster extends S3Server {
   readonly gatewayPid: number;
   /** Runs a `kelp` command against the cluster and returns its output. */
-  kelp(...words: string[]): Promise<string>;
+  kelp(...args: string[]): Promise<string>;
   close(): Promise<void>;
 }
 

@@ -55,7 +55,7 @@ function registerListing(crush: Command): void {
 }
 
 function registerBuckets(crush: Command): void {
-  takesForce(subcommand(crush, "add-bucket", "make a bucket in the cluster's map"))
+  takesForce(subcommand(crush, "add-bucket", "add a bucket to the CRUSH map"))
     .argument("<name>", "of the bucket")
     .argument("<type>", "as host or rack")
     .argument("[parent]", PARENT, parentOperand)
@@ -76,7 +76,7 @@ function registerBuckets(crush: Command): void {
 }
 
 function registerItems(crush: Command): void {
-  takesForce(subcommand(crush, "add", "give an OSD a place in the cluster's map"))
+  takesForce(subcommand(crush, "add", "add an OSD to the CRUSH map"))
     .argument("<osd>", "as 3 or osd.3", osdOperand)
     .argument("<weight>", "usually its size in TiB", numberOperand)
     .argument("<parent>", PARENT, parentOperand)
@@ -104,7 +104,7 @@ function registerItems(crush: Command): void {
     names: ["item", "parent"],
     order: (item, parent) => ({ type: "crushUnlink", item, parent: parentOperand(parent) }),
   });
-  takesForce(subcommand(crush, "remove", "take an item out of the cluster's map"))
+  takesForce(subcommand(crush, "remove", "remove an item from the CRUSH map"))
     .alias("rm")
     .argument("<item>", ITEM)
     .action((item: string, flags: ControllerFlags) =>
@@ -142,13 +142,13 @@ function onTwo(
 }
 
 function registerClasses(crush: Command): void {
-  takesForce(subcommand(crush, "set-device-class", "say of which class OSDs are"))
+  takesForce(subcommand(crush, "set-device-class", "set the device class of OSDs"))
     .argument("<class>", "as ssd")
     .argument("<osds...>", "as 3 or osd.3", osdOperands)
     .action((deviceClass: string, osds: readonly OsdId[], flags: ControllerFlags) =>
       ordered(flags, { type: "crushSetDeviceClass", osds, deviceClass }),
     );
-  takesForce(subcommand(crush, "rm-device-class", "take the class of OSDs away"))
+  takesForce(subcommand(crush, "rm-device-class", "clear the device class of OSDs"))
     .argument("<osds...>", "as 3 or osd.3", osdOperands)
     .action((osds: readonly OsdId[], flags: ControllerFlags) =>
       ordered(flags, { type: "crushRemoveDeviceClass", osds }),
@@ -203,7 +203,7 @@ function registerRules(crush: Command): void {
 }
 
 function registerTunables(crush: Command): void {
-  takesForce(subcommand(crush, "tunables", "print or set how the cluster's map is walked"))
+  takesForce(subcommand(crush, "tunables", "show or set the CRUSH tunables"))
     .argument("[profile]", [...TUNABLES_PROFILES.keys()].join(", "))
     .action((profile: string | undefined, flags: ControllerFlags) => {
       if (profile !== undefined) return ordered(flags, { type: "crushTunables", profile });
@@ -235,7 +235,7 @@ function registerWhole(crush: Command): void {
         else process.stdout.write(encodeBinary(map));
       }),
     );
-  takesForce(subcommand(crush, "set-map", "put another map in place of the cluster's"))
+  takesForce(subcommand(crush, "set-map", "replace the CRUSH map"))
     .argument("<map>", "as text or binary; - for standard input")
     .action((file: string, flags: ControllerFlags) =>
       ordered(flags, { type: "crushSetMap", map: readFile(file) }),

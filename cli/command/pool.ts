@@ -92,14 +92,14 @@ function registerCreate(pool: Command): void {
 }
 
 function registerEnd(pool: Command): void {
-  takesConfirmation(takesForce(subcommand(pool, "delete", "delete a pool and all that is in it")))
+  takesConfirmation(takesForce(subcommand(pool, "delete", "delete a pool and all its objects")))
     .argument("<pool>", POOL)
     .argument("[again]", "its name once more")
     .action((name: string, nameAgain = "", flags: ControllerFlags & Confirmed) => {
       const confirm = flags.yesIReallyMeanIt === true;
       return ordered(flags, { type: "poolDelete", name, nameAgain, confirm });
     });
-  takesForce(subcommand(pool, "rename", "give a pool another name"))
+  takesForce(subcommand(pool, "rename", "rename a pool"))
     .argument("<pool>", POOL)
     .argument("<name>", "the new one")
     .action((from: string, to: string, flags: ControllerFlags) =>

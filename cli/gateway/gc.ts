@@ -1,4 +1,4 @@
-/** `kelp gateway gc`: runs garbage collection in the CLI process, next to the gateways' own. */
+/** `kelp gateway gc`: runs garbage collection in the CLI, concurrently with the gateways. */
 import { randomUUID } from "node:crypto";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { surveyReads } from "../../gateway/jobs/read-survey.ts";

@@ -39,7 +39,7 @@ export function osdDfLines(df: OsdDf, options: TableOptions = {}): string[] {
   return [...tableLines(COLUMNS, [...rows.map(rowOf), sum], options), `${spread.join("  ")}\n`];
 }
 
-/** What the OSD itself occupies. An OSD without a real disk only knows the size of its objects. */
+/** Disk space used by the OSD's store, or the size of its objects for an in-memory OSD. */
 export function ownBytes({ isHeard, storeBytes, dataBytes }: OsdDfRow): number {
   return isHeard ? (storeBytes ?? dataBytes) : 0;
 }

@@ -87,7 +87,7 @@ function decodeCluster(data: Uint8Array): ClusterIdentity {
   } catch (cause) {
     if (!(cause instanceof CodecError)) throw cause;
     throw invalid(
-      `${PATHS.cluster} is not Kelp's: ${cause.message}. ${FOREIGN_ROOT_ADVICE}`,
+      `${PATHS.cluster} is not a Kelp cluster record: ${cause.message}. ${FOREIGN_ROOT_ADVICE}`,
       cause,
     );
   }
@@ -112,8 +112,7 @@ async function makeClosed(
   });
   if (sameAcl(found, acl)) return;
   throw invalid(
-    `${path} exists with another ACL than the cluster's (${describe(found)}). ` +
-      FOREIGN_ROOT_ADVICE,
+    `${path} exists with an unexpected ACL (${describe(found)}). ${FOREIGN_ROOT_ADVICE}`,
   );
 }
 
@@ -124,7 +123,7 @@ async function asOwner<T>(attempt: () => Promise<T>): Promise<T> {
   } catch (cause) {
     if (!isZooKeeperError(cause, "NOAUTH")) throw cause;
     throw invalid(
-      `${PATHS.root} there is closed to this key; name that cluster's key file. ${FOREIGN_ROOT_ADVICE}`,
+      `${PATHS.root} is not accessible with this key; check --key-file. ${FOREIGN_ROOT_ADVICE}`,
       cause,
     );
   }

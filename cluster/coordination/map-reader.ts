@@ -45,7 +45,7 @@ export interface Increment {
   readonly bytes: Uint8Array;
 }
 
-/** Throws CONFIG_INVALID where there is no cluster, MAP_CORRUPT if it cannot be read. */
+/** Throws CONFIG_INVALID if no cluster exists, and MAP_CORRUPT if the node cannot be decoded. */
 export async function readEpochNode(
   client: ZooKeeperClient,
   watch?: WatchListener,
@@ -62,8 +62,9 @@ export async function readEpochNode(
 }
 
 /**
- * Throws MAP_CORRUPT if what is there gives no map, also when it is read once more; and as requests do. Whoever reads it
- * after an election was won reads all that was published before: no other leader can have written since.
+ * Throws MAP_CORRUPT if the znodes do not form a valid map even after a retry. Request errors
+ * propagate. A newly elected controller sees every published epoch, because no other leader can
+ * have written since the election.
  */
 export async function readNewestMap(client: ZooKeeperClient): Promise<NewestMap> {
   let failure = "";
@@ -130,7 +131,7 @@ export function incrementOf(body: Uint8Array): Increment {
   return { record: decode(epochRecord, bytes), bytes };
 }
 
-/** Epochs of this range that are still kept, from old to new. Throws MAP_CORRUPT. */
+/** Yields the retained epochs of the range, oldest first. Throws MAP_CORRUPT. */
 export async function* readHistory(
   client: ZooKeeperClient,
   { from, to }: { readonly from: Epoch; readonly to: Epoch },
@@ -149,7 +150,7 @@ export async function* readHistory(
   }
 }
 
-/** Undefined if the epoch's history is not kept any more, or was never published. Throws MAP_CORRUPT. */
+/** Returns undefined if the epoch was trimmed or never published. Throws MAP_CORRUPT. */
 export function readUndo(client: ZooKeeperClient, of: Epoch): Promise<UndoRecord | undefined> {
   return understood(undoPath(of), async () => {
     const [body] = await persistently(client, () => readBodies(client, [undoPath(of)]));
@@ -187,7 +188,9 @@ export function isDamage(error: unknown): error is CodecError {
 
 export function corrupt(what: string, cause?: unknown): ClusterError {
   const hint = "it is damaged, or was written by a newer Kelp";
-  return new ClusterError("MAP_CORRUPT", `the map in the tree: ${what}; ${hint}`, { cause });
+  return new ClusterError("MAP_CORRUPT", `cannot read the cluster map: ${what}; ${hint}`, {
+    cause,
+  });
 }
 
 async function understood<T>(where: string, read: () => Promise<T>): Promise<T> {

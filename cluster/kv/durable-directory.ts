@@ -50,8 +50,8 @@ function hasCode(error: unknown, code: string): boolean {
 }
 
 /**
- * Whether O_DSYNC and fsync(2) leave data in the drive's volatile cache, as they do on macOS. Node's
- * `FileHandle.sync` uses F_FULLFSYNC there, which flushes the cache of the whole drive.
+ * Whether O_DSYNC and fsync(2) leave data in the drive's volatile cache, as they do on macOS.
+ * Node's `FileHandle.sync` uses F_FULLFSYNC there, which flushes the cache of the whole drive.
  */
 export function needsDriveCacheFlush(): boolean {
   return process.platform === "darwin";

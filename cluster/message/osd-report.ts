@@ -52,7 +52,7 @@ export type PgStat = TypeOf<typeof pgStat>;
 export const osdStat = record({
   totalBytes: u53,
   usedBytes: u53,
-  /** Equal for OSDs that share a file system. Absent, like the next two, without a real disk. */
+  /** Identifies the file system. In-memory OSDs omit this field and the next two. */
   diskId: optional(str),
   /** The OSD's own part of `usedBytes`, and an upper estimate of the deleted data in that part. */
   storeBytes: optional(u53),
@@ -181,3 +181,5 @@ export const CONTROLLER_ANSWERS = {
   refused: { id: 0x0322, body: message({ code: str, message: str }) },
   notController: { id: 0x0323, body: message({}) },
 } as const;
+
+export type BootMessage = TypeOf<typeof OSD_REPORTS.boot.body>;

@@ -22,7 +22,7 @@ export const PROBE_MESSAGES = {
       record({
         nonce: u53,
         records: list(bytes, { max: HANDOVER_MAX }),
-        /** Set if the responder cannot reach the sender of the probe: for how long. */
+        /** How long the responder has been unable to reach the sender, if at all. */
         unreachableMs: optional(u53),
       }),
     ),

@@ -126,7 +126,7 @@ function parseActions(value: unknown, what: string): ReadonlySet<S3Action> {
   for (const text of new Set(textsIn(value, what))) {
     const pattern = withWildcards(text.toLowerCase());
     const matching = LOWERCASE_ACTIONS.filter(({ name }) => matchesWildcards(pattern, name));
-    if (matching.length === 0) throw malformedPolicy(`${what} "${text}" is no action of S3.`);
+    if (matching.length === 0) throw malformedPolicy(`${what} "${text}" is not a valid S3 action.`);
     for (const { action } of matching) found.add(action);
   }
   return found.size === ALL_ACTIONS.size ? ALL_ACTIONS : found;

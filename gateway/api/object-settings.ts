@@ -58,7 +58,7 @@ export async function deleteObjectTagging(call: Call): Promise<Answer> {
   return { status: 204, headers: await amend(call, () => ({ tags: encode(storedTags, []) })) };
 }
 
-/** Authorizes against a version's ACL and tags, and commits only if all three are unchanged. */
+/** Commits only if the version, ACL and tags used for authorization are unchanged. */
 function amend(
   call: Call,
   getChanges: (object: FoundObject) => { readonly acl?: Uint8Array; readonly tags?: Uint8Array },

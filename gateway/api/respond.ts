@@ -26,7 +26,7 @@ export interface Arrived {
   readonly request: HttpRequest;
   readonly body: Readable;
   readonly ids: RequestIds;
-  /** The request was pipelined behind one that got a 503. It has waited long enough already. */
+  /** The request was pipelined behind one that got a 503, and fails without another timeout. */
   readonly isBehind503?: boolean;
 }
 

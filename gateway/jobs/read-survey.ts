@@ -47,7 +47,10 @@ export class SurveyResponder {
   readonly #routine: Routine;
   readonly #enrolled = new Signal();
   #timer: Timer | undefined;
-  /** Runs from the moment a heartbeat is due until it has been written. */
+  /**
+   * A dummy read, open while a heartbeat is overdue. If the monitors stay unreachable, it is
+   * recorded on the OSDs as a long read, so surveys still find this gateway.
+   */
   #placeholder: Read | undefined;
 
   constructor(options: SurveyResponderOptions) {

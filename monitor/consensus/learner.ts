@@ -1,6 +1,6 @@
 /**
- * Learning what is chosen from whoever knows it, leader or not: entries of the log, or, where the log does not reach
- * back, the rows of one applied slot (M6).
+ * Catch-up from any member that is ahead, leader or not. That member sends committed log entries,
+ * or a snapshot if its log has been trimmed (invariant M6).
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";

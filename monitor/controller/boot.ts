@@ -8,8 +8,7 @@ import { epoch } from "../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { nextEpoch } from "../../cluster/map/osd-map-delta.ts";
-import type { OSD_REPORTS } from "../../cluster/message/osd-report.ts";
-import type { TypeOf } from "../../cluster/wire/codec.ts";
+import type { BootMessage } from "../../cluster/message/osd-report.ts";
 import { WEIGHT_ONE } from "../../crush/weight.ts";
 import { isBelow, isPlaced, settle } from "./crush-home.ts";
 import { type EditResult, edit, type Refusal, refused } from "./edit.ts";
@@ -27,8 +26,6 @@ import {
   withWeights,
 } from "./osd-rows.ts";
 import { checkReadmission } from "./readmission.ts";
-
-export type BootMessage = TypeOf<typeof OSD_REPORTS.boot.body>;
 
 /** `later`: asked again as it says, unless the process that asks is gone. */
 export function bootRequested(

@@ -3,7 +3,8 @@
  *
  * A report about a running OSD shows that a link is broken, not which end is at fault: an OSD with
  * a broken network reports all its peers. The controller therefore collects reports for CONFIRM_MS
- * and marks down the fewest OSDs that cover all links. down-verdict.ts handles stalled and dead OSDs.
+ * and marks down the fewest OSDs that cover all links. Stalled and dead OSDs are handled in
+ * down-verdict.ts.
  */
 import { present } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -100,11 +101,11 @@ function* reportedLinks(state: Membership, map: OsdMap, ownMs: number): Generato
     // Missed heartbeats count once the controller has evidence of its own, for or against the OSD.
     const isObserved =
       isResponsive(state, osd, ownMs) || findingOf(probes, osd, ownMs) !== undefined;
-    for (const [reporter, { kind, sinceMs, firstSaidMs, saidMs }] of byReporter) {
+    for (const [reporter, { kind, sinceMs, firstReportedMs, saidMs }] of byReporter) {
       const link = linkOf({ reporter, osd, kind });
       if (!isEligible(reporter) || ownMs - saidMs > REPORT_FRESH_MS) continue;
       if (link.port === "heartbeat" && !isObserved) continue;
-      const reportedForMs = saidMs - Math.max(firstSaidMs, sinceMs + options.heartbeatGrace);
+      const reportedForMs = saidMs - Math.max(firstReportedMs, sinceMs + options.heartbeatGrace);
       const confirmMs = link.port === "heartbeat" ? CONFIRM_HEARTBEAT_MS : CONFIRM_MS;
       yield { isConfirmed: reportedForMs >= confirmMs, ...link };
     }

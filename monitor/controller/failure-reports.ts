@@ -27,7 +27,7 @@ export interface FailureReport {
   /** The reporter has heard nothing since. */
   readonly sinceMs: number;
   /** When the current series of repeated reports began. */
-  readonly firstSaidMs: number;
+  readonly firstReportedMs: number;
   /** When it came last. */
   readonly saidMs: number;
 }
@@ -51,7 +51,7 @@ export function takeReport(
   own.set(reporter, {
     kind,
     sinceMs: nowMs - Math.min(silentMs, SILENT_MS_MAX),
-    firstSaidMs: isRepeated ? previous.firstSaidMs : nowMs,
+    firstReportedMs: isRepeated ? previous.firstReportedMs : nowMs,
     saidMs: nowMs,
   });
   reports.set(osd, own);

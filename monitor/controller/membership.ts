@@ -93,7 +93,7 @@ export function aliveReported(
   return problem;
 }
 
-/** Any other message of an OSD came. */
+/** Records any other message from an OSD as evidence that the controller is reachable. */
 export function osdHeard(state: Membership, nowMs: number): void {
   heard(state, ownTime(state, nowMs));
 }

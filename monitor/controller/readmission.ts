@@ -7,8 +7,7 @@
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { OSD_REPORTS } from "../../cluster/message/osd-report.ts";
-import type { TypeOf } from "../../cluster/wire/codec.ts";
+import type { BootMessage } from "../../cluster/message/osd-report.ts";
 import { CONFIRM_MS, describeLinks, listOsds } from "./broken-links.ts";
 import { hostOf } from "./crush-ancestry.ts";
 import { type Refusal, refused } from "./edit.ts";
@@ -17,8 +16,6 @@ import { isResponsive, type Membership } from "./membership-state.ts";
 import { changesState, downIn, type EpochDraft, type Later, later, withOsds } from "./osd-rows.ts";
 
 const FIRST_DELAY_MS = 5_000;
-
-type BootMessage = TypeOf<typeof OSD_REPORTS.boot.body>;
 
 /** Records that an OSD is being marked down as unreachable. Idempotent per incarnation. */
 export function noteUnreachable(

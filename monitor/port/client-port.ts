@@ -212,9 +212,9 @@ export class ClientPort {
       this.#connectionsMax * (isClusterClient === undefined ? 1 : PUBLIC_SHARE),
     );
     if (this.#connections.size - this.#provisional.size >= total)
-      return `${total} connections are open already`;
+      return `connection limit of ${total} reached`;
     if (perAddress > 0 && (this.#perHost.get(host) ?? 0) >= perAddress) {
-      return `${perAddress} connections come from there already (maxClientCnxns)`;
+      return `limit of ${perAddress} connections per address reached (maxClientCnxns)`;
     }
     return undefined;
   }
@@ -224,7 +224,7 @@ export class ClientPort {
     // A number is never used twice: the log knows connections by it.
     if (this.#nextId > CONNECTION_NUMBER_MAX) return "connection numbers ran out; restart it";
     if (this.#options.isClusterClient === undefined) return overLimit;
-    return this.#freeSlot() ? undefined : `${this.#connectionsMax} connections are open already`;
+    return this.#freeSlot() ? undefined : `connection limit of ${this.#connectionsMax} reached`;
   }
 
   /** Displaces provisional connections until one more connection fits. False if that fails. */

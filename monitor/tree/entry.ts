@@ -84,9 +84,9 @@ function attachSession(tree: Tree, entry: EntryOf<"attachSession">): Outcome {
   if (!equalBytes(session.password, entry.password)) {
     return { ...unchanged(tree, entry), error: ERRORS.AUTHFAILED };
   }
-  // An attachment that comes again must not make the requests since then count from 1 once more.
+  // A duplicate attach must not reset the session's request sequence.
   if (isPlaceOf(session, entry)) return unchanged(tree, entry);
-  // Nor after the session has moved on: no connection gets a session twice, so `from` tells.
+  // A session never returns to a connection, so a different `from` marks a stale attach.
   if (!isPlaceOf(session, entry.from)) return unchanged(tree, entry, "skip");
   tree.sessions.move(session, entry, entry.timeoutMs);
   return unchanged(tree, entry);

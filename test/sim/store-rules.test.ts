@@ -108,7 +108,7 @@ describe("a value that comes back changed", () => {
   test("is refused at open if it is one of the store's own rows", async () => {
     const machine = new Machine(1);
     await machine.open();
-    // There are no others yet.
+    // A new store holds only its own bookkeeping rows.
     expect(machine.disk.rotValue()).toBe(true);
     expect(await machine.restart()).toBe("STORE_CORRUPT");
   });

@@ -148,7 +148,10 @@ async function* versions(shard: Shard, range: KeyRange): Found<VersionItem> {
   }
 }
 
-/** The client chooses the marker, while a policy may restrict it to a prefix and a delimiter. */
+/**
+ * Whether the key belongs in the listing. A client-supplied marker must not reveal keys outside the
+ * prefix and delimiter that a policy allows.
+ */
 function isListed(key: string, { prefix, delimiter }: KeyRange): boolean {
   return key.startsWith(prefix) && (delimiter === "" || !key.includes(delimiter, prefix.length));
 }

@@ -30,7 +30,7 @@ eachServer({ name: "kelp cluster", size: 1, tools: [] }, (ensemble) => {
     writeFileSync(other, "0".repeat(64), { mode: 0o600 });
     const stranger = kelp(["cluster", "info"], other);
     expect(stranger).toMatchObject({ status: 1, out: "" });
-    expect(stranger.err).toContain("closed to this key; name that cluster's key file");
+    expect(stranger.err).toContain("not accessible with this key; check --key-file");
     const listing = kelp(["znode", "ls", "/kelp", "--server", ensemble().addresses]);
     expect(listing.err).toContain("NOAUTH");
   });

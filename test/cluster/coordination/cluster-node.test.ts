@@ -95,7 +95,7 @@ describe("what is not a cluster of this key or program is refused:", () => {
     await expect(world.until(init(client))).rejects.toMatchObject({
       code: "CONFIG_INVALID",
       message: expect.stringMatching(
-        /^\/kelp exists with another ACL .*world:anyone:cdrwa.*super user/,
+        /^\/kelp exists with an unexpected ACL .*world:anyone:cdrwa.*super user/,
       ),
     });
     expect(world.server.nodes.has(PATHS.map)).toBe(false);
@@ -116,7 +116,7 @@ describe("what is not a cluster of this key or program is refused:", () => {
     const data = Uint8Array.from(present(world.server.nodes.get(PATHS.cluster), "the node").data);
     world.server.change(PATHS.cluster, utf8("{}"));
     await expect(world.until(readCluster(client))).rejects.toMatchObject({
-      message: expect.stringContaining("is not Kelp's"),
+      message: expect.stringContaining("is not a Kelp cluster record"),
     });
     data[data.length - 4] = 9;
     world.server.change(PATHS.cluster, data);

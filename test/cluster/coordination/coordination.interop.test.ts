@@ -152,7 +152,7 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     const { acl } = treeIdentity(key);
     await expect(initCluster(stranger, { id, wallMs: 7, acl })).rejects.toMatchObject({
       code: "CONFIG_INVALID",
-      message: expect.stringContaining("closed to this key"),
+      message: expect.stringContaining("not accessible with this key"),
     });
   });
 

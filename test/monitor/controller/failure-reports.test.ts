@@ -57,7 +57,7 @@ describe("a report", () => {
     expect(reports.get(osdId(0))?.get(osdId(2))).toEqual({
       kind: "silent",
       sinceMs: 4_000,
-      firstSaidMs: 10_000,
+      firstReportedMs: 10_000,
       saidMs: 10_000,
     });
     takeReport(reports, map, message({ silentMs: Number.MAX_SAFE_INTEGER }), 10_000);

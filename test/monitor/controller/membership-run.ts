@@ -3,8 +3,8 @@ import { present } from "../../../cluster/base/assert.ts";
 import { type Epoch, epoch, osdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { MapFlag, OsdMap } from "../../../cluster/map/osd-map.ts";
-import type { FailureKind } from "../../../cluster/message/osd-report.ts";
-import { type BootMessage, bootRequested } from "../../../monitor/controller/boot.ts";
+import type { BootMessage, FailureKind } from "../../../cluster/message/osd-report.ts";
+import { bootRequested } from "../../../monitor/controller/boot.ts";
 import type { EditResult, Refusal } from "../../../monitor/controller/edit.ts";
 import {
   aliveReported,

@@ -188,7 +188,7 @@ describe("the members' own port", () => {
         for (const member of own.members) await member.addLine(`kelp.clusterKeyFile=${keys.right}`);
         await own.start();
         const last = own.member(3);
-        expect(last.stderr).not.toContain("members are known by their addresses alone");
+        expect(last.stderr).not.toContain("peers are identified only by their addresses");
         await last.end("SIGTERM");
         await last.addLine(`kelp.clusterKeyFile=${keys.wrong}`);
         last.start();
@@ -210,7 +210,7 @@ describe("the members' own port", () => {
     "is closed to strangers, by their address and by what they say",
     async () => {
       const member = ensemble.member(1);
-      expect(member.stderr).toContain("members are known by their addresses alone");
+      expect(member.stderr).toContain("peers are identified only by their addresses");
       await talk(member.peerPort, { from: "127.0.0.2", text: "KLP1" });
       await member.untilLogged("refused a connection that comes from no member");
       await talk(member.peerPort, {

@@ -40,8 +40,8 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
     name: "reachability/single-report-confirms",
     invariant: "One unrepeated report marks no OSD down.",
     file: "monitor/controller/broken-links.ts",
-    find: "Math.max(firstSaidMs,",
-    replace: "Math.min(firstSaidMs,",
+    find: "Math.max(firstReportedMs,",
+    replace: "Math.min(firstReportedMs,",
     killedBy: { test: "test/monitor/controller/broken-links.test.ts", title: "not repeated" },
   },
 ];

@@ -5,7 +5,7 @@
  * It is read from the simulated disk, without the OSD's help, and takes no virtual time.
  */
 import { present } from "../../../cluster/base/assert.ts";
-import { concatBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
+import { concatBytes, prefixEnd, toHex } from "../../../cluster/base/bytes.ts";
 import { unsealValue } from "../../../cluster/kv/row-seal.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
@@ -117,8 +117,4 @@ function decodeRecord(body: Buffer): JournalRecord {
     writes: new Map(writes.map((write) => [toHex(write.key), write])),
     extents: new Set(extents.map(({ number }) => number)),
   };
-}
-
-function toHex(key: Uint8Array): string {
-  return Buffer.from(key).toString("hex");
 }

@@ -58,7 +58,7 @@ export function gatewayInMemory(): Scenario {
   return {
     ...SCALE,
     name: "gateway-memory",
-    about: "the same over one that never fails",
+    about: "S3 gateways on a fault-free in-memory cluster",
     build: (simulation) => new Gateways(simulation, () => new MemoryCluster(simulation)),
   };
 }

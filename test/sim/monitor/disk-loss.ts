@@ -64,7 +64,7 @@ export class DiskLoss {
         : this.#isKnown(this.#lost);
     if (!isAllowed) return;
     this.#lost = node;
-    const victim = this.#loser(node);
+    const victim = this.#processOf(node);
     const turnsBit = randomChance(this.#simulation.prng, 0.5) && victim.disk.rotValue();
     if (turnsBit) {
       victim.crash("reset");
@@ -76,7 +76,7 @@ export class DiskLoss {
   }
 
   #empty(node: NodeId): void {
-    const victim = this.#loser(node);
+    const victim = this.#processOf(node);
     victim.crash("reset");
     this.#crashed(node);
     victim.disk.wipe();
@@ -89,7 +89,7 @@ export class DiskLoss {
     scheduler.after(randomExponential(prng, REPLACEMENT_MS_MEAN), () => victim.start());
   }
 
-  #loser(node: NodeId): Victim {
+  #processOf(node: NodeId): Victim {
     return present(this.#members.get(node), "a member");
   }
 

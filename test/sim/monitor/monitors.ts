@@ -122,10 +122,10 @@ class Ensemble implements Workload {
     const paxos = new PaxosChecker((reason) => simulation.violated(reason));
     const duels = new LeaderDuels({ simulation, network, members, isOver: () => this.#isOver });
     this.#journal.onApplying((...slot) => paxos.applying(...slot));
-    const losers = new Map<number, Victim>();
+    const processes = new Map<number, Victim>();
     const diskLoss = new DiskLoss({
       simulation,
-      members: losers,
+      members: processes,
       stateOf: (node) => this.#running.get(node)?.state,
       isOver: () => this.#isOver,
       wiped: (node) => paxos.diskReplaced(node),
@@ -153,7 +153,7 @@ class Ensemble implements Workload {
         }
       };
       const victim = simulation.process({ name, network, streams, boot });
-      losers.set(self, victim);
+      processes.set(self, victim);
       paxos.addMember(self, new AcceptorDisk(victim.disk.platter, MONITOR_FORMAT));
     }
     if (simulation.choose("loses disks", 0, 1) === 1) diskLoss.plan();

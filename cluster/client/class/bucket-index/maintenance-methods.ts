@@ -5,28 +5,28 @@ import { versioned } from "../../../wire/versioned.ts";
 import { id, nothing, PAGE_MAX, position } from "./index-fields.ts";
 import { PARTS_MAX, shardCounts, stripes } from "./index-rows.ts";
 
-const ofSplit = { bucket: id, token: id } as const;
-const ended = versioned(1, record({ isEnded: bool }));
-/** Undefined: it is gone. */
+const splitFields = { bucket: id, token: id } as const;
+const abortResult = versioned(1, record({ isEnded: bool }));
+/** A row that a split copies. `value` is undefined if the row was deleted. */
 const movedRow = record({ key: bytes, value: optional(bytes) });
 
 const rows = list(bytes, { max: PAGE_MAX });
-/** `from`: where the page before ended. By the clock of the OSD, which also wrote down when they began. */
-const aged = { from: optional(bytes), limit: u32, ageMs: u53 } as const;
+/** Pages through rows at least `ageMs` old by the OSD's clock. `from` is the last page's `end`. */
+const agePageFields = { from: optional(bytes), limit: u32, ageMs: u53 } as const;
 
 export const maintenanceMethods = {
   // Splitting a shard: see osd/class/bucket-index/splitting.ts.
   beginSplit: {
     isMutation: true,
-    /** `written`: the key whose write made it too large. */
-    input: versioned(1, record({ ...ofSplit, target: id, written: str })),
-    /** Where there is almost nothing to move, the shard is frozen at once. */
+    /** `written` is the key whose write made the shard too large. */
+    input: versioned(1, record({ ...splitFields, target: id, written: str })),
+    /** The shard is frozen immediately if only a few rows have to move. */
     output: versioned(1, record({ at: position, isFrozen: bool })),
   },
-  /** Rows that are to move, from a row on. */
+  /** Returns a page of the rows that move to the new shard. */
   readMoving: {
     isMutation: false,
-    input: versioned(1, record({ ...ofSplit, after: optional(bytes) })),
+    input: versioned(1, record({ ...splitFields, after: optional(bytes) })),
     output: versioned(
       1,
       record({
@@ -35,31 +35,31 @@ export const maintenanceMethods = {
       }),
     ),
   },
-  /** Those that have changed since the split began, behind the change of that number. */
+  /** Returns the rows changed during the split, starting after change number `after`. */
   readChanged: {
     isMutation: false,
-    input: versioned(1, record({ ...ofSplit, after: u32 })),
+    input: versioned(1, record({ ...splitFields, after: u32 })),
     output: versioned(1, record({ rows: list(movedRow, { max: PAGE_MAX }), last: u32, left: u32 })),
   },
-  /** No row twice. */
+  /** Writes copied rows to the new shard. Keys must be unique within one call. */
   fill: {
     isMutation: true,
-    input: versioned(1, record({ ...ofSplit, rows: list(movedRow, { max: PAGE_MAX }) })),
+    input: versioned(1, record({ ...splitFields, rows: list(movedRow, { max: PAGE_MAX }) })),
     output: nothing,
   },
-  freeze: { isMutation: true, input: versioned(1, record(ofSplit)), output: nothing },
+  freeze: { isMutation: true, input: versioned(1, record(splitFields)), output: nothing },
   closeSplit: {
     isMutation: true,
-    input: versioned(1, record({ ...ofSplit, moved: shardCounts })),
+    input: versioned(1, record({ ...splitFields, moved: shardCounts })),
     output: versioned(1, record({ sequence: u53 })),
   },
   openFilled: {
     isMutation: true,
-    input: versioned(1, record({ ...ofSplit, sequence: u53 })),
+    input: versioned(1, record({ ...splitFields, sequence: u53 })),
     output: nothing,
   },
-  /** Once it has ended that split, nobody can close it any more, and nobody has been sent to the new shard. */
-  abortSplit: { isMutation: true, input: versioned(1, record(ofSplit)), output: ended },
+  /** If this returns `isEnded`, the split can never commit and the new shard was never used. */
+  abortSplit: { isMutation: true, input: versioned(1, record(splitFields)), output: abortResult },
   trim: {
     isMutation: true,
     isFreeing: true,
@@ -67,37 +67,37 @@ export const maintenanceMethods = {
     output: versioned(1, record({ isDone: bool })),
   },
 
-  /** Intents that are so old, for the collector: their writers may be gone (G4). */
+  /** Lists old write intents, whose gateways may have crashed (invariant G4). */
   oldIntents: {
     isMutation: false,
-    input: versioned(1, record({ bucket: id, ...aged })),
+    input: versioned(1, record({ bucket: id, ...agePageFields })),
     output: versioned(1, record({ intents: rows, end: optional(bytes) })),
   },
-  /** Gives intents up: their stripes are deleted later, and whoever was writing them cannot commit any more. */
+  /** Turns intents into deferred deletes. Their writes can no longer commit. */
   abandon: {
     isMutation: true,
     isFreeing: true,
     input: versioned(1, record({ bucket: id, intents: rows })),
     output: nothing,
   },
-  /** Of a bucket that is being deleted: some uploads more go, with their parts. */
+  /** Aborts up to `limit` multipart uploads of a bucket that is being deleted. */
   abandonUploads: {
     isMutation: true,
     isFreeing: true,
     input: versioned(1, record({ bucket: id, limit: u32 })),
     output: versioned(1, record({ isDone: bool })),
   },
-  /** The shard of a deleted bucket goes if nothing is left in it. */
+  /** Removes an empty shard of a deleted bucket. */
   discard: {
     isMutation: true,
     isFreeing: true,
     input: versioned(1, record({ bucket: id })),
     output: versioned(1, record({ next: optional(id) })),
   },
-  /** Stripes that nobody has referred to for so long (G7). */
+  /** Lists deferred deletes that are at least `ageMs` old (invariant G7). */
   oldDeletes: {
     isMutation: false,
-    input: versioned(1, record({ bucket: id, ...aged })),
+    input: versioned(1, record({ bucket: id, ...agePageFields })),
     output: versioned(
       1,
       record({
@@ -112,8 +112,8 @@ export const maintenanceMethods = {
     ),
   },
   /**
-   * Sets a bookkeeping row outside the shards that deleting depends on: a long read, or a bucket
-   * that is being deleted. Unlike a plain row write, a full OSD accepts it.
+   * Sets a row even if the OSD is full. Used for the bookkeeping that freeing space depends on:
+   * long-read records, and the owner's entry for a bucket that is being deleted.
    */
   setRowEvenIfFull: {
     isMutation: true,
@@ -121,7 +121,7 @@ export const maintenanceMethods = {
     input: versioned(1, record({ key: bytes, value: bytes })),
     output: nothing,
   },
-  /** They are gone. */
+  /** Completes deferred deletes after their stripes have been removed. */
   deleted: {
     isMutation: true,
     isFreeing: true,
