@@ -73,7 +73,7 @@ export function checkReadmission(
 
 /**
  * A broken OSD that booted first would lock out all healthy ones. Marks `blockers` down if they are
- * on one host and are all that keeps a larger number of OSDs from booting.
+ * on one host and are all that keeps more OSDs, or OSDs on several other hosts, from booting.
  */
 function evictBlockers(
   state: Membership,
@@ -82,14 +82,15 @@ function evictBlockers(
   ownMs: number,
 ): Later | undefined {
   const { draft } = drafting;
-  if (!isOneHost(draft, blockers)) return undefined;
+  if (countHosts(draft, blockers) !== 1) return undefined;
   if (blockers.some((osd) => changesState(drafting, osd))) return undefined;
   const graces = blockers.map((osd) => graceOf(state.graces, osd, state.options, ownMs));
   const waiting = [...state.unreachable]
     .filter(([, { peers }]) => peers.length > 0 && peers.every((peer) => blockers.includes(peer)))
     .filter(([, { sinceMs, seenMs }]) => seenMs - sinceMs >= Math.max(...graces) + CONFIRM_MS)
     .map(([osd]) => osd);
-  if (waiting.length <= blockers.length) return undefined;
+  const otherHosts = countHosts(draft, [...waiting, ...blockers]) - 1;
+  if (waiting.length <= blockers.length && otherHosts < 2) return undefined;
   const reason = `no connectivity with ${listOsds(waiting)}`;
   for (const osd of blockers) noteUnreachable(state, osd, reason, ownMs);
   const map = withOsds(
@@ -100,6 +101,6 @@ function evictBlockers(
   return later(what, { first: { map, what } });
 }
 
-function isOneHost(map: OsdMap, osds: readonly OsdId[]): boolean {
-  return new Set(osds.map((osd) => hostOf(map, osd))).size === 1;
+function countHosts(map: OsdMap, osds: readonly OsdId[]): number {
+  return new Set(osds.map((osd) => hostOf(map, osd))).size;
 }

@@ -72,3 +72,10 @@ test("an OSD that stops trying to boot is no longer listed as unreachable", () =
   run.pass(31_000);
   expect([run.down, run.facts.unreachable]).toEqual([[0], []]);
 });
+
+test("a host that keeps two other hosts down is marked down even if it has as many OSDs", () => {
+  const run = new MembershipRun();
+  run.takeDown(2, 4);
+  run.passRunning(10, () => [2, 4].map((osd) => rejoin(run, osd, 0, 1)));
+  expect(run.down).toEqual([0, 1]);
+});
