@@ -2,14 +2,16 @@
  * Bytes on their way into the cluster. Few stay in the index, with their entry. More become stripes: an intent comes before the
  * first of them, so that whatever happens to this gateway the collector knows what to delete (G4).
  */
-import { concatBytes } from "../../cluster/base/bytes.ts";
+import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { positionOfKey, rowKey } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import {
   type ObjectData,
   STRIPE_BYTES,
   stripeCount,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { Bucket } from "../store/buckets.ts";
+import { ClusterFullError } from "../store/operation.ts";
 import type { ReserveQuota } from "../store/quotas.ts";
 import { writeStripe } from "../store/stripes.ts";
 import type { Gateway } from "./gateway.ts";
@@ -29,19 +31,39 @@ export interface StoredPlace {
   readonly bucket: Bucket;
   readonly key: string;
   readonly reserve: ReserveQuota;
+  /** Stripe IDs for which this write has recorded an intent. */
+  readonly intents: string[];
 }
 
 /** Runs a write that adds `objects` objects, charged to the quota of the bucket's owner. */
 export function withQuota<T>(
-  { gateway, bucket, key }: Omit<StoredPlace, "reserve">,
+  { gateway, bucket, key }: Omit<StoredPlace, "reserve" | "intents">,
   objects: number,
   write: (place: StoredPlace) => Promise<T>,
 ): Promise<T> {
-  return gateway.quotas.withReservation(
+  const intents: string[] = [];
+  const written = gateway.quotas.withReservation(
     () => gateway.users.byId(bucket.owner),
     objects,
-    (reserve) => write({ gateway, bucket, key, reserve }),
+    (reserve) => write({ gateway, bucket, key, reserve, intents }),
   );
+  return written.catch(async (error: unknown) => {
+    if (error instanceof ClusterFullError) await abandonIntents({ gateway, bucket, key, intents });
+    throw error;
+  });
+}
+
+/**
+ * Hands the stripes of a refused write to the collector. No S3 request can delete them, so they
+ * would keep the cluster full until their intents expire. If this fails, the intents still expire.
+ */
+async function abandonIntents({ gateway, bucket, key, intents }: Omit<StoredPlace, "reserve">) {
+  if (intents.length === 0) return;
+  const position = positionOfKey(key);
+  const rows = intents.map((id) => rowKey("i", position, utf8(id)));
+  await bucket.index
+    .at(indexClass.abandon, position, { bucket: bucket.id, intents: rows })
+    .catch((error: unknown) => gateway.log.warn("failed to abandon a refused upload", { error }));
 }
 
 interface Striped {
@@ -80,7 +102,7 @@ export async function storeStripes(
 }
 
 async function writeStripes(
-  { gateway, bucket, key, reserve }: StoredPlace,
+  { gateway, bucket, key, reserve, intents }: StoredPlace,
   source: ByteSource,
   { first = [], size }: Begun,
 ): Promise<Striped> {
@@ -91,6 +113,7 @@ async function writeStripes(
     await bucket.index.atKey(indexClass.intend, key, { stripes: { id, count }, isAgain });
   };
   await intend(false);
+  intents.push(id);
   let saidMs = clock.nowMs();
   let stored = 0;
   let writing: Promise<void> = Promise.resolve();

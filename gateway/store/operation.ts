@@ -48,6 +48,13 @@ export class IndexRefused extends Error {
   }
 }
 
+/** An OSD refused a write for lack of space. */
+export class ClusterFullError extends S3Error {
+  constructor(cause: Error) {
+    super("ServiceUnavailable", "There is no room left.", { cause });
+  }
+}
+
 export function isRefused(
   error: unknown,
   ...codes: readonly (keyof typeof INDEX_REFUSALS)[]
@@ -79,9 +86,7 @@ export async function removeObject(client: Operating, at: ObjectAddress): Promis
 /** What nobody expects who does it right: the client cannot help it, and may try again. */
 export function failed({ code, detail }: Failure, { object }: ObjectAddress): Error {
   const cause = new ClusterError("REMOTE_FAILED", `${object}: ${code}: ${detail}`);
-  if (code === "FULL")
-    return new S3Error("ServiceUnavailable", "There is no room left.", { cause });
-  return cause;
+  return code === "FULL" ? new ClusterFullError(cause) : cause;
 }
 
 export function attributesIn(result: StepResult | undefined): ReadonlyMap<string, Uint8Array> {

@@ -41,7 +41,11 @@ async function start() {
     return operate(at, steps, options);
   };
   const bucket = await gateway.buckets.get({ tenant: "", name: "bucket" });
-  return { world, asked, place: { gateway, bucket, key: "key", reserve: async () => {} } };
+  return {
+    world,
+    asked,
+    place: { gateway, bucket, key: "key", reserve: async () => {}, intents: [] },
+  };
 }
 
 /** For how many stripes. */

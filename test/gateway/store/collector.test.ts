@@ -260,6 +260,28 @@ describe("collection without the grace period", () => {
     expect((await measureUsage(options)).garbageBytes).toBe(3 * STRIPE_BYTES);
   });
 
+  test.each([
+    { refused: "its second stripe", accepted: 1 },
+    { refused: "its commit", accepted: 2 },
+  ])("deletes an upload after a full OSD refused $refused", async ({ accepted }) => {
+    const { world, alice, options, findPinned, stripeCount } = await start();
+    await collectUnpinned(options, findPinned);
+    const before = stripeCount();
+    const { client } = world.gateway;
+    const operate = client.operate.bind(client);
+    client.operate = async (at, steps, settings) => {
+      const grows = steps.some((step) =>
+        step.type === "call" ? step.method === "put" : step.type === "writeFull",
+      );
+      if (!grows || stripeCount() < before + accepted) return await operate(at, steps, settings);
+      return { type: "failed", failure: { code: "FULL", step: 0, detail: "osd.0 is full" } };
+    };
+    const { status } = await alice.put("/bucket/c", Buffer.alloc(STRIPE_BYTES + 1));
+    expect([status, stripeCount()]).toEqual([503, before + accepted]);
+    await collectUnpinned(options, findPinned);
+    expect(stripeCount()).toBe(before);
+  });
+
   test("keeps garbage created after the gateways responded", async () => {
     const { alice, options, findPinned, stripeCount } = await start();
     await collectUnpinned(options, () => findPinned().finally(() => alice.delete("/bucket/b")));
