@@ -26,7 +26,7 @@ export class HttpConnection {
     this.#address = address;
   }
 
-  /** Rejects on a 500 or a timeout. */
+  /** Rejects on a 500, a timeout, or a truncated 2xx response to an intact request. */
   async send(request: WireRequest): Promise<HttpOutcome> {
     const text = await this.#exchange(request);
     const status = text.slice(9, 12) || "closed";
@@ -56,8 +56,13 @@ export class HttpConnection {
       }, RESPONSE_TIMEOUT_MS);
       const finish = () => {
         clearTimeout(timer);
-        socket.off("data", receive).off("close", finish);
+        socket.off("data", receive).off("close", closed);
         resolve(text);
+      };
+      const closed = () => {
+        const isTruncated = ending === "keep-alive" && text.startsWith("HTTP/1.1 2");
+        if (isTruncated) reject(new Error(`truncated response: ${text.slice(0, 1_000)}`));
+        finish();
       };
       const receive = (chunk: Buffer) => {
         if (text.length > KEPT_BYTES_MAX) droppedBytes += chunk.length;
@@ -71,7 +76,7 @@ export class HttpConnection {
           socket.destroy();
         finish();
       };
-      socket.on("data", receive).on("close", finish);
+      socket.on("data", receive).on("close", closed);
       if (ending === "close") socket.end(bytes);
       else socket.write(bytes, () => ending === "reset" && socket.resetAndDestroy());
     });

@@ -123,8 +123,9 @@ export class FuzzRun {
         this.#count(operation, await send());
       } catch (error) {
         // The system may have logged the same failure already, without identifying the request.
-        if (this.#failure?.suspects.length !== 1) this.#failure = undefined;
-        this.#fail(`${operation}: ${error}`, [request]);
+        if (this.#failure?.suspects.length === 1) return;
+        const earlier = this.#failure === undefined ? "" : `${this.#failure.reason}\n`;
+        this.#failure = { reason: `${earlier}${operation}: ${error}`, suspects: [request] };
       }
       if (--remaining === 0 || this.#isOver()) return;
     }
