@@ -135,12 +135,14 @@ export class Compactor {
     await extents.flush();
     const range = { from: extentKey(first), to: extentKey(end) };
     const measured = await measure(extents, range, options);
+    // The ledger keeps its estimates, so an unreadable window is tried again after a restart.
+    if (measured === undefined) return;
     // Spread by number, not taken from live keys: a table may hold no live key at all.
     const anchors = Array.from({ length: ANCHORS_PER_WINDOW }, (_, index) =>
       extentKey(first + Math.floor(((end - first) * index) / ANCHORS_PER_WINDOW)),
     );
-    const left = measured && (await this.#compact(extents, { ...measured, anchors }, options));
-    await this.ledger.replace(estimates, [first, left ?? 0]);
+    const left = await this.#compact(extents, { ...measured, anchors }, options);
+    await this.ledger.replace(estimates, [first, left]);
   }
 
   async #reclaimMeta(options: ReclaimOptions): Promise<void> {

@@ -3,6 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { ClusterError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { openLevelStores } from "../../../osd/store/level-object-store.ts";
@@ -125,4 +126,17 @@ test("does not touch the databases when nothing has changed", async () => {
   );
   await store.reclaim(true);
   for (const call of calls) expect(call).not.toHaveBeenCalled();
+});
+
+test("retries a window that was unreadable after a restart", async () => {
+  const store = await fillStore();
+  await store.remove();
+  vi.spyOn(store.levels.extents, "iterate").mockImplementation(() => {
+    throw new ClusterError("STORE_FAILED", "read error");
+  });
+  await store.reclaim();
+  await store.restart();
+  expect(store.mebibytes()).toBeGreaterThan(20);
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan(3);
 });
