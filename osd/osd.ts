@@ -26,13 +26,13 @@ import { LEASE_MS, LeaseBook } from "./lease-book.ts";
 import { loadMap, type MapStore } from "./map-store.ts";
 import { OsdMember } from "./member.ts";
 import type { OsdMessage } from "./message/peer-messages.ts";
-import { isMutation, plan } from "./operation/plan.ts";
+import { createPlanner } from "./operation/plan.ts";
 import type { OsdSettings } from "./osd-config.ts";
 import { OsdWork } from "./osd-work.ts";
 import { Maps, PeerCalls } from "./peer-calls.ts";
 import type { Leader } from "./pg/leader.ts";
 import { loadCopies, type PgCopy } from "./pg/pg-copy.ts";
-import type { OperationPlanner, PgHost } from "./pg/pg-host.ts";
+import type { PgHost } from "./pg/pg-host.ts";
 import { PG_ROWS } from "./pg/pg-rows.ts";
 import { statOfPg } from "./pg-statistics.ts";
 import { Pgs } from "./pgs.ts";
@@ -348,7 +348,7 @@ export class Osd {
       clock,
       log,
       store,
-      planner: plannerOf(store, clock, log),
+      planner: createPlanner(store, OBJECT_CLASSES, clock, log),
       get settings() {
         return osd.#settings;
       },
@@ -392,20 +392,4 @@ export class Osd {
       },
     };
   }
-}
-
-function plannerOf(store: ObjectStore, clock: Clock, log: Log): OperationPlanner {
-  const classes = OBJECT_CLASSES;
-  return {
-    plan: (object, steps, payload, client) =>
-      plan(object, steps, payload, {
-        store,
-        classes,
-        client,
-        wallMs: clock.wallMs(),
-        onMethodError: (method, error) =>
-          log.error(`class method ${method} failed`, { object: object.key.name, client, error }),
-      }),
-    isMutation: (steps) => isMutation(steps, classes),
-  };
 }

@@ -8,9 +8,12 @@
  *
  * Nobody may change the object before its plan is there: operations of one object are planned one after the other.
  */
+
 import { utf8Size, wellFormed } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
 import {
   type Failure,
   OBJECT_NAME_SIZE_MAX,
@@ -224,4 +227,35 @@ function resultSize(result: StepResult): number {
     default:
       return 0;
   }
+}
+
+/** Plans operations against one OSD's store and object classes. */
+export interface OperationPlanner {
+  plan(
+    object: OpenObject,
+    steps: readonly ObjectStep[],
+    payload: Uint8Array,
+    client: PeerName,
+  ): Promise<Plan>;
+  isMutation(steps: readonly ObjectStep[]): boolean;
+}
+
+export function createPlanner(
+  store: ObjectStore,
+  classes: ClassRegistry,
+  clock: Clock,
+  log: Log,
+): OperationPlanner {
+  return {
+    plan: (object, steps, payload, client) =>
+      plan(object, steps, payload, {
+        store,
+        classes,
+        client,
+        wallMs: clock.wallMs(),
+        onMethodError: (method, error) =>
+          log.error(`class method ${method} failed`, { object: object.key.name, client, error }),
+      }),
+    isMutation: (steps) => isMutation(steps, classes),
+  };
 }

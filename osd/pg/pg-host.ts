@@ -1,30 +1,18 @@
 /** What the PGs of an OSD have of the process that they are in. */
 import type { Clock } from "../../cluster/base/clock.ts";
-import type { Epoch, OsdId, PeerName } from "../../cluster/base/ids.ts";
+import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
-import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import type { OsdMessage, OsdMessageOf, Sender } from "../message/peer-messages.ts";
-import type { Plan } from "../operation/plan.ts";
+import type { OperationPlanner } from "../operation/plan.ts";
 import type { OsdSettings } from "../osd-config.ts";
-import type { ObjectStore, OpenObject } from "../store/object-store.ts";
+import type { ObjectStore } from "../store/object-store.ts";
 import type { Interval } from "./interval.ts";
 
 export interface Answer<Type extends OsdMessage["type"]> {
   readonly message: OsdMessageOf<Type>;
   readonly payload: Uint8Array;
-}
-
-/** What becomes of an operation (osd/operation), with the classes that this OSD has. */
-export interface OperationPlanner {
-  plan(
-    object: OpenObject,
-    steps: readonly ObjectStep[],
-    payload: Uint8Array,
-    client: PeerName,
-  ): Promise<Plan>;
-  isMutation(steps: readonly ObjectStep[]): boolean;
 }
 
 export type Background = "recovery" | "backfill" | "scrub" | "trim";
