@@ -96,4 +96,12 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
       title: "leaves the null version addressable",
     },
   },
+  {
+    name: "bucket-index/ignores-delete-condition",
+    invariant: "A conditional delete removes only the version that matches its condition.",
+    file: "osd/class/bucket-index/objects.ts",
+    find: "checkRemoval(context, condition, target);",
+    replace: "",
+    killedBy: { test: "test/gateway/api/delete-object.test.ts", title: "conditions" },
+  },
 ];

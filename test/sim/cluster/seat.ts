@@ -91,7 +91,14 @@ export async function runOsd(env: SimEnv<never>, options: SeatOptions): Promise<
     store,
     client,
     clock: env.clock,
-    log: env.log,
+    log: {
+      ...env.log,
+      // An OSD survives an exception in a class method, but the simulation must report the bug.
+      error(message, { error, ...fields } = {}) {
+        env.log.error(message, { error, ...fields });
+        if (message.startsWith("class method")) env.exit(error);
+      },
+    },
     network: env.streams,
     attachHeartbeats: (handler: TransportHandler<ControllerMessage>) =>
       serving(messengerOf(env, handler), heartbeatAddress),

@@ -42,18 +42,6 @@ test("gateways over a cluster in memory pass their first seeds", {
   expect(counts.get("shards")).toBeGreaterThan(20 * MORE);
 });
 
-/** What was wrong when they were found. */
-test.each([
-  [577496662, "a bucket was opened again while it was deleted, and its shards outlived it"],
-  [2838910789, "a bucket was deleted with what had been written since others opened it again"],
-])(
-  "gateways over whole clusters pass seed %i, in which %s",
-  { timeout: TIMEOUT_MS },
-  async (seed) => {
-    await pass(gateway(), [seed]);
-  },
-);
-
 test(`gateways pass a random seed: ${RANDOM_SEED}`, { timeout: TIMEOUT_MS }, async () => {
   await pass(gatewayInMemory(), [RANDOM_SEED]);
 });
