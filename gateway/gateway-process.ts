@@ -25,6 +25,7 @@ import type { AdminServerOptions } from "./admin/server.ts";
 import type { Gateway } from "./api/gateway.ts";
 import { S3Server } from "./api/server.ts";
 import { Authenticator } from "./auth/authenticator.ts";
+import { DocumentBudgets } from "./body/read-document.ts";
 import { addGatewayMetrics } from "./gateway-metrics.ts";
 import { clockCheck } from "./jobs/clock-check.ts";
 import { Janitor, type Job } from "./jobs/janitor.ts";
@@ -118,6 +119,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     quotas: new Quotas(buckets, realClock),
     stripes: { client: requestClient, pool: pools.data },
     uploads: new UploadShares(),
+    documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
     readers: new Readers({ client, clock: realClock, pool: pools.index, name, log }),
     users,

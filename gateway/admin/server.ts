@@ -121,8 +121,9 @@ export class AdminServer {
 
   async #readBody(request: FastifyRequest, payload: Readable): Promise<unknown> {
     const about = present(this.#bodies.get(request), "a request that was let in");
-    const { clock } = this.#gateway;
-    const bytes = await readDocument(payload, { ...about, sizeMax: BODY_MAX, clock });
+    const { clock, documents } = this.#gateway;
+    const budget = documents.signed;
+    const bytes = await readDocument(payload, { ...about, sizeMax: BODY_MAX, budget, clock });
     // The key or the admin flag may have been revoked while the body was arriving.
     this.#authenticate(request);
     try {

@@ -180,9 +180,10 @@ export class Call {
 
   /** A small body: XML or JSON. */
   async document(sizeMax = SMALL_DOCUMENT_SIZE_MAX, headers = this.headers): Promise<Uint8Array> {
-    const { body, identity } = this.options;
-    const { clock } = this.gateway;
-    return await readDocument(body, { headers, form: identity.body, sizeMax, clock });
+    const { body, identity, user } = this.options;
+    const { clock, documents } = this.gateway;
+    const budget = user === undefined ? documents.anonymous : documents.signed;
+    return await readDocument(body, { headers, form: identity.body, sizeMax, budget, clock });
   }
 
   /** Reads and parses an XML body that may be large. */

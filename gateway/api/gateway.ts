@@ -3,6 +3,7 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { Accounts } from "../access/grantee.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
+import type { DocumentBudgets } from "../body/read-document.ts";
 import type { PublicUrl } from "../s3/public-url.ts";
 import type { XmlParseQueue } from "../s3/xml-parse-queue.ts";
 import type { Buckets } from "../store/buckets.ts";
@@ -37,6 +38,7 @@ export interface Gateway {
   readonly stripes: StripePool;
   readonly readers: Readers;
   readonly uploads: UploadShares;
+  readonly documents: DocumentBudgets;
   readonly xmlQueue: XmlParseQueue;
   readonly quotas: Quotas;
   readonly users: Users;

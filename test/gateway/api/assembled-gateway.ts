@@ -7,6 +7,7 @@ import { Secret } from "../../../cluster/runtime/config-value.ts";
 import type { Gateway } from "../../../gateway/api/gateway.ts";
 import { respond } from "../../../gateway/api/respond.ts";
 import { Authenticator } from "../../../gateway/auth/authenticator.ts";
+import { DocumentBudgets } from "../../../gateway/body/read-document.ts";
 import { XmlParseQueue } from "../../../gateway/s3/xml-parse-queue.ts";
 import { Buckets } from "../../../gateway/store/buckets.ts";
 import type { Operating } from "../../../gateway/store/operation.ts";
@@ -48,6 +49,7 @@ export function assembleGateway<Client extends Operating>({
     quotas: new Quotas(buckets, clock),
     stripes: { client, pool: pools.data },
     uploads: new UploadShares(),
+    documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
     readers: new Readers({ client, clock, pool: pools.index, name, log }),
     users,
