@@ -41,7 +41,7 @@ describe("kelp osd", () => {
     });
     expect(await cluster.run("osd", "info", "9")).toMatchObject({ exitCode: 3 });
     expect(await cluster.out("osd", "df")).toContain(
-      " 1  ssd     0.010     1.000  10 GiB  1.0 GiB  9.0 GiB  10.0%  1.00    0  up\n",
+      " 1  ssd     0.010  1.000  10 GiB  1.0 GiB   0 B  10.0%  1.00    0  up\n",
     );
     expect((await cluster.json("osd", "df")).rows).toHaveLength(3);
   });

@@ -35,6 +35,8 @@ import { DEFAULTS } from "./membership-run.ts";
 const STEP_MS = 500;
 const SESSION_MS = 4_000;
 const GRACE_MS = 5_000;
+/** A link counts as broken once one OSD has reported it for this long without retracting. */
+const BROKEN_LINK_MS = 2_000;
 
 /** An OSD as it is. */
 interface Process {
@@ -53,6 +55,7 @@ interface Word {
   readonly targetUpFrom: number;
   readonly reporterUpFrom: number;
   readonly isFalse: boolean;
+  readonly firstSaidMs: number;
   readonly saidMs: number;
 }
 
@@ -240,7 +243,11 @@ export class MembershipChaos {
     if (failureReported(this.#state, this.map, message, this.#nowMs) !== undefined) return;
     const reporterUpFrom = present(this.map.osds.get(reporter), `osd.${reporter}`).upFrom;
     const words = this.#words.get(osd) ?? new Map<OsdId, Word>();
+    const previous = words.get(reporter);
+    const isRepeated =
+      previous?.targetUpFrom === target.upFrom && previous.reporterUpFrom === reporterUpFrom;
     words.set(reporter, {
+      firstSaidMs: isRepeated ? previous.firstSaidMs : this.#ownMs,
       targetUpFrom: target.upFrom,
       reporterUpFrom,
       isFalse,
@@ -293,9 +300,10 @@ export class MembershipChaos {
     if (result.type === "edit") this.#draft = result.map;
     if (result.type === "later" && result.first !== undefined) this.#draft = result.first.map;
     const isOwn = uuid === this.map.osds.get(id)?.uuid;
-    if (!isOwn && result.type !== "refused")
-      this.problems.push(`a foreign store boots as osd.${id}`);
-    if (isOwn && result.type === "refused") this.problems.push(`refused: ${result.message}`);
+    // LATER asks the OSD to retry, for example during the readmission delay.
+    const isRejected = result.type === "refused" && result.code !== "LATER";
+    if (!isOwn && !isRejected) this.problems.push(`a foreign store boots as osd.${id}`);
+    if (isOwn && isRejected) this.problems.push(`refused: ${result.message}`);
   }
 
   #bootForeign(process: Process): void {
@@ -323,11 +331,8 @@ export class MembershipChaos {
     const { registered } = present(this.processes[osd], `osd.${osd}`);
     const info = present(this.map.osds.get(osd), `osd.${osd}`);
     if (this.#draft.flags.has("nodown")) return "nodown is set";
-    const words = [...(this.#words.get(osd) ?? [])].filter(([reporter, word]) => {
-      const from = this.map.osds.get(reporter);
-      const isSame = from?.upFrom === word.reporterUpFrom && info.upFrom === word.targetUpFrom;
-      return isSame && from.up && this.#ownMs - word.saidMs <= REPORT_LASTS_MS;
-    });
+    if (this.#isOnBrokenLink(osd)) return undefined;
+    const words = this.#validReports(osd);
     const isAbsent = registered !== info.nonce;
     const hosts = new Set(words.map(([reporter]) => hostOf(this.#tree, reporter)));
     const others = [...this.map.osds].filter(([id, { up }]) => up && id !== osd);
@@ -339,6 +344,27 @@ export class MembershipChaos {
     if (this.#burst.size > 0) return "absent amid many others, and nobody else says so";
     const absentMs = this.#ownMs - (this.#lostMs.get(osd) ?? this.#ownMs);
     return absentMs >= 60_000 ? undefined : `absent for ${absentMs} ms and nobody else says so`;
+  }
+
+  #validReports(osd: OsdId): [reporter: OsdId, report: Word][] {
+    const { upFrom } = present(this.map.osds.get(osd), `osd.${osd}`);
+    return [...(this.#words.get(osd) ?? [])].filter(([reporter, word]) => {
+      const from = this.map.osds.get(reporter);
+      const isSame = from?.upFrom === word.reporterUpFrom && upFrom === word.targetUpFrom;
+      return isSame && from.up && this.#ownMs - word.saidMs <= REPORT_LASTS_MS;
+    });
+  }
+
+  /** Either end of a broken link between two up OSDs may be marked down. */
+  #isOnBrokenLink(osd: OsdId): boolean {
+    return [...this.map.osds].some(
+      ([target, { up }]) =>
+        up &&
+        this.#validReports(target).some(
+          ([reporter, { firstSaidMs, saidMs }]) =>
+            (osd === target || osd === reporter) && saidMs - firstSaidMs >= BROKEN_LINK_MS,
+        ),
+    );
   }
 
   #publish(): void {

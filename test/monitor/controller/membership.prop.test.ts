@@ -5,7 +5,7 @@ import { MembershipChaos } from "./membership-chaos.ts";
 /** Longer than the longest pause of a flapping OSD and an absence behind it. */
 const SETTLED_MS = 20 * 60_000;
 
-test("no OSD goes down on one witness's word, no epoch holds two of its states, and in the end all is as it is", () => {
+test("an OSD is marked down only with two witnesses or a broken link, and the map converges", () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 0x7fffffff }), (seed) => {
       const chaos = new MembershipChaos(seed);

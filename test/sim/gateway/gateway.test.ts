@@ -28,7 +28,7 @@ async function pass(scenario: Scenario, seeds: readonly number[]): Promise<Map<s
 const upTo = (count: number) => Array.from({ length: count }, (_, index) => index + 1);
 
 test("gateways over whole clusters pass their first seeds", { timeout: TIMEOUT_MS }, async () => {
-  const counts = await pass(gateway(), upTo(2 * MORE));
+  const counts = await pass(gateway(), upTo(3 * MORE));
   expect(counts.get("write")).toBeGreaterThan(100 * MORE);
   expect(counts.get("shards")).toBeGreaterThan(4 * MORE);
 });
