@@ -7,7 +7,10 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/shards.ts",
     find: "generation <= header.generation",
     replace: "generation >= header.generation",
-    killedBy: { test: "test/sim/gateway-rules.test.ts", title: "keeps the version before" },
+    killedBy: {
+      test: "test/osd/class/bucket-index/key-versions.test.ts",
+      title: "a delayed settings update",
+    },
   },
   {
     name: "bucket-index/accepts-moved-key",
