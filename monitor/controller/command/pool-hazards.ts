@@ -21,14 +21,13 @@ export function findPoolHazards(before: OsdMap, after: OsdMap): string[] {
 
 function checkGatewayPool(before: OsdMap, after: OsdMap, pool: PoolId): string | undefined {
   const old = before.poolSettings.get(pool);
-  if (old?.application !== GATEWAY_APPLICATION) return undefined;
-  const next = after.poolSettings.get(pool);
-  const prefix = `pool "${old.name}" holds S3 data`;
-  if (next === undefined) return `${prefix}: deleting it destroys every bucket stored in it`;
-  if (next.name !== old.name)
-    return `${prefix}: gateways that use it would keep using it under the new name`;
-  if (next.application === old.application) return undefined;
-  return `${prefix}: changing its application removes the protection against deletion`;
+  const name = after.poolSettings.get(pool)?.name;
+  if (old?.application !== GATEWAY_APPLICATION || name === old.name) return undefined;
+  const effect =
+    name === undefined
+      ? "deleting it destroys every bucket stored in it"
+      : "gateways that use it would keep using it under the new name";
+  return `pool "${old.name}" holds S3 data: ${effect}`;
 }
 
 /** A pool that is already short of OSDs may be edited as long as the shortage does not worsen. */

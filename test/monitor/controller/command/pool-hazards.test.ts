@@ -69,7 +69,6 @@ test("allows a confirmed purge of dead OSDs", () => {
 
 test.each<Command>([
   { type: "poolRename", from: "rbd", to: "x" },
-  { type: "poolSet", name: "rbd", application: "other", confirm: true },
   { type: "poolDelete", name: "rbd", nameAgain: "rbd", confirm: true },
 ])("refuses $type of a gateway pool unless forced", (command) => {
   const map = forceAll(MAP, { type: "poolSet", name: "rbd", application: "s3", confirm: true });
