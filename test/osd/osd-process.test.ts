@@ -23,9 +23,14 @@ describe("an OSD in a process", () => {
     const identity = JSON.parse(await readFile(file, "utf8"));
     expect(identity).toMatchObject({ cluster: cluster().id, osd: 0 });
     expect((await readdir(osd.directory)).toSorted()).toEqual(["osd.json", "store"]);
+    // The test's map subscription can lag behind the OSD's own.
+    const untilUp = (up: boolean) =>
+      cluster().until(`up is ${up}`, ({ osds }) => osds.get(osd.id)?.up === up);
+    await untilUp(true);
     await osd.kill("SIGTERM");
+    await untilUp(false);
     await osd.start();
-    const info = cluster().map.osds.get(osd.id);
+    const info = (await untilUp(true)).osds.get(osd.id);
     expect(info).toMatchObject({ up: true, uuid: identity.uuid });
     // A connection full of data must not make it look dead.
     expect(info?.heartbeatAddress).not.toBe(info?.address);
