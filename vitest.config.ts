@@ -15,8 +15,8 @@ export default defineConfig({
     // One more than there are cores, as tests that start processes wait for them most of the time.
     maxWorkers: availableParallelism() + 1,
     sequence: { sequencer: LongFilesFirst },
-    reporters: process.env.CI
-      ? ["default", new OverdueTests(), ["json", { outputFile: ".ci/out/vitest.json" }]]
-      : ["default", new OverdueTests()],
+    reporters: ["default", new OverdueTests(), ...(process.env.CI ? ["json"] : [])],
+    // Not an option of the reporter, which would take precedence over --outputFile.
+    outputFile: { json: ".ci/out/vitest.json" },
   },
 });
