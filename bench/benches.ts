@@ -1,23 +1,23 @@
-import type { Bench } from "./bench.ts";
-import { bucketsBench } from "./buckets.ts";
-import { clusterBench } from "./cluster.ts";
-import { controllerBench } from "./controller.ts";
-import { crushBench } from "./crush.ts";
-import { healingBench } from "./healing.ts";
-import { healthBench } from "./health.ts";
-import { kvBench } from "./kv.ts";
-import { osdMapBench } from "./osd-map.ts";
-import { paxosBench } from "./paxos.ts";
-import { peersBench } from "./peers.ts";
-import { placementBench } from "./placement.ts";
-import { reclaimBench } from "./reclaim.ts";
-import { recoveryBench } from "./recovery.ts";
-import { s3Bench } from "./s3.ts";
-import { simBench } from "./sim.ts";
-import { storeBench } from "./store.ts";
-import { treeBench } from "./tree.ts";
-import { upmapBench } from "./upmap.ts";
-import { wireBench } from "./wire.ts";
+import { bucketsBench } from "./cluster/buckets.ts";
+import { clusterBench } from "./cluster/cluster.ts";
+import { controllerBench } from "./cluster/controller.ts";
+import { healingBench } from "./cluster/healing.ts";
+import { paxosBench } from "./cluster/paxos.ts";
+import { peersBench } from "./cluster/peers.ts";
+import { reclaimBench } from "./cluster/reclaim.ts";
+import { recoveryBench } from "./cluster/recovery.ts";
+import { s3Bench } from "./cluster/s3.ts";
+import { crushBench } from "./micro/crush.ts";
+import { healthBench } from "./micro/health.ts";
+import { kvBench } from "./micro/kv.ts";
+import { osdMapBench } from "./micro/osd-map.ts";
+import { placementBench } from "./micro/placement.ts";
+import { simBench } from "./micro/sim.ts";
+import { storeBench } from "./micro/store.ts";
+import { treeBench } from "./micro/tree.ts";
+import { upmapBench } from "./micro/upmap.ts";
+import { wireBench } from "./micro/wire.ts";
+import type { Bench } from "./support/bench.ts";
 
 /** Every bench there is, in the order in which `npm run bench` runs them. */
 export const BENCHES: readonly Bench[] = [

@@ -6,11 +6,11 @@
  */
 import { writeFile } from "node:fs/promises";
 import { parseArgs } from "node:util";
-import { setGarbageLimit } from "../cluster/runtime/garbage.ts";
-import type { Bench, Measurement } from "./bench.ts";
+import { setGarbageLimit } from "../cluster/runtime/gc-tuning.ts";
 import { BENCHES } from "./benches.ts";
-import { thisMachine } from "./machine.ts";
-import { combine, listing, machineLine, table } from "./report.ts";
+import type { Bench, Measurement } from "./support/bench.ts";
+import { thisMachine } from "./support/machine.ts";
+import { combine, listing, machineLine, table } from "./support/report.ts";
 
 const USAGE = "usage: npm run bench -- [name ...] [--json FILE] [--repeat N] [--list]";
 const REPEAT_COUNT_MAX = 100;

@@ -4,7 +4,7 @@
  * code. The exit code is set, not exited with, so that output on its way into a pipe arrives.
  */
 import { readFileSync } from "node:fs";
-import { failureOf } from "./failure.ts";
+import { failureOf } from "./args/failure.ts";
 import { programFor } from "./program-for.ts";
 
 /** This file runs as dist/cli/main.js, in a checkout as in an installed package. */

@@ -4,11 +4,11 @@ import { CommanderError } from "commander";
 import { describe, expect, test } from "vitest";
 import { createProgram } from "../cli/program.ts";
 import { present } from "../cluster/base/assert.ts";
-import { HANDLERS } from "../gateway/api/operations.ts";
-import { fixedAnswer } from "../gateway/s3/fixed-answer.ts";
-import { OPERATIONS, type Operation } from "../gateway/s3/operation.ts";
-import { S3Error } from "../gateway/s3/s3-error.ts";
-import { HEALTH_CODES } from "../monitor/controller/health-codes.ts";
+import { HANDLERS } from "../gateway/s3/handlers/operations.ts";
+import { fixedAnswer } from "../gateway/s3/protocol/fixed-answer.ts";
+import { OPERATIONS, type Operation } from "../gateway/s3/protocol/operation.ts";
+import { S3Error } from "../gateway/s3/protocol/s3-error.ts";
+import { HEALTH_CODES } from "../monitor/controller/health/health-codes.ts";
 import { readTable, skipReason } from "./interop/s3-tests/outcomes.ts";
 import { type ShownCommand, shownCommands } from "./support/document-commands.ts";
 

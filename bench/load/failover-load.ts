@@ -3,7 +3,7 @@
  * an acknowledged one, and whether all that were acknowledged are there at the end.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { ERRORS } from "../../cluster/zookeeper/error-codes.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/error-codes.ts";
 import { createFrame, deleteFrame, existsFrame, syncFrame } from "./frames.ts";
 import { type Address, LOST, LoadSession, openSessions, sendMany } from "./load-session.ts";
 

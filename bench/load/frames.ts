@@ -3,12 +3,12 @@
  * generator shares its machine with what it measures, so it encodes by hand what it sends often.
  */
 import { encode } from "../../cluster/wire/codec.ts";
-import { OPEN_ACL } from "../../cluster/zookeeper/acl.ts";
 import {
   OPERATIONS,
   type OperationName,
   type RequestOf,
-} from "../../cluster/zookeeper/operations.ts";
+} from "../../cluster/zookeeper/client/operations.ts";
+import { OPEN_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
 
 const HEADER_SIZE = 12;
 const XID_OFFSET = 4;

@@ -7,14 +7,14 @@ import { connect, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { assert } from "../../cluster/base/assert.ts";
 import { encode } from "../../cluster/wire/codec.ts";
-import { ERRORS } from "../../cluster/zookeeper/error-codes.ts";
-import { XIDS } from "../../cluster/zookeeper/header-records.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { XIDS } from "../../cluster/zookeeper/protocol/header-records.ts";
 import {
   connectRequest,
   NO_SESSION,
   PASSWORD_SIZE,
   PROTOCOL_VERSION,
-} from "../../cluster/zookeeper/session-records.ts";
+} from "../../cluster/zookeeper/protocol/session-records.ts";
 import { closeFrame, type Frame, pingFrame, setXid } from "./frames.ts";
 
 export interface Address {

@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import type { Ready } from "../../cli/up/ready-report.ts";
+import type { Ready } from "../../cli/local-cluster/ready-report.ts";
 import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
 import type { PgCopies } from "./given-bytes.ts";
 import { processesWith } from "./processes.ts";

@@ -1,6 +1,6 @@
 /**
  * node dist/bench/load/main.js JSON: puts load on servers that speak ZooKeeper's protocol, from a
- * process of its own, and prints one JSON object. bench/paxos.ts starts it; a person can as well.
+ * process of its own, and prints one JSON object. bench/cluster/paxos.ts starts it; a person can as well.
  *
  *   {"load":"steady","mode":"create","servers":[{"host":"127.0.0.1","port":2181}],...}
  *   {"load":"watch",...}     the fields of SteadyOptions and WatchOptions

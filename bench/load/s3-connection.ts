@@ -4,7 +4,7 @@
  */
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { hmacHex, SigningKeys, sha256Hex } from "../../gateway/auth/signing-keys.ts";
+import { hmacHex, SigningKeys, sha256Hex } from "../../gateway/s3/auth/signing-keys.ts";
 
 export interface S3Place {
   readonly host: string;

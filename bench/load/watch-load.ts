@@ -1,6 +1,7 @@
 /** One node with a data watch in each of many sessions: how long until all are told of a change. */
-import { EVENT_TYPES } from "../../cluster/zookeeper/watch-records.ts";
-import { median } from "../placement/statistics.ts";
+
+import { median } from "../../cli/placement-bench/statistics.ts";
+import { EVENT_TYPES } from "../../cluster/zookeeper/protocol/watch-records.ts";
 import { createFrame, deleteFrame, getFrame, setFrame, syncFrame } from "./frames.ts";
 import { type Address, LoadSession, openSessions } from "./load-session.ts";
 

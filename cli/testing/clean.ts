@@ -3,7 +3,7 @@
  * hears of it up to a second later, and until then believes what was so before.
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
-import type { Osd } from "../../osd/osd.ts";
+import type { Osd } from "../../osd/daemon/osd.ts";
 
 export interface OsdStates {
   readonly running: readonly Pick<Osd, "isUp" | "map" | "pgs">[];

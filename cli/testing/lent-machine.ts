@@ -4,13 +4,13 @@
  */
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { type Machine, THIS_MACHINE } from "../../cluster/runtime/machine.ts";
 import type {
   ByteStream,
   Listener,
   StreamHandler,
   StreamNetwork,
-} from "../../cluster/runtime/stream.ts";
+} from "../../cluster/net/stream.ts";
+import { type Machine, THIS_MACHINE } from "../../cluster/runtime/machine.ts";
 
 export class LentMachine implements Machine {
   readonly clock: Clock;

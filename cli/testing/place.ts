@@ -5,14 +5,21 @@ import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
-import { type MonitorConfig, readMonitorConfig } from "../../monitor/monitor-process.ts";
-import { memberOf, parseZooCfg } from "../../monitor/zookeeper/zoo-cfg.ts";
-import { memoryDisk } from "../../osd/memory-disk.ts";
-import { directoryDisk, type OsdDisk } from "../../osd/osd-disk.ts";
-import { claim } from "../up/claim.ts";
-import { zooCfg } from "../up/daemons.ts";
-import { freePorts } from "../up/free-ports.ts";
-import { addressOf, HOST, keyPath, type Layout, monitorIds, newLayout } from "../up/layout.ts";
+import { memberOf, parseZooCfg } from "../../monitor/config/zoo-cfg.ts";
+import { type MonitorConfig, readMonitorConfig } from "../../monitor/daemon/monitor-process.ts";
+import { memoryDisk } from "../../osd/daemon/memory-disk.ts";
+import { directoryDisk, type OsdDisk } from "../../osd/daemon/osd-disk.ts";
+import { claim } from "../local-cluster/claim.ts";
+import { zooCfg } from "../local-cluster/daemons.ts";
+import { freePorts } from "../local-cluster/free-ports.ts";
+import {
+  addressOf,
+  HOST,
+  keyPath,
+  type Layout,
+  monitorIds,
+  newLayout,
+} from "../local-cluster/layout.ts";
 
 const NOWHERE = "/nowhere";
 
@@ -82,8 +89,8 @@ export async function directoryPlace(path: string, counts: Counts): Promise<Plac
 
 async function claimedPlace(directory: string, counts: Counts, until: AbortSignal): Promise<Place> {
   // Reads more code than clusters in memory need.
-  const { settle } = await import("../up/settle.ts");
-  const { hasCluster } = await import("../up/data-directory.ts");
+  const { settle } = await import("../local-cluster/settle.ts");
+  const { hasCluster } = await import("../local-cluster/data-directory.ts");
   const usual = hasCluster(directory) ? {} : { osds: OSDS, monitors: 1 };
   const { osds = usual.osds, monitors = usual.monitors } = counts;
   const layout = await settle(

@@ -9,7 +9,7 @@ import {
   OPERATION_BYTES_MAX,
   STEPS_MAX,
 } from "../message/osd-op.ts";
-import { MESSAGE_LIMITS, MESSAGE_OVERHEAD } from "../runtime/outgoing.ts";
+import { MESSAGE_LIMITS, MESSAGE_OVERHEAD } from "../net/outgoing.ts";
 
 /** More than any step has of numbers and sizes, and a row of one. */
 const STEP_OVERHEAD = 64;

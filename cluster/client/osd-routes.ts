@@ -1,7 +1,7 @@
 /** Where OSDs are, as far as this process talks to them. A route to one that is gone would be dialled for ever. */
 import { type OsdId, type PeerName, peerName } from "../base/ids.ts";
 import type { OsdMap } from "../map/osd-map.ts";
-import type { Transport } from "../runtime/transport.ts";
+import type { Transport } from "../net/transport.ts";
 
 export class OsdRoutes {
   readonly #transport: Pick<Transport<never>, "route">;

@@ -9,7 +9,7 @@ import type { OsdMap } from "../map/osd-map.ts";
 import { formatPgId, type PgId } from "../map/pg-id.ts";
 import { situationOf } from "../map/pg-interval.ts";
 import type { ClientMessage } from "../message/osd-op.ts";
-import type { Transport } from "../runtime/transport.ts";
+import type { Transport } from "../net/transport.ts";
 import { isPassing } from "./objecter.ts";
 import type { OsdRoutes } from "./osd-routes.ts";
 import { serverOf } from "./pg-server.ts";

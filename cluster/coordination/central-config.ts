@@ -6,11 +6,11 @@
 import { lossyTextOf, utf8 } from "../base/bytes.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import { type PeerName, parsePeerName } from "../base/ids.ts";
-import { loadConfig } from "../runtime/config.ts";
-import { nameOfKey } from "../runtime/config-names.ts";
-import type { ConfigTable } from "../runtime/config-value.ts";
-import type { ZooKeeperClient } from "../zookeeper/client.ts";
-import { childPath } from "../zookeeper/path.ts";
+import { loadConfig } from "../config/config.ts";
+import { nameOfKey } from "../config/config-names.ts";
+import type { ConfigTable } from "../config/config-value.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { persistently, unless } from "../zookeeper/recipe/retry.ts";
 import { configPath, PATHS } from "./paths.ts";

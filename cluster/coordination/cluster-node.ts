@@ -8,10 +8,10 @@ import { EMPTY_MAP } from "../map/osd-map-delta.ts";
 import { decode, encode, record, str, u32, u53 } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { versioned } from "../wire/versioned.ts";
-import { type Acl, formatPerms } from "../zookeeper/acl.ts";
-import type { ZooKeeperClient } from "../zookeeper/client.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { type Acl, formatPerms } from "../zookeeper/protocol/acl.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
 import { persistently, unless } from "../zookeeper/recipe/retry.ts";
-import { isZooKeeperError } from "../zookeeper/zookeeper-error.ts";
 import { epochNode } from "./map-nodes.ts";
 import { DIRECTORIES, PATHS } from "./paths.ts";
 

@@ -7,13 +7,13 @@ import type { Clock, Timer } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import { type PeerName, parsePeerName } from "../base/ids.ts";
 import { type ControllerMessage, controllerAddress } from "../message/controller.ts";
-import type { Transport } from "../runtime/transport.ts";
+import type { Transport } from "../net/transport.ts";
 import { decode } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
-import type { ZooKeeperClient } from "../zookeeper/client.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
 import { currentLeader } from "../zookeeper/recipe/leader-election.ts";
 import { isPassing } from "../zookeeper/recipe/retry.ts";
-import { isZooKeeperError } from "../zookeeper/zookeeper-error.ts";
 
 /** Between two attempts: an election takes longer than this, and there is no watch on its outcome. */
 const PAUSE_MS = 200;

@@ -7,10 +7,10 @@
  * the creation of a node.
  */
 import { isClusterError } from "../base/error.ts";
-import type { ZooKeeperClient } from "../zookeeper/client.ts";
-import type { MultiOp, MultiResult } from "../zookeeper/multi-records.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import type { MultiOp, MultiResult } from "../zookeeper/protocol/multi-records.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
 import { isPassing, pauseAfter } from "../zookeeper/recipe/retry.ts";
-import { isZooKeeperError } from "../zookeeper/zookeeper-error.ts";
 import { PATHS } from "./paths.ts";
 
 export interface Mandate {

@@ -14,10 +14,10 @@ import type { Log } from "../base/log.ts";
 import type { EpochRecord, UndoRecord } from "../map/epoch-record.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import { encode } from "../wire/codec.ts";
-import type { Acl } from "../zookeeper/acl.ts";
-import type { MultiOp, MultiResult } from "../zookeeper/multi-records.ts";
-import { createOp } from "../zookeeper/transaction.ts";
-import { isZooKeeperError } from "../zookeeper/zookeeper-error.ts";
+import { createOp } from "../zookeeper/client/transaction.ts";
+import type { Acl } from "../zookeeper/protocol/acl.ts";
+import type { MultiOp, MultiResult } from "../zookeeper/protocol/multi-records.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
 import { writeCheckpoint } from "./checkpoint.ts";
 import { type GuardedResult, guardedWrite, type Mandate } from "./guarded-write.ts";
 import {

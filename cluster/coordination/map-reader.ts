@@ -16,7 +16,7 @@ import type { OsdMap } from "../map/osd-map.ts";
 import { EMPTY_MAP } from "../map/osd-map-delta.ts";
 import { decode } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
-import type { WatchListener, ZooKeeperClient } from "../zookeeper/client.ts";
+import type { WatchListener, ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { persistently, unless } from "../zookeeper/recipe/retry.ts";
 import { readCheckpoint } from "./checkpoint.ts";
 import { decodeBody, type EpochNode, epochNode, joinChunks } from "./map-nodes.ts";

@@ -12,7 +12,7 @@ import type { Epoch } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import { applyRecord, type EpochRecord } from "../map/epoch-record.ts";
 import type { OsdMap } from "../map/osd-map.ts";
-import type { ZooKeeperClient } from "../zookeeper/client.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { Routine } from "../zookeeper/recipe/routine.ts";
 import {
   type Increment,

@@ -7,11 +7,11 @@
  * finished by the next one, whoever does it.
  */
 import { type Epoch, epoch } from "../base/ids.ts";
-import type { ZooKeeperClient } from "../zookeeper/client.ts";
-import type { MultiOp } from "../zookeeper/multi-records.ts";
-import { ANY_VERSION } from "../zookeeper/node-records.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import type { MultiOp } from "../zookeeper/protocol/multi-records.ts";
+import { ANY_VERSION } from "../zookeeper/protocol/node-records.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
 import { persistently, unless } from "../zookeeper/recipe/retry.ts";
-import { isZooKeeperError } from "../zookeeper/zookeeper-error.ts";
 import { guardedWrite, type Mandate } from "./guarded-write.ts";
 import { decodeBody, epochOfChunk } from "./map-nodes.ts";
 import { corrupt, isDamage, readEpochNode } from "./map-reader.ts";

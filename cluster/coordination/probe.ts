@@ -3,8 +3,8 @@ import type { Clock } from "../base/clock.ts";
 import { isClusterError } from "../base/error.ts";
 import type { Epoch, PeerName } from "../base/ids.ts";
 import type { ControllerMessage } from "../message/controller.ts";
-import { isRefusal, type StreamNetwork } from "../runtime/stream.ts";
-import type { Transport } from "../runtime/transport.ts";
+import { isRefusal, type StreamNetwork } from "../net/stream.ts";
+import type { Transport } from "../net/transport.ts";
 
 /** `refused`: nobody listens there, or another process does: the one that was asked for is gone. */
 export type ProbeOutcome = "answered" | "refused" | "silent";

@@ -1,5 +1,5 @@
 /** Many nodes at a time, and no more than a server answers without holding the connection back. */
-import type { ZooKeeperClient } from "../zookeeper/client.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { unless } from "../zookeeper/recipe/retry.ts";
 
 /** Nodes of the map have 256 KiB at most, so 8 MiB are on their way. */

@@ -9,7 +9,7 @@ import type { Log } from "../base/log.ts";
 import { decode, encode, record, str, type TypeOf, u53 } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { versioned } from "../wire/versioned.ts";
-import type { ZooKeeperClient } from "../zookeeper/client.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { MemberList, type Members, Registration } from "../zookeeper/recipe/service-registry.ts";
 import { PATHS } from "./paths.ts";
 

@@ -3,7 +3,7 @@ import type { Clock } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
-import type { ZooKeeperClient } from "../zookeeper/client.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { type ClusterIdentity, readCluster } from "./cluster-node.ts";
 
 /** Between two looks. */

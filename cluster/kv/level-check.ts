@@ -6,9 +6,9 @@ import { open, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { ClusterError } from "../base/error.ts";
+import { sealedLogFlaw } from "./checksummed-log.ts";
 import { liveTables } from "./level-manifest.ts";
 import { tableFlaw, tableIndexFlaw } from "./level-table.ts";
-import { sealedLogFlaw } from "./sealed-log.ts";
 
 /**
  * Throws STORE_CORRUPT. What cannot be found is left to LevelDB, which misses it or is about to make it. Of tables, "indexes"

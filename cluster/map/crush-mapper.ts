@@ -2,8 +2,9 @@
  * A CRUSH map with its fast forms, each compiled when a pool first needs it. Most epochs of the
  * cluster map change no CRUSH map: whoever makes the next epoch hands the mapper on with it.
  */
-import { type CompiledMap, compile } from "../../crush/compiled.ts";
-import { type ChooseArgs, type CrushMap, chooseArgsFor } from "../../crush/types.ts";
+
+import { type ChooseArgs, type CrushMap, chooseArgsFor } from "../../crush/map/types.ts";
+import { type CompiledMap, compile } from "../../crush/mapper/compiled.ts";
 import type { PoolId } from "../base/ids.ts";
 
 export class CrushMapper {

@@ -3,17 +3,17 @@
  * rules and choose_args are written as in the binary form, which defines them already.
  */
 
-import { bucketArgsForm, ruleForm } from "../../crush/binary.ts";
-import { bucketForm } from "../../crush/binary-bucket.ts";
-import { ByteReader, ByteWriter, type Form } from "../../crush/binary-form.ts";
-import { CrushError } from "../../crush/error.ts";
+import { bucketArgsForm, ruleForm } from "../../crush/format/binary.ts";
+import { bucketForm } from "../../crush/format/binary-bucket.ts";
+import { ByteReader, ByteWriter, type Form } from "../../crush/format/binary-form.ts";
+import { CrushError } from "../../crush/map/error.ts";
 import {
   BUCKET_COUNT_MAX,
   CHOOSE_ARGS_COUNT_MAX,
   DEVICE_COUNT_MAX,
   RULE_COUNT_MAX,
-} from "../../crush/limits.ts";
-import type { BucketArgs, ChooseArgs, CrushBucket, CrushMap, Rule } from "../../crush/types.ts";
+} from "../../crush/map/limits.ts";
+import type { BucketArgs, ChooseArgs, CrushBucket, CrushMap, Rule } from "../../crush/map/types.ts";
 import { type Codec, checked, i64, list, map, record, type TypeOf, u32 } from "../wire/codec.ts";
 
 const NO_ARGS: ChooseArgs = new Map();

@@ -1,6 +1,6 @@
 /** The map of epoch 0, but for its digest. */
-import { OPTIMAL_TUNABLES } from "../../crush/tunables.ts";
-import type { CrushMap } from "../../crush/types.ts";
+import { OPTIMAL_TUNABLES } from "../../crush/map/tunables.ts";
+import type { CrushMap } from "../../crush/map/types.ts";
 import { epoch } from "../base/ids.ts";
 import type { OsdMap } from "./osd-map.ts";
 

@@ -1,5 +1,5 @@
 /** What must hold of every map that is published, whoever edited it. */
-import { problemOf } from "../../crush/validate.ts";
+import { problemOf } from "../../crush/map/validate.ts";
 import { OSD_COUNT_MAX } from "./osd-info.ts";
 import type { OsdMap } from "./osd-map.ts";
 import { formatPgId } from "./pg-id.ts";

@@ -1,6 +1,6 @@
 /** What the map says of an OSD: what is so (`OsdInfo`), and what people or the controller gave it (`OsdShare`). */
-import { DEVICE_COUNT_MAX } from "../../crush/limits.ts";
-import { WEIGHT_ONE } from "../../crush/weight.ts";
+import { DEVICE_COUNT_MAX } from "../../crush/map/limits.ts";
+import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 import { type Epoch, epoch, type OsdId, osdId, type PeerName } from "../base/ids.ts";
 import {
   bool,

@@ -1,5 +1,5 @@
 /** Placement by the cluster map. What an epoch shares with the one before it is made ready once. */
-import type { CrushMap } from "../../crush/types.ts";
+import type { CrushMap } from "../../crush/map/types.ts";
 import { type OsdId, osdId } from "../base/ids.ts";
 import { CrushMapper } from "./crush-mapper.ts";
 import type { OsdMap } from "./osd-map.ts";

@@ -1,6 +1,6 @@
 /** Every collection of the map, under the number that its rows have for ever. */
-import { BUCKET_COUNT_MAX } from "../../crush/limits.ts";
-import { type CrushMap, NONE } from "../../crush/types.ts";
+import { BUCKET_COUNT_MAX } from "../../crush/map/limits.ts";
+import { type CrushMap, NONE } from "../../crush/map/types.ts";
 import { osdId } from "../base/ids.ts";
 import {
   type Codec,

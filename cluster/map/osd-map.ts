@@ -5,7 +5,7 @@
  * What people ask for (weights, pool settings, CRUSH, upmaps, flags) is kept apart from what is so (who is up, which
  * pools exist): only the former can be undone, and no edit of one touches the other by accident.
  */
-import type { CrushMap } from "../../crush/types.ts";
+import type { CrushMap } from "../../crush/map/types.ts";
 import type { Epoch, OsdId, PoolId } from "../base/ids.ts";
 import type { OsdInfo, OsdShare } from "./osd-info.ts";
 import type { PgTable } from "./pg-table.ts";

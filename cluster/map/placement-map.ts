@@ -1,5 +1,5 @@
 /** What placement needs of the cluster map, as plain data. */
-import type { NONE } from "../../crush/types.ts";
+import type { NONE } from "../../crush/map/types.ts";
 import type { OsdId, PoolId } from "../base/ids.ts";
 import type { CrushMapper } from "./crush-mapper.ts";
 import type { PgTable } from "./pg-table.ts";

@@ -6,9 +6,10 @@
  *   up       without OSDs that are down; led by the first one that its primary affinity lets lead
  *   acting   who serves the PG: as up, unless pg_temp and primary_temp say otherwise
  */
-import { hash2 } from "../../crush/hash.ts";
-import { NONE } from "../../crush/types.ts";
-import { WEIGHT_ONE } from "../../crush/weight.ts";
+
+import { NONE } from "../../crush/map/types.ts";
+import { WEIGHT_ONE } from "../../crush/map/weight.ts";
+import { hash2 } from "../../crush/mapper/hash.ts";
 import { assert, present } from "../base/assert.ts";
 import type { OsdId, PoolId } from "../base/ids.ts";
 import type { PgId } from "./pg-id.ts";

@@ -1,5 +1,5 @@
 /** What the map says of a pool: what never changes by a setting (`PoolFacts`), and its settings. */
-import { RULE_TYPE } from "../../crush/types.ts";
+import { RULE_TYPE } from "../../crush/map/types.ts";
 import { type PoolId, poolId } from "../base/ids.ts";
 import {
   bool,

@@ -2,8 +2,9 @@
  * What CRUSH gives for all PGs of a pool, in parts that can be computed apart from each other: a
  * part is plain data, which another thread can be given, and `work` is what it does with it.
  */
-import { type BulkRequest, bulkMapper } from "../../crush/simd.ts";
-import { type CrushMap, chooseArgsFor } from "../../crush/types.ts";
+
+import { type CrushMap, chooseArgsFor } from "../../crush/map/types.ts";
+import { type BulkRequest, bulkMapper } from "../../crush/simd/simd.ts";
 import { type PlacementPool, placementSeed, ruleIdOf } from "./pool.ts";
 
 export interface PoolMappingTask extends BulkRequest {

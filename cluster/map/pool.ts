@@ -2,8 +2,9 @@
  * The part of a pool that placement looks at, and the way from an object's name to its PG and from
  * there to the number that CRUSH maps.
  */
-import { hash2, hashString } from "../../crush/hash.ts";
-import { type CrushMap, RULE_TYPE } from "../../crush/types.ts";
+
+import { type CrushMap, RULE_TYPE } from "../../crush/map/types.ts";
+import { hash2, hashString } from "../../crush/mapper/hash.ts";
 import { utf8 } from "../base/bytes.ts";
 import type { PoolId } from "../base/ids.ts";
 import type { PgId } from "./pg-id.ts";

@@ -6,8 +6,8 @@
  * that they stand in two racks below `root`, in two hosts in each, one device in a host. An upmap
  * may put any other OSD at a position as long as that stays true.
  */
-import { itemWeightsOf } from "../../crush/make-bucket.ts";
-import { bucketOf, type CrushBucket, type CrushMap, NONE, OPCODE } from "../../crush/types.ts";
+import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
+import { bucketOf, type CrushBucket, type CrushMap, NONE, OPCODE } from "../../crush/map/types.ts";
 
 export interface RuleShape {
   /** In the order of the positions that they fill. */

@@ -5,8 +5,8 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { assert } from "../base/assert.ts";
 import { ClusterError } from "../base/error.ts";
+import { formatAddress, parseAddress } from "../net/tcp.ts";
 import type { Metrics } from "./metrics.ts";
-import { formatAddress, parseAddress } from "./tcp.ts";
 
 const REQUEST_TIMEOUT_MS = 5_000;
 const CONNECTIONS_MAX = 64;

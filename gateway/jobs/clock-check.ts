@@ -3,8 +3,8 @@ import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { type Clock, MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/zookeeper-error.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import type { Job } from "./janitor.ts";
 
 const CHECK_INTERVAL_MS = 60_000;

@@ -6,7 +6,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import { JANITOR_PATH, JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
 import { type JobAlert, type JobHealthCode, jobReport } from "../../cluster/message/job-report.ts";
 import { encode } from "../../cluster/wire/codec.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { LeaderElection } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { JobAlerts } from "../store/job-alerts.ts";

@@ -16,11 +16,15 @@ import type {
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
 import { decode } from "../../cluster/wire/codec.ts";
-import { lifecycleOf, storedTags } from "../api/bucket-facts.ts";
-import type { Gateway } from "../api/gateway.ts";
-import type { LifecycleRule } from "../s3/lifecycle.ts";
-import { isUploadExpired, isVersionExpired, type LifecycleClock } from "../s3/lifecycle-action.ts";
-import { S3Error } from "../s3/s3-error.ts";
+import { lifecycleOf, storedTags } from "../s3/handlers/bucket-facts.ts";
+import type { Gateway } from "../s3/handlers/gateway.ts";
+import type { LifecycleRule } from "../s3/protocol/lifecycle.ts";
+import {
+  isUploadExpired,
+  isVersionExpired,
+  type LifecycleClock,
+} from "../s3/protocol/lifecycle-action.ts";
+import { S3Error } from "../s3/protocol/s3-error.ts";
 import { allBuckets, type BucketListing } from "../store/all-buckets.ts";
 import type { BucketName } from "../store/bucket-record.ts";
 import type { Bucket } from "../store/buckets.ts";

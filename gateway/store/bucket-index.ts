@@ -8,7 +8,7 @@ import {
 } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import type { ShardHeader } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
-import { S3Error } from "../s3/s3-error.ts";
+import { S3Error } from "../s3/protocol/s3-error.ts";
 import { callIndex, isRefused, type Operating } from "./operation.ts";
 import { ShardRanges } from "./shard-ranges.ts";
 import { mendSplit, splitShard } from "./splitter.ts";

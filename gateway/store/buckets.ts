@@ -20,7 +20,7 @@ import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { OBJECT_NAME_SIZE_MAX, OMAP_VALUE_SIZE_MAX } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
-import { S3Error } from "../s3/s3-error.ts";
+import { S3Error } from "../s3/protocol/s3-error.ts";
 import { BucketIndex, firstShard } from "./bucket-index.ts";
 import {
   BUCKET_SETTINGS,

@@ -1,5 +1,5 @@
 /** Optimistic concurrency control: read, check, commit if nothing changed, otherwise start over. */
-import { S3Error } from "../s3/s3-error.ts";
+import { S3Error } from "../s3/protocol/s3-error.ts";
 
 export const MAX_COMMIT_ATTEMPTS = 16;
 

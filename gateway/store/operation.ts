@@ -13,7 +13,7 @@ import {
 } from "../../cluster/client/class/class-method.ts";
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { Failure, StepResult } from "../../cluster/message/osd-op.ts";
-import { S3Error } from "../s3/s3-error.ts";
+import { S3Error } from "../s3/protocol/s3-error.ts";
 
 export type Operating = Pick<ClusterClient, "operate">;
 

@@ -14,7 +14,7 @@ import { GATEWAY_APPLICATION, poolIdCodec } from "../../cluster/map/pool-info.ts
 import type { CommandOf } from "../../cluster/message/command.ts";
 import { decode, encode, record, type TypeOf } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { persistently, unless } from "../../cluster/zookeeper/recipe/retry.ts";
 
 export const POOLS = { index: "gateway.index", data: "gateway.data" } as const;

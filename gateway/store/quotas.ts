@@ -6,7 +6,7 @@
  * reservations; docs/gateway.md states the resulting bound.
  */
 import type { Clock } from "../../cluster/base/clock.ts";
-import { S3Error } from "../s3/s3-error.ts";
+import { S3Error } from "../s3/protocol/s3-error.ts";
 import type { User } from "../users/user.ts";
 import type { BucketName } from "./bucket-record.ts";
 import type { Buckets, Usage } from "./buckets.ts";

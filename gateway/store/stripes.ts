@@ -8,7 +8,7 @@ import {
   STRIPE_BYTES,
   type Stripes,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { S3Error } from "../s3/s3-error.ts";
+import { S3Error } from "../s3/protocol/s3-error.ts";
 import { failed, type Operating, removeObject } from "./operation.ts";
 
 export interface StripePool {

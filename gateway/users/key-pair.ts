@@ -1,5 +1,5 @@
 /** New keys: what a client names, and what it signs with. */
-import { Secret } from "../../cluster/runtime/config-value.ts";
+import { Secret } from "../../cluster/config/config-value.ts";
 import type { UserKey } from "./user.ts";
 
 /** So many random bytes. */

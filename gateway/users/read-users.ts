@@ -2,7 +2,7 @@
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { readAny } from "../../cluster/coordination/read-many.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { type User, UserError } from "./user.ts";
 import { userNamesIn, userPath } from "./user-journal.ts";
 import type { UserSeal } from "./user-seal.ts";

@@ -8,7 +8,7 @@
 import type { Log } from "../../cluster/base/log.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { Routine } from "../../cluster/zookeeper/recipe/routine.ts";
-import { S3Error } from "../s3/s3-error.ts";
+import { S3Error } from "../s3/protocol/s3-error.ts";
 import { readUserNames, readUsers, type UserTree } from "./read-users.ts";
 import type { User } from "./user.ts";
 import { type KeyHolder, UserIndex } from "./user-index.ts";

@@ -1,5 +1,5 @@
 /** Users in memory, by everything that a request can name them by. */
-import type { Secret } from "../../cluster/runtime/config-value.ts";
+import type { Secret } from "../../cluster/config/config-value.ts";
 import { emailKey, type User } from "./user.ts";
 
 export interface KeyHolder {

@@ -14,7 +14,7 @@
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { decode, encode, list, record, str, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { childPath } from "../../cluster/zookeeper/path.ts";
+import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 
 /** Who is further behind reads all users. */
 export const CHANGES_MAX = 128;

@@ -6,16 +6,16 @@ import { assert, present } from "../../cluster/base/assert.ts";
 import { textOf, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
-import { childPath } from "../../cluster/zookeeper/path.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import type { Transaction } from "../../cluster/zookeeper/client/transaction.ts";
+import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import {
   isPassing,
   pauseAfter,
   persistently,
   unless,
 } from "../../cluster/zookeeper/recipe/retry.ts";
-import type { Transaction } from "../../cluster/zookeeper/transaction.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/zookeeper-error.ts";
 import type { RandomBytes } from "./key-pair.ts";
 import { readUserNames, readUsers } from "./read-users.ts";
 import { type User, UserError, userProblem } from "./user.ts";

@@ -3,7 +3,7 @@
  * speak of. Both are the same unless somebody wants another id, such as one that buckets of an earlier system have. The id of
  * a user of a tenant is `tenant$id`.
  */
-import { Secret } from "../../cluster/runtime/config-value.ts";
+import { Secret } from "../../cluster/config/config-value.ts";
 import {
   bool,
   type Codec,

@@ -1,8 +1,8 @@
 /** Everything that monitors say to each other. */
 import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
-import { CONSENSUS_MESSAGES } from "./consensus.ts";
-import { ROWS_MESSAGES } from "./rows.ts";
+import { CONSENSUS_MESSAGES } from "./paxos.ts";
 import { SESSION_MESSAGES } from "./session.ts";
+import { ROWS_MESSAGES } from "./snapshot.ts";
 
 export const monitorRegistry = createRegistry({
   ...CONSENSUS_MESSAGES,

@@ -7,11 +7,11 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import type { Persist } from "../../cluster/runtime/core.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
-import { isPeer } from "../consensus/formation.ts";
-import { canInstallRows, installRows } from "../consensus/learner.ts";
-import { complain } from "../consensus/sense.ts";
-import type { ConsensusState, LogEffect, NodeId } from "../consensus/state.ts";
-import { decodeRows } from "../message/rows.ts";
+import { decodeRows } from "../message/snapshot.ts";
+import { isPeer } from "../paxos/formation.ts";
+import { canInstallRows, installRows } from "../paxos/learner.ts";
+import type { ConsensusState, LogEffect, NodeId } from "../paxos/state.ts";
+import { complain } from "../paxos/validation.ts";
 import type { Machine, MachineLoader } from "./machine.ts";
 import { generationWrite, rowWrite } from "./rows.ts";
 

@@ -8,8 +8,8 @@ import {
   readEntry,
   readIdentity,
   readPromise,
-} from "../consensus/keys.ts";
-import type { Recovered } from "../consensus/state.ts";
+} from "../paxos/keys.ts";
+import type { Recovered } from "../paxos/state.ts";
 import type { Machine } from "./machine.ts";
 import { ALL_ROWS, GENERATION_KEY, readGeneration, rowsOf, splitRowKey } from "./rows.ts";
 

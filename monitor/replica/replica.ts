@@ -8,13 +8,13 @@
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { Persist, Tick } from "../../cluster/runtime/core.ts";
-import { decide, stepConsensus } from "../consensus/consensus.ts";
-import { renewRound } from "../consensus/election.ts";
-import { propose } from "../consensus/leader.ts";
-import { trimLog } from "../consensus/learner.ts";
-import { logHeldFrom } from "../consensus/row-transfers.ts";
-import type { ConsensusEffect, ConsensusEvent, ConsensusState } from "../consensus/state.ts";
 import { ENTRY_BYTES_MAX } from "../message/limits.ts";
+import { renewRound } from "../paxos/election.ts";
+import { propose } from "../paxos/leader.ts";
+import { trimLog } from "../paxos/learner.ts";
+import { decide, stepConsensus } from "../paxos/paxos.ts";
+import { logHeldFrom } from "../paxos/snapshot-transfers.ts";
+import type { ConsensusEffect, ConsensusEvent, ConsensusState } from "../paxos/state.ts";
 import type { Machine } from "./machine.ts";
 import {
   type ReceivingEffect,

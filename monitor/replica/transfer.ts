@@ -7,9 +7,9 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { KeyRange, KeyValue, KvStore } from "../../cluster/kv/store.ts";
-import { MESSAGE_LIMITS } from "../../cluster/runtime/outgoing.ts";
-import type { Transport } from "../../cluster/runtime/transport.ts";
-import { encodeRows } from "../message/rows.ts";
+import { MESSAGE_LIMITS } from "../../cluster/net/outgoing.ts";
+import type { Transport } from "../../cluster/net/transport.ts";
+import { encodeRows } from "../message/snapshot.ts";
 import { splitRowKey } from "./rows.ts";
 
 const PART_BYTES = 256 << 10;

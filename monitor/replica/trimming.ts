@@ -3,7 +3,7 @@
  * so what is kept is a trade of memory and disk against transfers. A transfer under way holds more: without what was
  * chosen meanwhile its receiver would have to be sent all rows again, and under steady writes again and again.
  */
-import type { Log } from "../consensus/log.ts";
+import type { Log } from "../paxos/log.ts";
 
 interface Kept {
   readonly slots: number;

@@ -1,7 +1,7 @@
 /** What every write needs to know about the request that it is part of, and what it asks of nodes. */
 
-import { type Acl, OPEN_ACL } from "../../cluster/zookeeper/acl.ts";
-import { pathProblem } from "../../cluster/zookeeper/path.ts";
+import { type Acl, OPEN_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
+import { pathProblem } from "../../cluster/zookeeper/protocol/path.ts";
 import { aclSize, fixupAcl, isAllowed } from "./acl.ts";
 import { OPEN_ACL_ID } from "./acl-table.ts";
 import type { Identity } from "./batch.ts";

@@ -1,6 +1,6 @@
 /** Every ACL that a node has, once: almost all nodes share a few. */
 import { assert, present } from "../../cluster/base/assert.ts";
-import { type Acl, OPEN_ACL } from "../../cluster/zookeeper/acl.ts";
+import { type Acl, OPEN_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
 import { aclSize } from "./acl.ts";
 import { Hasher } from "./digest.ts";
 

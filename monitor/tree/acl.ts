@@ -4,7 +4,13 @@
  * empty list allows everything, and what a scheme takes for a valid id follows from how Java splits
  * texts and reads numbers.
  */
-import { type Acl, digestId, type Id, OPEN_ACL, PERMS } from "../../cluster/zookeeper/acl.ts";
+import {
+  type Acl,
+  digestId,
+  type Id,
+  OPEN_ACL,
+  PERMS,
+} from "../../cluster/zookeeper/protocol/acl.ts";
 import type { Identity } from "./batch.ts";
 import { isAddressPattern, matchesAddress } from "./ip-pattern.ts";
 import type { TreeSettings } from "./settings.ts";

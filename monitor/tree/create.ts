@@ -2,9 +2,9 @@
  * create, create2, createContainer and createTTL: one operation with differences in what it makes.
  * The checks come in ZooKeeper's order, so that a request with several faults gets the same error.
  */
-import { type Acl, PERMS } from "../../cluster/zookeeper/acl.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
-import { sequentialPath } from "../../cluster/zookeeper/path.ts";
+import { type Acl, PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { sequentialPath } from "../../cluster/zookeeper/protocol/path.ts";
 import {
   aclFor,
   findZnode,

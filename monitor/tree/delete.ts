@@ -1,7 +1,7 @@
 /** delete, and what the leader has removed because nobody needs it any more. */
-import { PERMS } from "../../cluster/zookeeper/acl.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
-import { ANY_VERSION } from "../../cluster/zookeeper/node-records.ts";
+import { PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { ANY_VERSION } from "../../cluster/zookeeper/protocol/node-records.ts";
 import { findZnode, mayAccess, parentPathOf, type WriteContext } from "./access.ts";
 import type { EntryOf } from "./batch.ts";
 import { deleteZnode, type Transaction } from "./mutation.ts";

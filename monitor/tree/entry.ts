@@ -7,8 +7,8 @@
  * first, takes effect once.
  */
 import { equalBytes } from "../../cluster/base/bytes.ts";
-import { ERRORS } from "../../cluster/zookeeper/error-codes.ts";
-import { OPCODES } from "../../cluster/zookeeper/op-codes.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
 import type { WriteContext } from "./access.ts";
 import { aclBytesMax } from "./acl.ts";
 import type { Batch, Entry, EntryOf } from "./batch.ts";

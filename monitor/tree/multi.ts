@@ -3,8 +3,8 @@
  * it did. If one fails, the reply still says OK, and every part has the result "error": 0 before
  * the one that failed, and RUNTIMEINCONSISTENCY, for "not tried", after it.
  */
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
-import type { MultiOp, MultiResult } from "../../cluster/zookeeper/multi-records.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import type { MultiOp, MultiResult } from "../../cluster/zookeeper/protocol/multi-records.ts";
 import type { WriteContext } from "./access.ts";
 import { applyCreate, type CreateCommand, createMode, NO_TTL } from "./create.ts";
 import { applyDelete } from "./delete.ts";

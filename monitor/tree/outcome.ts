@@ -1,6 +1,6 @@
 /** What applying a batch tells a member's server, which answers clients and fires watches by it. */
-import type { Acl } from "../../cluster/zookeeper/acl.ts";
-import type { ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
+import type { Acl } from "../../cluster/zookeeper/protocol/acl.ts";
+import type { ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
 import type { SessionId } from "./session-table.ts";
 
 export type TriggerType = "nodeCreated" | "nodeDeleted" | "nodeDataChanged" | "nodeChildrenChanged";

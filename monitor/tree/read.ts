@@ -2,14 +2,14 @@
 import { encode, type TypeOf } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { PERMS } from "../../cluster/zookeeper/acl.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
+import { PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
 import {
   type MultiOp,
   type MultiResult,
   multiRequest,
   multiResponse,
-} from "../../cluster/zookeeper/multi-records.ts";
+} from "../../cluster/zookeeper/protocol/multi-records.ts";
 import {
   existsRequest,
   getACLRequest,
@@ -23,8 +23,8 @@ import {
   getDataRequest,
   getEphemeralsRequest,
   getEphemeralsResponse,
-} from "../../cluster/zookeeper/node-records.ts";
-import { OPCODES } from "../../cluster/zookeeper/op-codes.ts";
+} from "../../cluster/zookeeper/protocol/node-records.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
 import { findZnode, mayAccess } from "./access.ts";
 import { withoutHashes } from "./acl.ts";
 import type { Identity } from "./batch.ts";

@@ -2,8 +2,8 @@
 import { encode, type TypeOf } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
-import { multiRequest, multiResponse } from "../../cluster/zookeeper/multi-records.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { multiRequest, multiResponse } from "../../cluster/zookeeper/protocol/multi-records.ts";
 import {
   checkVersionRequest,
   createRequest,
@@ -12,8 +12,8 @@ import {
   deleteRequest,
   setACLRequest,
   setDataRequest,
-} from "../../cluster/zookeeper/node-records.ts";
-import { OPCODES } from "../../cluster/zookeeper/op-codes.ts";
+} from "../../cluster/zookeeper/protocol/node-records.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
 import type { WriteContext } from "./access.ts";
 import { applyCreate, type CreateCommand, NO_TTL } from "./create.ts";
 import { applyDelete } from "./delete.ts";

@@ -7,8 +7,8 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import type { KeyValue } from "../../cluster/kv/store.ts";
 import { decode, type TypeOf } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
-import { OPEN_ACL } from "../../cluster/zookeeper/acl.ts";
-import { parentOf } from "../../cluster/zookeeper/path.ts";
+import { OPEN_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
+import { parentOf } from "../../cluster/zookeeper/protocol/path.ts";
 import { addZnode, afterChange } from "./mutation.ts";
 import { noteOwner } from "./ownership.ts";
 import {

@@ -1,7 +1,7 @@
 /** setData, setACL and check: a node that is there, and an expected version. */
-import { type Acl, PERMS } from "../../cluster/zookeeper/acl.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
-import { ANY_VERSION } from "../../cluster/zookeeper/node-records.ts";
+import { type Acl, PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { ANY_VERSION } from "../../cluster/zookeeper/protocol/node-records.ts";
 import { aclFor, isValidPath, mayAccess, type WriteContext } from "./access.ts";
 import { aclCost } from "./acl-table.ts";
 import { changeAcl, changeData } from "./mutation.ts";

@@ -1,5 +1,5 @@
 /** A node as clients see it. */
-import type { Stat } from "../../cluster/zookeeper/node-records.ts";
+import type { Stat } from "../../cluster/zookeeper/protocol/node-records.ts";
 import { shownOwner } from "./owner.ts";
 import { packedSize } from "./packed-bytes.ts";
 import type { Tree } from "./state.ts";

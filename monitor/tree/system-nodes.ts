@@ -5,7 +5,7 @@
 
 import { present } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
-import { type Acl, OPEN_ACL, READ_ACL } from "../../cluster/zookeeper/acl.ts";
+import { type Acl, OPEN_ACL, READ_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
 import { addZnode, afterChange, changeData, type Transaction } from "./mutation.ts";
 import { NO_OWNER } from "./owner.ts";
 import { unpackBytes } from "./packed-bytes.ts";

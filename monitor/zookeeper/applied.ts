@@ -6,9 +6,9 @@
  * For each entry watches fire first and answers come second. With replies leaving in order that
  * gives what recipes rely on: no client reads a change before it has been told of it.
  */
-import { PERMS } from "../../cluster/zookeeper/acl.ts";
-import { ERRORS } from "../../cluster/zookeeper/error-codes.ts";
-import { OPCODES } from "../../cluster/zookeeper/op-codes.ts";
+import { PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
 import { isAllowed } from "../tree/acl.ts";
 import type { Entry, EntryOf } from "../tree/batch.ts";
 import type { Outcome, Trigger } from "../tree/outcome.ts";

@@ -7,7 +7,7 @@
 import { encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { ERRORS } from "../../cluster/zookeeper/error-codes.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/error-codes.ts";
 import {
   type ConnectRequest,
   connectRequest,
@@ -15,7 +15,7 @@ import {
   NO_SESSION,
   PASSWORD_SIZE,
   PROTOCOL_VERSION,
-} from "../../cluster/zookeeper/session-records.ts";
+} from "../../cluster/zookeeper/protocol/session-records.ts";
 import type { Entry, EntryOf } from "../tree/batch.ts";
 import type { Outcome } from "../tree/outcome.ts";
 import type { Place, SessionId } from "../tree/session-table.ts";

@@ -7,7 +7,7 @@
  * A read that waits must not see writes that its client sent after it: those are held back, as they
  * are behind a sync.
  */
-import { OPCODES } from "../../cluster/zookeeper/op-codes.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
 
 export function isHeavy(op: number): boolean {
   return (

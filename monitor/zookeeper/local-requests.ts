@@ -6,11 +6,11 @@
 import { encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
-import { errorResponse } from "../../cluster/zookeeper/header-records.ts";
-import { syncRequest, syncResponse } from "../../cluster/zookeeper/node-records.ts";
-import { OPCODES } from "../../cluster/zookeeper/op-codes.ts";
-import { whoAmIResponse } from "../../cluster/zookeeper/session-records.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { errorResponse } from "../../cluster/zookeeper/protocol/header-records.ts";
+import { syncRequest, syncResponse } from "../../cluster/zookeeper/protocol/node-records.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
+import { whoAmIResponse } from "../../cluster/zookeeper/protocol/session-records.ts";
 import {
   ADD_WATCH_MODES,
   addWatchRequest,
@@ -18,7 +18,7 @@ import {
   removeWatchesRequest,
   setWatches,
   setWatches2,
-} from "../../cluster/zookeeper/watch-records.ts";
+} from "../../cluster/zookeeper/protocol/watch-records.ts";
 import type { Identity } from "../tree/batch.ts";
 import { read } from "../tree/read.ts";
 import { userOf } from "./credentials.ts";

@@ -5,9 +5,13 @@
  */
 import { encode, record } from "../../cluster/wire/codec.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
-import { replyHeader, XIDS } from "../../cluster/zookeeper/header-records.ts";
-import { int } from "../../cluster/zookeeper/jute.ts";
-import { EVENT_TYPES, KEEPER_STATES, watcherEvent } from "../../cluster/zookeeper/watch-records.ts";
+import { replyHeader, XIDS } from "../../cluster/zookeeper/protocol/header-records.ts";
+import { int } from "../../cluster/zookeeper/protocol/jute.ts";
+import {
+  EVENT_TYPES,
+  KEEPER_STATES,
+  watcherEvent,
+} from "../../cluster/zookeeper/protocol/watch-records.ts";
 import { closeClient } from "./closing.ts";
 import type { Client, Output, ServerState } from "./server-state.ts";
 import type { TriggerType } from "./watch-table.ts";

@@ -4,7 +4,7 @@
  *
  * Requests enter at the end and leave at the front, so an array with a moving start is enough.
  */
-import type { ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
+import type { ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
 import type { Identity } from "../tree/batch.ts";
 import { isHeavy } from "./heavy-reads.ts";
 

@@ -5,10 +5,10 @@
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader, viewOf } from "../../cluster/wire/reader.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/error-codes.ts";
-import { reconfigRequest } from "../../cluster/zookeeper/node-records.ts";
-import { OPCODES } from "../../cluster/zookeeper/op-codes.ts";
-import { authPacket, getSASLRequest } from "../../cluster/zookeeper/session-records.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { reconfigRequest } from "../../cluster/zookeeper/protocol/node-records.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
+import { authPacket, getSASLRequest } from "../../cluster/zookeeper/protocol/session-records.ts";
 import { lastZxid } from "../tree/state.ts";
 import { type Closing, closeClient } from "./closing.ts";
 import { authenticate } from "./credentials.ts";

@@ -1,5 +1,5 @@
 /** Which way a request goes, by its operation. */
-import { OPCODES } from "../../cluster/zookeeper/op-codes.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
 
 export type Route = "read" | "write" | "reconfig" | "close" | "sync" | "auth" | "sasl";
 

@@ -18,6 +18,7 @@
 import type { Tick } from "../../cluster/runtime/core.ts";
 import { closeClient, dropClient, forgetClient } from "./closing.ts";
 import { forwardHeld, forwardHolding } from "./forwards.ts";
+import { answerWord } from "./four-letter-words.ts";
 import { startHandshake } from "./handshake.ts";
 import { flushOutputs, isOutputFull, setUnsent, writePlain } from "./output.ts";
 import { answerInTurn, takeBacklogs, takePackets } from "./requests.ts";
@@ -26,7 +27,6 @@ import { followFullness, noteAlive } from "./room.ts";
 import type { ServerEffect } from "./server-effects.ts";
 import { type Client, newClient, type ServerState } from "./server-state.ts";
 import type { WordFacts } from "./word-facts.ts";
-import { answerWord } from "./words.ts";
 
 /** A connection that has no session after this is closed, as in ZooKeeper. */
 export const SESSIONLESS_MS = 10_000;

@@ -5,9 +5,9 @@
  * can get lost, because the tree does not change within a step.
  */
 
-import { ERRORS } from "../../cluster/zookeeper/error-codes.ts";
-import { XIDS } from "../../cluster/zookeeper/header-records.ts";
-import type { SetWatches2 } from "../../cluster/zookeeper/watch-records.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { XIDS } from "../../cluster/zookeeper/protocol/header-records.ts";
+import type { SetWatches2 } from "../../cluster/zookeeper/protocol/watch-records.ts";
 import { findZnode } from "../tree/access.ts";
 import { MZXID, PZXID } from "../tree/znode.ts";
 import { closeClient } from "./closing.ts";

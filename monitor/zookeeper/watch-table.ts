@@ -7,7 +7,7 @@
  * A client can set watches without end, so what one connection holds is bounded in bytes, and what
  * all hold is too. At the bound a watch is refused, and the server answers so.
  */
-import { WATCHER_TYPES, type WatcherType } from "../../cluster/zookeeper/watch-records.ts";
+import { WATCHER_TYPES, type WatcherType } from "../../cluster/zookeeper/protocol/watch-records.ts";
 import { WATCH_MODES, WatchIndex, type WatchMode } from "./watch-index.ts";
 
 /** What a watch costs beside its path. */

@@ -1,7 +1,7 @@
 /** What four-letter words tell of a server that its core does not know. */
 
+import type { HostPort, ZooCfg } from "../config/zoo-cfg.ts";
 import type { SessionDeadline } from "./session-tracker.ts";
-import type { HostPort, ZooCfg } from "./zoo-cfg.ts";
 
 export interface WordFacts {
   /** Begins with the version of ZooKeeper that clients find here: "3.8.0-kelp-0.1.0, built on ...". */

@@ -1,5 +1,5 @@
 /** The four-letter words that list connections, sessions and watches. */
-import { OPCODES } from "../../cluster/zookeeper/op-codes.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
 import { ephemeralsOf } from "../tree/ephemerals.ts";
 import { splitAddress } from "./credentials.ts";
 import { javaDate, javaHex } from "./java-text.ts";

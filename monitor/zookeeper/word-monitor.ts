@@ -2,6 +2,7 @@
  * `mntr`: names and values for monitoring, under the names of ZooKeeper 3.8. Only what is measured
  * here is printed; a name that would always be zero says nothing.
  */
+
 import { javaDouble } from "./java-text.ts";
 import { averageMs, type Latency } from "./latency.ts";
 import type { ServerState } from "./server-state.ts";

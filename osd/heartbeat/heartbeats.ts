@@ -8,8 +8,8 @@
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { FailureKind } from "../../cluster/message/osd-report.ts";
+import { SILENCE_MS } from "../../cluster/net/framed-stream.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
-import { SILENCE_MS } from "../../cluster/runtime/framed-stream.ts";
 import { heartbeatPeers } from "./peers.ts";
 
 export const PING_MS = 1_000;

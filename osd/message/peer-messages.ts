@@ -22,10 +22,10 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { DUPLICATES_MAX, duplicate } from "../pg/duplicates.ts";
-import { logEntry } from "../pg/log-entry.ts";
-import { missingObject } from "../pg/missing-set.ts";
-import { pgCounts, pgHistory, pgInfo } from "../pg/pg-info.ts";
+import { DUPLICATES_MAX, duplicate } from "../pg/state/duplicates.ts";
+import { logEntry } from "../pg/state/log-entry.ts";
+import { missingObject } from "../pg/state/missing-set.ts";
+import { pgCounts, pgHistory, pgInfo } from "../pg/state/pg-info.ts";
 import { objectChange } from "./object-change.ts";
 
 export const ENTRIES_PER_PAGE_MAX = 4_096;

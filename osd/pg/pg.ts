@@ -11,19 +11,25 @@ import {
   situationOf,
 } from "../../cluster/map/pg-interval.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
-import type { Outgoing } from "../../cluster/runtime/transport.ts";
+import type { Outgoing } from "../../cluster/net/transport.ts";
 import type { OsdMessage } from "../message/peer-messages.ts";
-import { answerLog, answerMissing, answerPull, type CopyParts, scan } from "./copy-answers.ts";
-import { CopyWriter } from "./copy-writer.ts";
-import { Follower } from "./follower.ts";
-import { Interval, IntervalOver } from "./interval.ts";
-import { Leader } from "./leader.ts";
-import { withInterval, writtenInterval } from "./past-intervals.ts";
-import type { PgCopy } from "./pg-copy.ts";
-import type { PgHost } from "./pg-host.ts";
-import { NOTHING_BACKFILLED } from "./pg-info.ts";
+import { Interval, IntervalOver } from "./backend/interval.ts";
+import type { PgHost } from "./backend/pg-host.ts";
+import { CopyWriter } from "./backend/pg-writer.ts";
+import {
+  answerLog,
+  answerMissing,
+  answerPull,
+  type CopyParts,
+  scan,
+} from "./peering/peer-queries.ts";
+import { Leader } from "./primary.ts";
 import { removePg } from "./removal.ts";
-import { scrubRange } from "./scrub.ts";
+import { Follower } from "./replica.ts";
+import { scrubRange } from "./scrub/scrub.ts";
+import type { PgCopy } from "./state/local-pg.ts";
+import { withInterval, writtenInterval } from "./state/past-intervals.ts";
+import { NOTHING_BACKFILLED } from "./state/pg-info.ts";
 
 /** Members are asked by their primary; whoever is not has to say that it is there. */
 const INTRODUCE_MS = 1_000;

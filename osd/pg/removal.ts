@@ -1,10 +1,10 @@
 /** A copy of a PG goes away in small steps, which give way to clients. It counts for nothing already when this begins. */
 import { positionsOfPg } from "../store/position.ts";
-import type { CopyWriter } from "./copy-writer.ts";
-import type { Interval } from "./interval.ts";
-import type { PgCopy } from "./pg-copy.ts";
-import type { PgHost } from "./pg-host.ts";
-import { PgKeys } from "./pg-rows.ts";
+import type { Interval } from "./backend/interval.ts";
+import type { PgHost } from "./backend/pg-host.ts";
+import type { CopyWriter } from "./backend/pg-writer.ts";
+import type { PgCopy } from "./state/local-pg.ts";
+import { PgKeys } from "./state/pg-rows.ts";
 
 const OBJECTS_PER_STEP = 64;
 const OBJECT_COST = 4_096;

@@ -4,7 +4,7 @@
  */
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import type { OsdSettings } from "../osd-config.ts";
+import type { OsdSettings } from "../daemon/osd-config.ts";
 import {
   askForPiece,
   type BackgroundKind,

@@ -11,8 +11,8 @@ import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { LevelStore } from "../../cluster/kv/level-store.ts";
 import { type GarbageLedger, SEGMENT_EXTENTS } from "./garbage-ledger.ts";
+import type { ExtentRange, Numbering } from "./id-allocator.ts";
 import { extentKey } from "./meta-keys.ts";
-import type { ExtentRange, Numbering } from "./numbering.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 import { INLINE_VALUE_MAX } from "./row-values.ts";
 

@@ -13,12 +13,13 @@ import {
   openSealedStore,
   SealedStore,
   type SurveyedRow,
-} from "../../cluster/kv/sealed-store.ts";
+} from "../../cluster/kv/checksummed-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
-import { ExtentStore } from "./extent-store.ts";
+import { ExtentStore } from "../blob/extent-store.ts";
+import { decodeLeftover, type Leftover, leftoverOf } from "./deferred-deletes.ts";
 import { decodeHead, NO_OMAP, type StoredHead } from "./head-row.ts";
+import { markOf } from "./id-allocator.ts";
 import type { JournalFile } from "./journal-file.ts";
-import { decodeLeftover, type Leftover, leftoverOf } from "./leftovers.ts";
 import {
   extentKey,
   keyInOmap,
@@ -28,11 +29,10 @@ import {
   positionOfKey,
 } from "./meta-keys.ts";
 import { NumberRuns } from "./number-runs.ts";
-import { markOf } from "./numbering.ts";
 import { EXTENT_BYTES } from "./object-data.ts";
 import { objectAt } from "./position.ts";
 import { extentOf } from "./row-values.ts";
-import { recoverJournal } from "./write-ahead.ts";
+import { recoverJournal } from "./write-ahead-log.ts";
 
 /** Of one object, and of one key; who has more of them knows enough. */
 const FLAWS_MAX = 1000;

@@ -5,13 +5,14 @@
  * Entries are estimates: a deleted extent counts as a full-size one until the compactor measures
  * its range. They only steer compaction, so a wrong entry costs time or space but never data.
  */
+
+import type { SealedStore } from "../../cluster/kv/checksummed-store.ts";
 import { OrderedMap } from "../../cluster/kv/ordered-map.ts";
-import type { SealedStore } from "../../cluster/kv/sealed-store.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ExtentRange, Numbering } from "./id-allocator.ts";
 import { AUDIT_KEY, kindRange, numberedKey, numberOfKey } from "./meta-keys.ts";
-import type { ExtentRange, Numbering } from "./numbering.ts";
 import { EXTENT_BYTES } from "./object-data.ts";
 
 export const SEGMENT_EXTENTS = 128;

@@ -10,18 +10,18 @@ import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { poolId } from "../../cluster/base/ids.ts";
-import { openSealedStore, type SealedStore } from "../../cluster/kv/sealed-store.ts";
+import { openSealedStore, type SealedStore } from "../../cluster/kv/checksummed-store.ts";
 import type { KeyRange, KeyValue, KvStore } from "../../cluster/kv/store.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OmapRow } from "../../cluster/message/osd-op.ts";
+import { ExtentStore } from "../blob/extent-store.ts";
 import { type CompactionTarget, Compactor } from "./compactor.ts";
-import { ExtentStore } from "./extent-store.ts";
+import { Leftovers, leftoverOf } from "./deferred-deletes.ts";
 import { GarbageLedger } from "./garbage-ledger.ts";
 import { decodeHead, NO_OMAP } from "./head-row.ts";
+import { Numbering } from "./id-allocator.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalFile } from "./journal-file.ts";
-import { Lanes } from "./lanes.ts";
-import { Leftovers, leftoverOf } from "./leftovers.ts";
 import {
   callerRange,
   keyOfCaller,
@@ -30,7 +30,6 @@ import {
   objectKey,
   positionOfKey,
 } from "./meta-keys.ts";
-import { Numbering } from "./numbering.ts";
 import type { Extent } from "./object-data.ts";
 import type {
   ListedObject,
@@ -47,9 +46,10 @@ import { OpenObjects } from "./open-objects.ts";
 import { objectAt } from "./position.ts";
 import { ReadGate } from "./read-gate.ts";
 import { extentOf, RowValues } from "./row-values.ts";
+import { Lanes } from "./sequencer.ts";
 import { StoredObject } from "./stored-object.ts";
-import { Undertaking } from "./undertaking.ts";
-import { recoverJournal, WriteAhead } from "./write-ahead.ts";
+import { Undertaking } from "./transaction-context.ts";
+import { recoverJournal, WriteAhead } from "./write-ahead-log.ts";
 
 const NAME = "the object store";
 const CACHE_BYTES = 32 << 20;

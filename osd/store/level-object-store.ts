@@ -16,7 +16,7 @@ import {
   type LevelStoreOptions,
   openLevelStore,
 } from "../../cluster/kv/level-store.ts";
-import type { MemoryShares } from "../osd-memory.ts";
+import type { MemoryShares } from "../daemon/osd-memory.ts";
 import { tableBytes } from "./compactor.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";

@@ -3,7 +3,7 @@
  * Each read sees one moment, that of its call: both sides are asked for a view of that at once.
  */
 import { compareBytes } from "../../cluster/base/bytes.ts";
-import type { SealedStore } from "../../cluster/kv/sealed-store.ts";
+import type { SealedStore } from "../../cluster/kv/checksummed-store.ts";
 import type { KeyRange, KeyValue, Write } from "../../cluster/kv/store.ts";
 import type { OmapRow } from "../../cluster/message/osd-op.ts";
 import { keyInOmap, numberedKey, omapKey } from "./meta-keys.ts";

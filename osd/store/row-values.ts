@@ -9,7 +9,7 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import { xxh64 } from "../../cluster/wire/checksum.ts";
 import { decode, encode, record, u53, u64 } from "../../cluster/wire/codec.ts";
-import type { ExtentStore } from "./extent-store.ts";
+import type { ExtentStore } from "../blob/extent-store.ts";
 import { isOmapKey } from "./meta-keys.ts";
 import type { Extent } from "./object-data.ts";
 

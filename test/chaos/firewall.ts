@@ -2,7 +2,7 @@
 import { present } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { parseAddress } from "../../cluster/runtime/tcp.ts";
+import { parseAddress } from "../../cluster/net/tcp.ts";
 import type { FirewallFault } from "./fault.ts";
 
 const FIRST_GROUP_ID = 60_000;

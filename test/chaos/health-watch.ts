@@ -1,6 +1,6 @@
 /** Asks the controller over and over how the cluster is, and remembers it. */
 import { setTimeout as delay } from "node:timers/promises";
-import { SESSION_MS } from "../../cli/up/daemons.ts";
+import { SESSION_MS } from "../../cli/local-cluster/daemons.ts";
 import type { ChaosCluster } from "./chaos-cluster.ts";
 
 const LOOK_MS = 250;

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { present } from "../../cluster/base/assert.ts";
 import { createPrng, forkPrng } from "../../cluster/base/prng.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { ActLog } from "./act-log.ts";
 import type { ChaosCluster } from "./chaos-cluster.ts";

@@ -1,8 +1,8 @@
 /** The report as one HTML page that needs nothing else, in the style of `kelp bench placement`. */
-import { escapeHtml } from "../../bench/placement/chart.ts";
-import { count } from "../../bench/placement/figure.ts";
-import { section, table, tile } from "../../bench/placement/page.ts";
-import { STYLE } from "../../bench/placement/page-style.ts";
+import { escapeHtml } from "../../cli/placement-bench/chart.ts";
+import { count } from "../../cli/placement-bench/figure.ts";
+import { section, table, tile } from "../../cli/placement-bench/page.ts";
+import { STYLE } from "../../cli/placement-bench/page-style.ts";
 import { FINDING_KINDS } from "./judge.ts";
 import {
   type ChaosReport,

@@ -2,9 +2,9 @@
 import { Agent, request as httpRequest, type IncomingMessage } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { present } from "../../cluster/base/assert.ts";
-import type { HttpRequest } from "../../gateway/s3/http-request.ts";
-import { type Reply, type S3Answer, S3Caller } from "../gateway/api/s3-caller.ts";
-import type { Credentials } from "../gateway/auth/signer.ts";
+import type { HttpRequest } from "../../gateway/s3/protocol/http-request.ts";
+import type { Credentials } from "../gateway/s3/auth/signer.ts";
+import { type Reply, type S3Answer, S3Caller } from "../gateway/s3/handlers/s3-caller.ts";
 
 /** As clients have it that do not want to wait for a gateway that stands still. */
 const PATIENCE_MS = 5_000;

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { type Prng, randomChance, randomExponential, randomPick } from "../../cluster/base/prng.ts";
-import type { S3Answer } from "../gateway/api/s3-caller.ts";
+import type { S3Answer } from "../gateway/s3/handlers/s3-caller.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
 import type { ActLog, Attempt, Manner } from "./act-log.ts";
 import { type ChosenKey, chooseKey, keysUntil, prefixOf } from "./key-names.ts";

@@ -2,7 +2,7 @@
  * The time line of the HTML report, as SVG: faults as bars, below them how the cluster was, and what clients saw. A fault shades all that
  * stands below it, so that the eye finds what it did.
  */
-import { escapeHtml, fixed, label, svg } from "../../bench/placement/chart.ts";
+import { escapeHtml, fixed, label, svg } from "../../cli/placement-bench/chart.ts";
 import type { Moment } from "./availability.ts";
 import {
   type ChaosReport,

@@ -2,8 +2,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type Prng, randomChance, randomExponential } from "../../cluster/base/prng.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/zookeeper-error.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
 import type { ActLog, Attempt, Manner } from "./act-log.ts";
 import { type ChosenKey, chooseKey, keysUntil } from "./key-names.ts";

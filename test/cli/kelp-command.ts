@@ -1,10 +1,10 @@
 /** `kelp` as it is typed, beside a toy server on a real socket. */
 import { vi } from "vitest";
-import { failureOf } from "../../cli/failure.ts";
+import { failureOf } from "../../cli/args/failure.ts";
 import { createProgram } from "../../cli/program.ts";
-import type { Listener } from "../../cluster/runtime/stream.ts";
-import { tcpNetwork } from "../../cluster/runtime/tcp.ts";
-import { ToyServer } from "../cluster/zookeeper/toy-server.ts";
+import type { Listener } from "../../cluster/net/stream.ts";
+import { tcpNetwork } from "../../cluster/net/tcp.ts";
+import { ToyServer } from "../cluster/zookeeper/client/fake-server.ts";
 
 export interface Outcome {
   readonly out: string;

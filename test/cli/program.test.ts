@@ -1,7 +1,7 @@
 import { type Command, CommanderError } from "commander";
 import { describe, expect, test } from "vitest";
-import { EXIT_CODE } from "../../cli/exit-code.ts";
-import { failureOf } from "../../cli/failure.ts";
+import { EXIT_CODE } from "../../cli/args/exit-code.ts";
+import { failureOf } from "../../cli/args/failure.ts";
 import { createProgram } from "../../cli/program.ts";
 
 interface Outcome {

@@ -1,5 +1,5 @@
-import { OPTIMAL_TUNABLES } from "../../crush/tunables.ts";
-import { type CrushMap, OPCODE } from "../../crush/types.ts";
+import { OPTIMAL_TUNABLES } from "../../crush/map/tunables.ts";
+import { type CrushMap, OPCODE } from "../../crush/map/types.ts";
 
 /** One straw2 bucket of devices, and a rule that chooses some of them. */
 export function flatMap(weights: readonly number[]): CrushMap {

@@ -4,10 +4,10 @@
  */
 import { describe, expect, test } from "vitest";
 import { createPrng, randomBytes, randomInt } from "../../cluster/base/prng.ts";
-import { decodeBinary, encodeBinary } from "../../crush/binary.ts";
-import { CrushError } from "../../crush/error.ts";
-import { compileText } from "../../crush/text.ts";
-import { printText } from "../../crush/text-printer.ts";
+import { decodeBinary, encodeBinary } from "../../crush/format/binary.ts";
+import { compileText } from "../../crush/format/text.ts";
+import { printText } from "../../crush/format/text-printer.ts";
+import { CrushError } from "../../crush/map/error.ts";
 import { failureOf, SAMPLE } from "./map-texts.ts";
 import { compiledOrNot, randomMapText } from "./random-text.ts";
 

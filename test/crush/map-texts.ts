@@ -1,6 +1,6 @@
 /** Map texts for tests: a small one to read, and random ones of every form that is accepted. */
 import fc from "fast-check";
-import { CrushError, type CrushErrorCode, type CrushErrorPlace } from "../../crush/error.ts";
+import { CrushError, type CrushErrorCode, type CrushErrorPlace } from "../../crush/map/error.ts";
 
 /** Two hosts, four devices of two classes, one rule over all and one over a class. */
 export const SAMPLE = `tunable choose_total_tries 50

@@ -11,7 +11,7 @@ import {
   randomInt,
   randomPick,
 } from "../../cluster/base/prng.ts";
-import { OPTIMAL_TUNABLES, TUNABLES_PROFILES } from "../../crush/tunables.ts";
+import { OPTIMAL_TUNABLES, TUNABLES_PROFILES } from "../../crush/map/tunables.ts";
 import {
   type ChooseArgs,
   type CrushBucket,
@@ -19,7 +19,7 @@ import {
   OPCODE,
   type Rule,
   type RuleStep,
-} from "../../crush/types.ts";
+} from "../../crush/map/types.ts";
 import type { RandomWorld } from "./random-map.ts";
 
 const ONE = 0x10000;

@@ -11,8 +11,8 @@ import {
   randomInt,
   randomPick,
 } from "../../cluster/base/prng.ts";
-import { makeBucket } from "../../crush/make-bucket.ts";
-import { OPTIMAL_TUNABLES, TUNABLES_PROFILES } from "../../crush/tunables.ts";
+import { makeBucket } from "../../crush/map/make-bucket.ts";
+import { OPTIMAL_TUNABLES, TUNABLES_PROFILES } from "../../crush/map/tunables.ts";
 import {
   ALGORITHM,
   type Algorithm,
@@ -23,7 +23,7 @@ import {
   OPCODE,
   type Rule,
   type RuleStep,
-} from "../../crush/types.ts";
+} from "../../crush/map/types.ts";
 
 const ONE = 0x10000;
 const HEIGHT = 3;

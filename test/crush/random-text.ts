@@ -15,9 +15,9 @@ import {
   randomPick,
   randomShuffle,
 } from "../../cluster/base/prng.ts";
-import { CrushError } from "../../crush/error.ts";
-import { compileText } from "../../crush/text.ts";
-import { ALGORITHM, type Algorithm, type CrushMap } from "../../crush/types.ts";
+import { compileText } from "../../crush/format/text.ts";
+import { CrushError } from "../../crush/map/error.ts";
+import { ALGORITHM, type Algorithm, type CrushMap } from "../../crush/map/types.ts";
 
 interface Item {
   readonly name: string;

@@ -5,10 +5,10 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { compile } from "../../crush/compiled.ts";
-import { doRule } from "../../crush/rule.ts";
-import { compileText } from "../../crush/text.ts";
-import { type CrushMap, chooseArgsFor } from "../../crush/types.ts";
+import { compileText } from "../../crush/format/text.ts";
+import { type CrushMap, chooseArgsFor } from "../../crush/map/types.ts";
+import { compile } from "../../crush/mapper/compiled.ts";
+import { doRule } from "../../crush/mapper/rule.ts";
 
 interface Case {
   readonly rule: number;

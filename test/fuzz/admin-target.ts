@@ -1,6 +1,6 @@
 /** Fuzzes the admin API. Each session works on a user of its own. */
 import { forkPrng, randomChance, randomPick } from "../../cluster/base/prng.ts";
-import type { Credentials } from "../gateway/auth/signer.ts";
+import type { Credentials } from "../gateway/s3/auth/signer.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { type Draft, draftOf, frame, frameDamaged, mutateDraft, sign } from "./http-request.ts";
 import type { Target } from "./runner.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { LocalDaemons } from "../../cli/testing/local-daemons.ts";
 import { memoryPlace } from "../../cli/testing/place.ts";
 import { createKeyFile } from "../../cluster/coordination/key-file.ts";
-import { S3_ERRORS } from "../../gateway/s3/s3-error.ts";
+import { S3_ERRORS } from "../../gateway/s3/protocol/s3-error.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { adminTarget } from "./admin-target.ts";
 import { HOST } from "./http-request.ts";

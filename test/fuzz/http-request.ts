@@ -1,9 +1,9 @@
 /** Turns a valid request into bytes in three stages: mutate, sign, and frame. */
 import { wellFormed } from "../../cluster/base/bytes.ts";
 import { type Prng, randomChance, randomInt, randomPick } from "../../cluster/base/prng.ts";
-import { startHash } from "../../gateway/body/checksums.ts";
-import type { HttpRequest } from "../../gateway/s3/http-request.ts";
-import { encodeUri } from "../../gateway/s3/uri.ts";
+import { startHash } from "../../gateway/s3/body/checksums.ts";
+import type { HttpRequest } from "../../gateway/s3/protocol/http-request.ts";
+import { encodeUri } from "../../gateway/s3/protocol/uri.ts";
 import {
   chunkedBody,
   presignV2,
@@ -11,7 +11,7 @@ import {
   type Signing,
   signV2,
   signV4,
-} from "../gateway/auth/signer.ts";
+} from "../gateway/s3/auth/signer.ts";
 import type { WireRequest } from "./http-connection.ts";
 import {
   mutateBytes,

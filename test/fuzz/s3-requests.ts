@@ -2,8 +2,8 @@
 import { createHmac } from "node:crypto";
 import { type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
 import { STRIPE_BYTES } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { OPERATIONS, type Operation } from "../../gateway/s3/operation.ts";
-import { keyOf, type Signing, scopeOf, timestampOf } from "../gateway/auth/signer.ts";
+import { OPERATIONS, type Operation } from "../../gateway/s3/protocol/operation.ts";
+import { keyOf, type Signing, scopeOf, timestampOf } from "../gateway/s3/auth/signer.ts";
 import { type Dictionary, type Draft, draftOf, HOST } from "./http-request.ts";
 import { mutateJson, mutatePairs, type Pairs } from "./mutate.ts";
 

@@ -1,10 +1,10 @@
 /** Fuzzes the S3 API. Each session works on a bucket of its own that anonymous users may write. */
 import { forkPrng, type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
-import { HANDLERS } from "../../gateway/api/operations.ts";
-import type { HttpRequest } from "../../gateway/s3/http-request.ts";
-import type { Operation } from "../../gateway/s3/operation.ts";
-import { routeOf } from "../../gateway/s3/route.ts";
-import type { Credentials } from "../gateway/auth/signer.ts";
+import { HANDLERS } from "../../gateway/s3/handlers/operations.ts";
+import type { HttpRequest } from "../../gateway/s3/protocol/http-request.ts";
+import type { Operation } from "../../gateway/s3/protocol/operation.ts";
+import { routeOf } from "../../gateway/s3/protocol/route.ts";
+import type { Credentials } from "../gateway/s3/auth/signer.ts";
 import { HttpConnection } from "./http-connection.ts";
 import {
   draftOf,

@@ -1,12 +1,12 @@
 /** What S3 clients and operators see while the data pool is below min_size, with real processes. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { statusLines } from "../../cli/status/status-screen.ts";
+import { statusLines } from "../../cli/commands/status/status-screen.ts";
 import { assert, present } from "../../cluster/base/assert.ts";
 import { POOLS } from "../../gateway/store/pools.ts";
 import { Daemon } from "../monitor/cluster/daemon.ts";
 import { OsdCluster } from "../osd/process/osd-cluster.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
-import { httpRequest, signV4 } from "./auth/signer.ts";
+import { httpRequest, signV4 } from "./s3/auth/signer.ts";
 
 const KEYS = { accessKey: "alice", secretKey: "secret-key" };
 

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { addGateway } from "../../bench/load/s3-cluster.ts";
 import { expectStatus, S3Connection } from "../../bench/load/s3-connection.ts";
 import { osdId } from "../../cluster/base/ids.ts";
-import { VERSIONED } from "../gateway/api/gateway-world.ts";
+import { VERSIONED } from "../gateway/s3/handlers/gateway-fixture.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
 import { directoryBytes } from "../support/directory-bytes.ts";
 import { OsdCluster } from "./process/osd-cluster.ts";

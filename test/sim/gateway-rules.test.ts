@@ -9,7 +9,12 @@ import { indexClass } from "../../cluster/client/class/bucket-index/index-class.
 import { STRIPE_BYTES } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { BucketIndex, firstShard } from "../../gateway/store/bucket-index.ts";
 import { callIndex, type Operating } from "../../gateway/store/operation.ts";
-import { DAY_MS, type GatewayWorld, startWorld, VERSIONED } from "../gateway/api/gateway-world.ts";
+import {
+  DAY_MS,
+  type GatewayWorld,
+  startWorld,
+  VERSIONED,
+} from "../gateway/s3/handlers/gateway-fixture.ts";
 import { DATA_POOL } from "../gateway/store/toy-cluster.ts";
 import {
   AUTHORIZED,

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { OUTBOUND_BYTES_MAX } from "../../cluster/runtime/connection.ts";
-import type { RequestContext } from "../../cluster/runtime/transport.ts";
+import { OUTBOUND_BYTES_MAX } from "../../cluster/net/connection.ts";
+import type { RequestContext } from "../../cluster/net/transport.ts";
 import { A, B, note, Probe, SETTLED_MS, World, watch } from "./probe.ts";
 
 describe("requests", () => {

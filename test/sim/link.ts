@@ -13,16 +13,16 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, type ClusterErrorCode } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { Prng } from "../../cluster/base/prng.ts";
-import { OUTBOUND_BYTES_MAX, REQUEST_TIMEOUT_MS } from "../../cluster/runtime/connection.ts";
-import { SILENCE_MS } from "../../cluster/runtime/framed-stream.ts";
-import { RequestTable } from "../../cluster/runtime/request-table.ts";
-import { RunningRequest } from "../../cluster/runtime/running-request.ts";
+import { OUTBOUND_BYTES_MAX, REQUEST_TIMEOUT_MS } from "../../cluster/net/connection.ts";
+import { SILENCE_MS } from "../../cluster/net/framed-stream.ts";
+import { RequestTable } from "../../cluster/net/request-table.ts";
+import { RunningRequest } from "../../cluster/net/running-request.ts";
 import type {
   Outgoing,
   Received,
   RequestOptions,
   TransportHandler,
-} from "../../cluster/runtime/transport.ts";
+} from "../../cluster/net/transport.ts";
 import type { Registry } from "../../cluster/wire/registry.ts";
 import type { Writer } from "../../cluster/wire/writer.ts";
 import { Lane, type Path } from "./lane.ts";

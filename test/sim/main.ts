@@ -10,13 +10,13 @@ import { Command, CommanderError, InvalidArgumentError, Option } from "commander
 import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../support/run-options.ts";
 import { cluster } from "./cluster/cluster.ts";
 import { grayFailure } from "./cluster/gray-failure.ts";
-import { ensemble } from "./consensus/ensemble.ts";
 import { controllers } from "./controller/controllers.ts";
 import { PLANTS } from "./demo/plant.ts";
 import { replicatedCounter } from "./demo/replicated-counter.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
+import { ensemble } from "./paxos/ensemble.ts";
 import { type Outcome, runSimulation, type Scenario, type SimulationResult } from "./simulation.ts";
 import { talkingMembers } from "./transport/talking-members.ts";
 

@@ -5,13 +5,13 @@ import { peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import type { KeyValue, ScanOptions } from "../../cluster/kv/store.ts";
-import type { Transport } from "../../cluster/runtime/transport.ts";
-import { decodeRows } from "../../monitor/message/rows.ts";
+import type { Transport } from "../../cluster/net/transport.ts";
+import { decodeRows } from "../../monitor/message/snapshot.ts";
 import { rowsOf, rowWrite } from "../../monitor/replica/rows.ts";
 import { type RowsMessage, sendRows } from "../../monitor/replica/transfer.ts";
-import { Script } from "../monitor/consensus/script.ts";
-import { Ledger, type LedgerWatch } from "./consensus/ledger.ts";
-import type { Entry } from "./consensus/messages.ts";
+import { Script } from "../monitor/paxos/script.ts";
+import { Ledger, type LedgerWatch } from "./paxos/ledger.ts";
+import type { Entry } from "./paxos/messages.ts";
 
 const THREE = [1, 2, 3];
 const FIVE = [1, 2, 3, 4, 5];

@@ -4,7 +4,7 @@ import { utf8 } from "../../cluster/base/bytes.ts";
 import type { ClusterErrorCode } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import { createPrng, randomInt } from "../../cluster/base/prng.ts";
-import { SILENCE_MS } from "../../cluster/runtime/framed-stream.ts";
+import { SILENCE_MS } from "../../cluster/net/framed-stream.ts";
 import { NO_NETWORK_FAULTS } from "./lane.ts";
 import { A, B, C, note, Probe, SETTLED_MS, World, watch } from "./probe.ts";
 

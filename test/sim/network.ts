@@ -14,14 +14,14 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { Prng } from "../../cluster/base/prng.ts";
-import { SILENCE_MS } from "../../cluster/runtime/framed-stream.ts";
+import { SILENCE_MS } from "../../cluster/net/framed-stream.ts";
 import type {
   Outgoing,
   Received,
   RequestOptions,
   Transport,
   TransportHandler,
-} from "../../cluster/runtime/transport.ts";
+} from "../../cluster/net/transport.ts";
 import type { Registry } from "../../cluster/wire/registry.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
 import { drawDelayMs, type NetworkFaults, type Path } from "./lane.ts";

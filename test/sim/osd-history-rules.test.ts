@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 import { present } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../cluster/map/osd-info.ts";
-import { WEIGHT_ONE } from "../../crush/weight.ts";
+import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 import { PgWorld, READ, type Three, type Two } from "../osd/pg/pg-world.ts";
 import { afterLateRemoval } from "./osd-scenes.ts";
 

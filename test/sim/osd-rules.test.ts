@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { present } from "../../cluster/base/assert.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
-import { WEIGHT_ONE } from "../../crush/weight.ts";
+import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 import { type Asked, PgWorld, READ, type Three, type Two } from "../osd/pg/pg-world.ts";
 import { afterLateRemoval } from "./osd-scenes.ts";
 

@@ -3,7 +3,7 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import { createPrng } from "../../cluster/base/prng.ts";
-import type { TransportHandler } from "../../cluster/runtime/transport.ts";
+import type { TransportHandler } from "../../cluster/net/transport.ts";
 import { record, str } from "../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";

@@ -1,7 +1,7 @@
 /** One end of a simulated byte stream: what a socket is, over two pipes. */
 import { assert, present } from "../../cluster/base/assert.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
-import type { ByteStream, StreamHandler } from "../../cluster/runtime/stream.ts";
+import type { ByteStream, StreamHandler } from "../../cluster/net/stream.ts";
 import { type Piece, Pipe } from "./pipe.ts";
 import type { Scheduler } from "./scheduler.ts";
 

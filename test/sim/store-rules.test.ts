@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { textOf, utf8 } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { createPrng, type Prng, randomChance, randomInt } from "../../cluster/base/prng.ts";
-import { openSealedStore, type SealedStore } from "../../cluster/kv/sealed-store.ts";
+import { openSealedStore, type SealedStore } from "../../cluster/kv/checksummed-store.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { SimDisk } from "./disk.ts";
 import { type DiskFaults, NO_DISK_FAULTS } from "./disk-faults.ts";

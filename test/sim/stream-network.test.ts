@@ -5,7 +5,7 @@ import { concatBytes, equalBytes, textOf, utf8 } from "../../cluster/base/bytes.
 import { isClusterError } from "../../cluster/base/error.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
-import type { ByteStream, StreamNetwork } from "../../cluster/runtime/stream.ts";
+import type { ByteStream, StreamNetwork } from "../../cluster/net/stream.ts";
 import { WINDOW_BYTES } from "./pipe.ts";
 import { Scheduler } from "./scheduler.ts";
 import { NO_STREAM_FAULTS, SimStreamNetwork, type StreamFaults } from "./stream-network.ts";

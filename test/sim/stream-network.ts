@@ -16,8 +16,8 @@ import {
   type Listener,
   REFUSAL,
   type StreamNetwork,
-} from "../../cluster/runtime/stream.ts";
-import { formatAddress, parseAddress } from "../../cluster/runtime/tcp.ts";
+} from "../../cluster/net/stream.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import { Partition, type PartitionMode } from "./partition.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { SimStream, type StreamWorld } from "./sim-stream.ts";

@@ -1,4 +1,4 @@
-import { isPortFree } from "../../cli/up/free-ports.ts";
+import { isPortFree } from "../../cli/local-cluster/free-ports.ts";
 
 /**
  * Below those that systems give to outgoing connections: one of these could take the port of a server that is down for a moment, or that

@@ -1,6 +1,6 @@
 /** A network that a test can close: connections end, and no new ones are made until it is opened. */
 import { ClusterError } from "../../cluster/base/error.ts";
-import type { ByteStream, StreamNetwork } from "../../cluster/runtime/stream.ts";
+import type { ByteStream, StreamNetwork } from "../../cluster/net/stream.ts";
 
 export class GatedNetwork implements StreamNetwork {
   readonly #network: StreamNetwork;

@@ -1,5 +1,5 @@
 import { present } from "../../cluster/base/assert.ts";
-import type { Connectivity } from "../../cluster/runtime/transport.ts";
+import type { Connectivity } from "../../cluster/net/transport.ts";
 
 /** For OSD stubs with a single port, whose messenger does not exist until the member attaches. */
 export function lazyConnectivity(messenger: () => Connectivity | undefined): Connectivity {

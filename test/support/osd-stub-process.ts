@@ -13,13 +13,13 @@ import { openTree } from "../../cluster/coordination/identity.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
-import { Messenger } from "../../cluster/runtime/messenger.ts";
+import { Messenger } from "../../cluster/net/messenger.ts";
+import { tcpNetwork } from "../../cluster/net/tcp.ts";
+import type { TransportHandler } from "../../cluster/net/transport.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { tcpNetwork } from "../../cluster/runtime/tcp.ts";
-import type { TransportHandler } from "../../cluster/runtime/transport.ts";
 import { SPOKEN } from "../../cluster/wire/handshake.ts";
-import { randomNumber } from "../../monitor/monitor-process.ts";
-import { OsdMember } from "../../osd/member.ts";
+import { randomNumber } from "../../monitor/daemon/monitor-process.ts";
+import { OsdMember } from "../../osd/daemon/member.ts";
 
 const [coordinator = "", keyFile = "", uuid = "", host = ""] = process.argv.slice(2);
 const { STUB_SESSION_TIMEOUT_MS: timeoutText = "4000" } = process.env;

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { epoch, osdId } from "../../cluster/base/ids.ts";
-import { encodeCephOsdMap } from "../../cluster/map/ceph-osdmap.ts";
+import { encodeCephOsdMap } from "../../cluster/map/ceph/ceph-osdmap.ts";
 import { NEW_OSD } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { EMPTY_MAP } from "../../cluster/map/osd-map-delta.ts";

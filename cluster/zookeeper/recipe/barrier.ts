@@ -9,8 +9,8 @@
  */
 import { assert } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import type { ZooKeeperClient } from "../client.ts";
-import { childPath } from "../path.ts";
+import type { ZooKeeperClient } from "../client/client.ts";
+import { childPath } from "../protocol/path.ts";
 import { ensurePath } from "./ensure-path.ts";
 import { disown } from "./own-node.ts";
 import { persistently, unless } from "./retry.ts";

@@ -1,8 +1,9 @@
 /** Makes a path and all above it, as far as they are not there. */
-import type { Acl } from "../acl.ts";
-import type { ZooKeeperClient } from "../client.ts";
-import { parentOf, ROOT_PATH } from "../path.ts";
-import { isZooKeeperError } from "../zookeeper-error.ts";
+
+import type { ZooKeeperClient } from "../client/client.ts";
+import type { Acl } from "../protocol/acl.ts";
+import { parentOf, ROOT_PATH } from "../protocol/path.ts";
+import { isZooKeeperError } from "../protocol/zookeeper-error.ts";
 import { unless } from "./retry.ts";
 
 export async function ensurePath(

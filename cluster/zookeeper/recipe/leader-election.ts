@@ -7,11 +7,11 @@
  * cannot know. So a leader adds `check()` to each of its transactions: they are carried out as long
  * as its node exists, and the lowest stays the lowest for as long as that is.
  */
-import type { ZooKeeperClient } from "../client.ts";
-import type { MultiOp } from "../multi-records.ts";
-import { ANY_VERSION } from "../node-records.ts";
-import { childPath, nameOf } from "../path.ts";
-import type { ClientStatus } from "../status-feed.ts";
+import type { ZooKeeperClient } from "../client/client.ts";
+import type { ClientStatus } from "../client/status-feed.ts";
+import type { MultiOp } from "../protocol/multi-records.ts";
+import { ANY_VERSION } from "../protocol/node-records.ts";
+import { childPath, nameOf } from "../protocol/path.ts";
 import { ensurePath } from "./ensure-path.ts";
 import { abandon, inSequence, ownNode } from "./own-node.ts";
 import { persistently, unless } from "./retry.ts";

@@ -6,10 +6,10 @@
 
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { ClusterError } from "../../base/error.ts";
-import type { ZooKeeperClient } from "../client.ts";
-import type { MultiOp } from "../multi-records.ts";
-import { ANY_VERSION } from "../node-records.ts";
-import { childPath, nameOf } from "../path.ts";
+import type { ZooKeeperClient } from "../client/client.ts";
+import type { MultiOp } from "../protocol/multi-records.ts";
+import { ANY_VERSION } from "../protocol/node-records.ts";
+import { childPath, nameOf } from "../protocol/path.ts";
 import { ensurePath } from "./ensure-path.ts";
 import { abandon, disown, inSequence, ownNode } from "./own-node.ts";
 import { persistently } from "./retry.ts";

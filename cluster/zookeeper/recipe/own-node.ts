@@ -7,9 +7,9 @@
  */
 import { assert } from "../../base/assert.ts";
 import { isClusterError } from "../../base/error.ts";
-import type { ZooKeeperClient } from "../client.ts";
-import { childPath, sequenceOf } from "../path.ts";
-import { isZooKeeperError } from "../zookeeper-error.ts";
+import type { ZooKeeperClient } from "../client/client.ts";
+import { childPath, sequenceOf } from "../protocol/path.ts";
+import { isZooKeeperError } from "../protocol/zookeeper-error.ts";
 import { isPassing, pauseAfter, persistently, unless } from "./retry.ts";
 
 const NUMBER = /^(?:\d{10}|-\d{9,10})$/;

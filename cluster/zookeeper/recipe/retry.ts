@@ -3,9 +3,9 @@
  * were done. The client itself repeats nothing.
  */
 import { isClusterError } from "../../base/error.ts";
-import type { ZooKeeperClient } from "../client.ts";
-import type { ErrorName } from "../error-codes.ts";
-import { isZooKeeperError } from "../zookeeper-error.ts";
+import type { ZooKeeperClient } from "../client/client.ts";
+import type { ErrorName } from "../protocol/error-codes.ts";
+import { isZooKeeperError } from "../protocol/zookeeper-error.ts";
 
 /** Before asking again a server, or a queue, that has too much to do. */
 const PAUSE_MS = 200;

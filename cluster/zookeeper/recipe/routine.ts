@@ -4,9 +4,9 @@
  * connection or an expired session ends one look, not the routine.
  */
 import { isClusterError } from "../../base/error.ts";
-import type { ZooKeeperClient } from "../client.ts";
-import type { ClientStatus } from "../status-feed.ts";
-import { isZooKeeperError } from "../zookeeper-error.ts";
+import type { ZooKeeperClient } from "../client/client.ts";
+import type { ClientStatus } from "../client/status-feed.ts";
+import { isZooKeeperError } from "../protocol/zookeeper-error.ts";
 import { isPassing, pauseAfter } from "./retry.ts";
 import { Signal } from "./signal.ts";
 

@@ -4,9 +4,9 @@
  * what has changed is read again.
  */
 import { equalBytes } from "../../base/bytes.ts";
-import type { ZooKeeperClient } from "../client.ts";
-import { childPath } from "../path.ts";
-import { ZooKeeperError } from "../zookeeper-error.ts";
+import type { ZooKeeperClient } from "../client/client.ts";
+import { childPath } from "../protocol/path.ts";
+import { ZooKeeperError } from "../protocol/zookeeper-error.ts";
 import { ensurePath } from "./ensure-path.ts";
 import { disown } from "./own-node.ts";
 import { unless } from "./retry.ts";

@@ -2,7 +2,7 @@
  * A node's data, always the newest that this client may see. Changes that follow each other quickly
  * may be told as one; the last is never left out.
  */
-import type { ZooKeeperClient } from "../client.ts";
+import type { ZooKeeperClient } from "../client/client.ts";
 import { unless } from "./retry.ts";
 import { Routine } from "./routine.ts";
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { whyNotClean } from "../../../cli/testing/clean.ts";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
-import type { Pgs } from "../../../osd/pgs.ts";
-import { osdMap, withOsd } from "../../monitor/controller/board-world.ts";
+import type { Pgs } from "../../../osd/daemon/pgs.ts";
+import { osdMap, withOsd } from "../../monitor/controller/stats/stats-fixture.ts";
 
 /** Three OSDs, and three PGs. */
 const MAP = osdMap({ tree: { racks: 1, hosts: 3, osds: 1 }, pools: { 1: { pgNum: 3 } } });

@@ -11,14 +11,14 @@ import {
   S3Client,
 } from "@aws-sdk/client-s3";
 import { afterEach, expect, test } from "vitest";
+import { claim, isClaimed } from "../../../cli/local-cluster/claim.ts";
+import { readLayout } from "../../../cli/local-cluster/data-directory.ts";
+import { settle } from "../../../cli/local-cluster/settle.ts";
 import { type Cluster, type ClusterOptions, startCluster } from "../../../cli/testing/index.ts";
-import { claim, isClaimed } from "../../../cli/up/claim.ts";
-import { readLayout } from "../../../cli/up/data-directory.ts";
-import { settle } from "../../../cli/up/settle.ts";
-import { askWord } from "../../../cluster/coordination/ask-word.ts";
+import { askWord } from "../../../cluster/coordination/four-letter-word.ts";
+import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { tcpNetwork } from "../../../cluster/runtime/tcp.ts";
-import { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 
 /** Compiled, as a process of its own needs it. */
 const LIBRARY = new URL("../../../dist/cli/testing/index.js", import.meta.url).href;

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { LentMachine } from "../../../cli/testing/lent-machine.ts";
 import { textOf, utf8 } from "../../../cluster/base/bytes.ts";
+import { type ByteStream, isRefusal } from "../../../cluster/net/stream.ts";
 import { THIS_MACHINE } from "../../../cluster/runtime/machine.ts";
-import { type ByteStream, isRefusal } from "../../../cluster/runtime/stream.ts";
 
 const NEVER = new AbortController().signal;
 const ANY_PORT = "127.0.0.1:0";

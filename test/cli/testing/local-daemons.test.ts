@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { LocalDaemons } from "../../../cli/testing/local-daemons.ts";
 import { memoryPlace } from "../../../cli/testing/place.ts";
-import type { OsdDisk } from "../../../osd/osd-disk.ts";
+import type { OsdDisk } from "../../../osd/daemon/osd-disk.ts";
 
 const REGION = "us-east-1";
 

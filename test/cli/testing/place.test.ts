@@ -2,8 +2,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { localPlace } from "../../../cli/local-cluster/data-directory.ts";
 import { directoryPlace, memoryPlace } from "../../../cli/testing/place.ts";
-import { localPlace } from "../../../cli/up/data-directory.ts";
 
 test("clusters in memory have nothing in common", async () => {
   const [one, other] = [await memoryPlace({ osds: 2 }), await memoryPlace({ osds: 2 })];

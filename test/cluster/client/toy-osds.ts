@@ -17,7 +17,7 @@ import type {
   OperationFailure,
   StepResult,
 } from "../../../cluster/message/osd-op.ts";
-import type { TransportHandler } from "../../../cluster/runtime/transport.ts";
+import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import { published } from "../map/osd-map-world.ts";
 
 export interface ToyRequest {

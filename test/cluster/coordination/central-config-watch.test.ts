@@ -2,14 +2,14 @@ import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { type Config, defineConfig, loadConfig } from "../../../cluster/config/config.ts";
+import { duration, integer } from "../../../cluster/config/config-value.ts";
 import { setCentral } from "../../../cluster/coordination/central-config.ts";
 import {
   CentralConfigWatch,
   LevelMerge,
 } from "../../../cluster/coordination/central-config-watch.ts";
-import { type Config, defineConfig, loadConfig } from "../../../cluster/runtime/config.ts";
-import { duration, integer } from "../../../cluster/runtime/config-value.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { MapWorld } from "./map-world.ts";
 
 const TABLE = defineConfig({

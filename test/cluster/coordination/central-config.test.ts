@@ -1,5 +1,7 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { defineConfig } from "../../../cluster/config/config.ts";
+import { duration, integer, secret } from "../../../cluster/config/config-value.ts";
 import {
   type CentralEntry,
   checkEntry,
@@ -8,9 +10,7 @@ import {
   removeCentral,
   setCentral,
 } from "../../../cluster/coordination/central-config.ts";
-import { defineConfig } from "../../../cluster/runtime/config.ts";
-import { duration, integer, secret } from "../../../cluster/runtime/config-value.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { ACL, MapWorld } from "./map-world.ts";
 
 const TABLES = {

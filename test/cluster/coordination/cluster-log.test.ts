@@ -7,7 +7,7 @@ import {
   EVENTS_MAX,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { ACL, type Controller, MapWorld } from "./map-world.ts";
 
 let world: MapWorld;

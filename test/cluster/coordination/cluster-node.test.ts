@@ -9,8 +9,8 @@ import {
 import { readNewestMap } from "../../../cluster/coordination/map-reader.ts";
 import { DIRECTORIES, PATHS } from "../../../cluster/coordination/paths.ts";
 import { EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
-import { ADDRESSES } from "../zookeeper/client-world.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
 import { ACL, MapWorld } from "./map-world.ts";
 
 const FIRST = { id: "one", createdMs: 5, format: 1 };

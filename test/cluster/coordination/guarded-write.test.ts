@@ -5,7 +5,7 @@ import {
   guardedWrite,
   type Mandate,
 } from "../../../cluster/coordination/guarded-write.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { MapWorld } from "./map-world.ts";
 
 const OPS = [{ type: "setData", path: "/kelp/osd", data: utf8("x"), version: 0 }] as const;

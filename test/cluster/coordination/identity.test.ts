@@ -2,7 +2,7 @@ import { inspect } from "node:util";
 import { expect, test } from "vitest";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { treeIdentity } from "../../../cluster/coordination/identity.ts";
-import { digestId } from "../../../cluster/zookeeper/acl.ts";
+import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { KEY, MapWorld } from "./map-world.ts";
 
 const credentialsOf = (key: Uint8Array): string => treeIdentity(key).credentials.reveal();

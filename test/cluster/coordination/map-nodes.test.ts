@@ -20,8 +20,8 @@ import {
 import { EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import { multiRequest } from "../../../cluster/zookeeper/multi-records.ts";
-import { createOp } from "../../../cluster/zookeeper/transaction.ts";
+import { createOp } from "../../../cluster/zookeeper/client/transaction.ts";
+import { multiRequest } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import { ACL, changed } from "./map-world.ts";
 
 /** ZooKeeper's jute.maxbuffer. */

@@ -11,8 +11,8 @@ import {
 import { applyRecord } from "../../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
-import { ADDRESSES } from "../zookeeper/client-world.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
 import { type Controller, changed, MapWorld } from "./map-world.ts";
 
 let world: MapWorld;

@@ -8,7 +8,7 @@ import {
 } from "../../../cluster/coordination/map-subscription.ts";
 import { trimMap } from "../../../cluster/coordination/map-trimmer.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { type Controller, changed, MapWorld } from "./map-world.ts";
 
 let world: MapWorld;

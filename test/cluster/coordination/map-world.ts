@@ -12,10 +12,10 @@ import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { deltaOf, editOf } from "../../../cluster/map/osd-map-delta.ts";
 import { inverseOf } from "../../../cluster/map/undo.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { LeaderElection } from "../../../cluster/zookeeper/recipe/leader-election.ts";
 import { GatedNetwork } from "../../support/gated-network.ts";
-import { ADDRESSES, ClientWorld } from "../zookeeper/client-world.ts";
+import { ADDRESSES, ClientWorld } from "../zookeeper/client/client-fixture.ts";
 
 export const KEY = new Uint8Array(32).fill(7);
 export const { acl: ACL } = treeIdentity(KEY);

@@ -13,7 +13,7 @@ import {
   PATHS,
   undoPath,
 } from "../../../cluster/coordination/paths.ts";
-import { nameOf, parentOf, pathProblem } from "../../../cluster/zookeeper/path.ts";
+import { nameOf, parentOf, pathProblem } from "../../../cluster/zookeeper/protocol/path.ts";
 
 test("everything stands where others look for it", () => {
   expect([incPath(epoch(7)), undoPath(epoch(7))]).toEqual(["/kelp/map/inc/7", "/kelp/map/undo/7"]);

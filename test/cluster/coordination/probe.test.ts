@@ -2,8 +2,8 @@ import { beforeEach, expect, test } from "vitest";
 import { epoch, peerName } from "../../../cluster/base/ids.ts";
 import { PROBE_MS, type ProbeOutcome, probe } from "../../../cluster/coordination/probe.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import type { ByteStream } from "../../../cluster/runtime/stream.ts";
-import { addressOf, ControllerWorld } from "../../monitor/controller-world.ts";
+import type { ByteStream } from "../../../cluster/net/stream.ts";
+import { addressOf, ControllerWorld } from "../../monitor/controller/daemon/controller-fixture.ts";
 
 const PEER = peerName("osd.1");
 const SELF = peerName("osd.2");

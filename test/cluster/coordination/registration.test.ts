@@ -7,7 +7,7 @@ import {
   RegistrationWatch,
   registerDaemon,
 } from "../../../cluster/coordination/registration.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { Registration } from "../../../cluster/zookeeper/recipe/service-registry.ts";
 import { ACL, MapWorld } from "./map-world.ts";
 

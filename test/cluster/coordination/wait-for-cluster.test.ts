@@ -3,7 +3,7 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { waitForCluster } from "../../../cluster/coordination/wait-for-cluster.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
-import { ADDRESSES } from "../zookeeper/client-world.ts";
+import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
 import { ACL, MapWorld } from "./map-world.ts";
 
 async function waiting() {

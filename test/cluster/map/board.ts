@@ -1,9 +1,10 @@
 /** Boards of hand-written rows on the trees of world.ts. */
+
+import { UpmapBoard } from "../../../cluster/balancer/upmap-board.ts";
+import { UpmapRows } from "../../../cluster/balancer/upmap-rows.ts";
 import { present } from "../../../cluster/base/assert.ts";
 import { ruleShape } from "../../../cluster/map/rule-shape.ts";
-import { UpmapBoard } from "../../../cluster/map/upmap-board.ts";
-import { UpmapRows } from "../../../cluster/map/upmap-rows.ts";
-import { compileText } from "../../../crush/text.ts";
+import { compileText } from "../../../crush/format/text.ts";
 import { crushText, osdCountOf, RULES, type Tree } from "./world.ts";
 
 export interface BoardOptions {

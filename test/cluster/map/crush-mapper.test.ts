@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { CrushMapper } from "../../../cluster/map/crush-mapper.ts";
-import { compileText } from "../../../crush/text.ts";
+import { compileText } from "../../../crush/format/text.ts";
 import { crushText } from "./world.ts";
 
 const TREE = { racks: 1, hosts: 2, osds: 2 };

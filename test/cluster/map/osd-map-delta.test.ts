@@ -16,7 +16,7 @@ import {
 } from "../../../cluster/map/osd-map-delta.ts";
 import { changedPgTable } from "../../../cluster/map/pg-table.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
-import { moveItem, reweightItem } from "../../../crush/builder.ts";
+import { moveItem, reweightItem } from "../../../crush/map/builder.ts";
 import { osdMapWorld } from "./osd-map-world.ts";
 
 const TREE = { racks: 2, hosts: 2, osds: 2 };

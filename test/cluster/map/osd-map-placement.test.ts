@@ -7,7 +7,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { osdCount, placementMapOf, placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { pgTable } from "../../../cluster/map/pg-table.ts";
 import { isOsd, Placement } from "../../../cluster/map/placement.ts";
-import { reweightItem } from "../../../crush/builder.ts";
+import { reweightItem } from "../../../crush/map/builder.ts";
 import { osdMapWorld, published } from "./osd-map-world.ts";
 import { pool, world } from "./world.ts";
 

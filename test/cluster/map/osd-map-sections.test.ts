@@ -5,7 +5,7 @@ import { applyDelta, EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
 import { SECTIONS } from "../../../cluster/map/osd-map-sections.ts";
 import { pgTable } from "../../../cluster/map/pg-table.ts";
 import { encode, record, u32, u53 } from "../../../cluster/wire/codec.ts";
-import { NONE } from "../../../crush/types.ts";
+import { NONE } from "../../../crush/map/types.ts";
 import { startMap } from "./random-edits.ts";
 
 // Rows that were stored under these numbers must be found under them by every later release.

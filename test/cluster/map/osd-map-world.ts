@@ -4,8 +4,8 @@ import { FULL_SHARE, NEW_OSD, type OsdInfo, type OsdShare } from "../../../clust
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { EMPTY_MAP, editOf } from "../../../cluster/map/osd-map-delta.ts";
 import type { PoolFacts, PoolSettings } from "../../../cluster/map/pool-info.ts";
-import { STRING_HASH } from "../../../crush/hash.ts";
-import { compileText } from "../../../crush/text.ts";
+import { compileText } from "../../../crush/format/text.ts";
+import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { uuidOf } from "../../support/uuid-of.ts";
 import { crushText, hostOf, osdCountOf, type Tree } from "./world.ts";
 

@@ -13,7 +13,7 @@ import {
 } from "../../../cluster/map/pg-interval.ts";
 import { changedPgTable } from "../../../cluster/map/pg-table.ts";
 import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
-import { NONE } from "../../../crush/types.ts";
+import { NONE } from "../../../crush/map/types.ts";
 import { osdMapWorld } from "./osd-map-world.ts";
 import { EDIT_NAMES, edited, startMap } from "./random-edits.ts";
 import { osdIds } from "./world.ts";

@@ -4,9 +4,9 @@ import { type PgTable, pgTable } from "../../../cluster/map/pg-table.ts";
 import { type OsdSet, Placement } from "../../../cluster/map/placement.ts";
 import type { PlacementMap, PlacementOsd } from "../../../cluster/map/placement-map.ts";
 import { placementSeed } from "../../../cluster/map/pool.ts";
-import { hash2 } from "../../../crush/hash.ts";
-import { NONE } from "../../../crush/types.ts";
-import { WEIGHT_ONE } from "../../../crush/weight.ts";
+import { NONE } from "../../../crush/map/types.ts";
+import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
+import { hash2 } from "../../../crush/mapper/hash.ts";
 import { osdIds, pool, RULES, world } from "./world.ts";
 
 const TREE = { racks: 1, hosts: 6, osds: 2 };

@@ -1,7 +1,7 @@
 /** Recorded results of Ceph 16.2.15's osdmaptool: every PG and object of its maps. */
 import { readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { answerOsdmap, type OsdmapJson } from "../../../cli/crush/osdmap-vectors.ts";
+import { answerOsdmap, type OsdmapJson } from "../../../cli/commands/crush/osdmap-vectors.ts";
 
 interface Vectors {
   readonly mapText: string;

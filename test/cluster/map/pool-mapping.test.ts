@@ -3,9 +3,9 @@ import { poolId } from "../../../cluster/base/ids.ts";
 import { type PlacementPool, placementSeed } from "../../../cluster/map/pool.ts";
 import { mapPool, type PoolMappingTask, work } from "../../../cluster/map/pool-mapping.ts";
 import { WorkerPool } from "../../../cluster/runtime/worker-pool.ts";
-import { doRule } from "../../../crush/rule.ts";
-import { VACANT } from "../../../crush/simd.ts";
-import type { ChooseArgs, CrushMap } from "../../../crush/types.ts";
+import type { ChooseArgs, CrushMap } from "../../../crush/map/types.ts";
+import { doRule } from "../../../crush/mapper/rule.ts";
+import { VACANT } from "../../../crush/simd/simd.ts";
 import { flatMap } from "../../crush/flat-map.ts";
 
 const ONE = 0x10000;

@@ -3,8 +3,8 @@ import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { objectToPg, placementSeed, ruleIdOf, stableMod } from "../../../cluster/map/pool.ts";
-import { hash2, linuxString, rjenkinsString, STRING_HASH } from "../../../crush/hash.ts";
-import { compileText } from "../../../crush/text.ts";
+import { compileText } from "../../../crush/format/text.ts";
+import { hash2, linuxString, rjenkinsString, STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { pool } from "./world.ts";
 
 describe("the stable modulus", () => {

@@ -17,6 +17,7 @@ import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { changedPgTable } from "../../../cluster/map/pg-table.ts";
 import type { OsdOrNone } from "../../../cluster/map/placement-map.ts";
 import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
+import { compileText } from "../../../crush/format/text.ts";
 import {
   addBucket,
   addDevice,
@@ -26,11 +27,10 @@ import {
   reweightItem,
   setDeviceClass,
   swapBuckets,
-} from "../../../crush/builder.ts";
-import { CrushError } from "../../../crush/error.ts";
-import { addRule } from "../../../crush/rule-builder.ts";
-import { compileText } from "../../../crush/text.ts";
-import { bucketOf, type CrushMap, DEFAULT_CHOOSE_ARGS, NONE } from "../../../crush/types.ts";
+} from "../../../crush/map/builder.ts";
+import { CrushError } from "../../../crush/map/error.ts";
+import { addRule } from "../../../crush/map/rule-builder.ts";
+import { bucketOf, type CrushMap, DEFAULT_CHOOSE_ARGS, NONE } from "../../../crush/map/types.ts";
 import { randomWorld } from "../../crush/random-map.ts";
 import { osdMapWorld } from "./osd-map-world.ts";
 import { crushText } from "./world.ts";

@@ -4,9 +4,9 @@ import { present } from "../../../cluster/base/assert.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { Placement } from "../../../cluster/map/placement.ts";
 import { fitsRule, groupByItem, ruleShape } from "../../../cluster/map/rule-shape.ts";
-import { linkItem } from "../../../crush/builder.ts";
-import { compileText } from "../../../crush/text.ts";
-import { NONE } from "../../../crush/types.ts";
+import { compileText } from "../../../crush/format/text.ts";
+import { linkItem } from "../../../crush/map/builder.ts";
+import { NONE } from "../../../crush/map/types.ts";
 import { crushText, pool, RULES, type Tree, world } from "./world.ts";
 
 /** OSDs 0 1 | 2 3 are hosts of rack 0, 4 5 | 6 7 of rack 1, 8 9 | 10 11 of rack 2. */

@@ -5,7 +5,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { editOf } from "../../../cluster/map/osd-map-delta.ts";
 import { changedPgTable, pgTable } from "../../../cluster/map/pg-table.ts";
 import { type Inverse, inverseOf, undo } from "../../../cluster/map/undo.ts";
-import { addBucket, reweightItem } from "../../../crush/builder.ts";
+import { addBucket, reweightItem } from "../../../crush/map/builder.ts";
 import { osdMapWorld, published } from "./osd-map-world.ts";
 
 const TREE = { racks: 1, hosts: 4, osds: 2 };

@@ -5,10 +5,10 @@ import { pgTable } from "../../../cluster/map/pg-table.ts";
 import { Placement, type PlacementStage } from "../../../cluster/map/placement.ts";
 import type { PlacementMap, PlacementOsd } from "../../../cluster/map/placement-map.ts";
 import type { PlacementPool } from "../../../cluster/map/pool.ts";
-import { STRING_HASH } from "../../../crush/hash.ts";
-import { compileText } from "../../../crush/text.ts";
-import { NONE } from "../../../crush/types.ts";
-import { WEIGHT_ONE } from "../../../crush/weight.ts";
+import { compileText } from "../../../crush/format/text.ts";
+import { NONE } from "../../../crush/map/types.ts";
+import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
+import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 
 export interface Tree {
   readonly racks: number;

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ClusterError, combineErrors } from "../../../cluster/base/error.ts";
-import { Secret } from "../../../cluster/runtime/config-value.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
 import {
   BYTES_SHOWN_MAX,
   boundText,

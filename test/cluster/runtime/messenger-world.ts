@@ -3,13 +3,13 @@ import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
-import { Messenger } from "../../../cluster/runtime/messenger.ts";
+import { Messenger } from "../../../cluster/net/messenger.ts";
 import type {
   Outgoing,
   Received,
   RequestContext,
   TransportHandler,
-} from "../../../cluster/runtime/transport.ts";
+} from "../../../cluster/net/transport.ts";
 import { record, str } from "../../../cluster/wire/codec.ts";
 import type { HandshakeIdentity } from "../../../cluster/wire/handshake.ts";
 import { SPOKEN } from "../../../cluster/wire/handshake.ts";

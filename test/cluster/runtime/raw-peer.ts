@@ -1,6 +1,6 @@
 /** The far end of a connection, driven frame by frame: for peers that do not behave. */
 import { present } from "../../../cluster/base/assert.ts";
-import type { ByteStream } from "../../../cluster/runtime/stream.ts";
+import type { ByteStream } from "../../../cluster/net/stream.ts";
 import { type Frame, FrameDecoder } from "../../../cluster/wire/frame.ts";
 
 export class RawPeer {

@@ -5,17 +5,17 @@ import type { HealthReport } from "../../../cluster/message/query.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { AdminServer } from "../../../gateway/admin/server.ts";
-import type { Gateway } from "../../../gateway/api/gateway.ts";
-import { Authenticator } from "../../../gateway/auth/authenticator.ts";
-import { addGatewayMetrics } from "../../../gateway/gateway-metrics.ts";
+import { addGatewayMetrics } from "../../../gateway/daemon/gateway-metrics.ts";
+import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
+import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
 import { keyPair } from "../../../gateway/users/key-pair.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { UserDirectory } from "../../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
-import { GatewayWorld } from "../api/gateway-world.ts";
-import { type S3Answer, S3Caller } from "../api/s3-caller.ts";
+import { GatewayWorld } from "../s3/handlers/gateway-fixture.ts";
+import { type S3Answer, S3Caller } from "../s3/handlers/s3-caller.ts";
 import { INDEX_POOL } from "../store/toy-cluster.ts";
 
 const fail = (error: unknown): never => {

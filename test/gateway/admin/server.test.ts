@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { DOCUMENT_TIMEOUT_MS } from "../../../gateway/body/read-document.ts";
+import { DOCUMENT_TIMEOUT_MS } from "../../../gateway/s3/body/read-document.ts";
 import { AdminWorld, said } from "./admin-world.ts";
 
 let world: AdminWorld;

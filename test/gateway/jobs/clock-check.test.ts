@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import type { Stat } from "../../../cluster/zookeeper/node-records.ts";
+import type { Stat } from "../../../cluster/zookeeper/protocol/node-records.ts";
 import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { ToyClock } from "../store/toy-cluster.ts";

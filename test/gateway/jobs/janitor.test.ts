@@ -3,7 +3,7 @@ import { AssertionError } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { Janitor, type Job } from "../../../gateway/jobs/janitor.ts";
-import { ADDRESSES, ClientWorld } from "../../cluster/zookeeper/client-world.ts";
+import { ADDRESSES, ClientWorld } from "../../cluster/zookeeper/client/client-fixture.ts";
 
 async function start() {
   const world = new ClientWorld();

@@ -1,6 +1,12 @@
 import { describe, expect, test, vi } from "vitest";
-import { DAY_MS, divide, type GatewayWorld, startBucket, VERSIONED } from "../api/gateway-world.ts";
-import type { S3Caller } from "../api/s3-caller.ts";
+import {
+  DAY_MS,
+  divide,
+  type GatewayWorld,
+  startBucket,
+  VERSIONED,
+} from "../s3/handlers/gateway-fixture.ts";
+import type { S3Caller } from "../s3/handlers/s3-caller.ts";
 import { ToyClock } from "../store/toy-cluster.ts";
 
 const rules = (...some: readonly string[]) =>

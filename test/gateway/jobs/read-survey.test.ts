@@ -3,7 +3,7 @@ import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { SurveyResponder, surveyReads } from "../../../gateway/jobs/read-survey.ts";
 import { Readers, type ReadersPlace } from "../../../gateway/store/readers.ts";
-import { ADDRESSES, ClientWorld } from "../../cluster/zookeeper/client-world.ts";
+import { ADDRESSES, ClientWorld } from "../../cluster/zookeeper/client/client-fixture.ts";
 import { striped } from "../../osd/class/bucket-index/index-world.ts";
 import { INDEX_POOL, ToyCluster } from "../store/toy-cluster.ts";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { allBuckets, pageOfBuckets } from "../../../gateway/store/all-buckets.ts";
-import { startBucket } from "../api/gateway-world.ts";
+import { startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { INDEX_POOL } from "./toy-cluster.ts";
 
 test("buckets are found whoever has them, and nothing else is", async () => {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
-import { divide, during, startBucket } from "../api/gateway-world.ts";
+import { divide, during, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { INDEX_POOL } from "./toy-cluster.ts";
 
 const NAME = { tenant: "", name: "bucket" };

@@ -5,8 +5,8 @@ import {
   startBucket,
   startWorld,
   VERSIONED,
-} from "../api/gateway-world.ts";
-import type { S3Caller } from "../api/s3-caller.ts";
+} from "../s3/handlers/gateway-fixture.ts";
+import type { S3Caller } from "../s3/handlers/s3-caller.ts";
 import { INDEX_POOL } from "./toy-cluster.ts";
 
 /** Whoever was at it for longer is gone. */

@@ -3,7 +3,13 @@ import { indexClass } from "../../../cluster/client/class/bucket-index/index-cla
 import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { collect, collectUnpinned, measureUsage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
-import { DAY_MS, divide, startBucket, startWorld, VERSIONED } from "../api/gateway-world.ts";
+import {
+  DAY_MS,
+  divide,
+  startBucket,
+  startWorld,
+  VERSIONED,
+} from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, INDEX_POOL } from "./toy-cluster.ts";
 
 /** Too much for the index. */

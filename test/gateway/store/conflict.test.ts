@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { S3Error } from "../../../gateway/s3/s3-error.ts";
+import { S3Error } from "../../../gateway/s3/protocol/s3-error.ts";
 import {
   ConflictError,
   MAX_COMMIT_ATTEMPTS,

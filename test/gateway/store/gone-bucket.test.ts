@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { isGone, markGone } from "../../../gateway/store/gone-bucket.ts";
-import { startBucket } from "../api/gateway-world.ts";
+import { startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { INDEX_POOL } from "./toy-cluster.ts";
 
 test("a bucket is gone when its record is, and not when somebody was about to remove it", async () => {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { BucketRecord } from "../../../gateway/store/bucket-record.ts";
 import { OwnedBuckets } from "../../../gateway/store/owned-buckets.ts";
-import { startWorld } from "../api/gateway-world.ts";
+import { startWorld } from "../s3/handlers/gateway-fixture.ts";
 import { INDEX_POOL } from "./toy-cluster.ts";
 
 const OWNER = "alice";

@@ -2,9 +2,9 @@ import { expect, test } from "vitest";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { type OpenPoolsOptions, openPools, POOLS } from "../../../gateway/store/pools.ts";
-import { applyCommand } from "../../../monitor/controller/command/apply-command.ts";
+import { applyCommand } from "../../../monitor/controller/commands/apply-command.ts";
 import { MapWorld } from "../../cluster/coordination/map-world.ts";
-import { contextOf, MAP } from "../../monitor/controller/command/desk.ts";
+import { contextOf, MAP } from "../../monitor/controller/commands/fixture.ts";
 
 /** A cluster with pools 1 and 2. Each new map arrives before the controller's response. */
 async function startCluster() {

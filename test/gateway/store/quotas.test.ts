@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import type { User } from "../../../gateway/users/user.ts";
-import { startBucket } from "../api/gateway-world.ts";
+import { startBucket } from "../s3/handlers/gateway-fixture.ts";
 
 const REFUSED = { code: "QuotaExceeded" };
 

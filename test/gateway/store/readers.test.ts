@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
-import { type GatewayWorld, startBucket } from "../api/gateway-world.ts";
+import { type GatewayWorld, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL } from "./toy-cluster.ts";
 
 const LARGE = Buffer.alloc(100_000);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Operating } from "../../../gateway/store/operation.ts";
 import { splitShard } from "../../../gateway/store/splitter.ts";
-import { DAY_MS, during, type GatewayWorld, startBucket } from "../api/gateway-world.ts";
+import { DAY_MS, during, type GatewayWorld, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { INDEX_POOL, type ToyClient } from "./toy-cluster.ts";
 
 const KEYS = ["a", "b", "c", "d", "e", "f"];

@@ -8,7 +8,7 @@ import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import { applyChange, planToy, type ToyObject, VERSION } from "../../osd/operation/toy-object.ts";
+import { applyChange, planToy, type ToyObject, VERSION } from "../../osd/op/fake-object.ts";
 
 export const INDEX_POOL: PoolId = poolId(1);
 export const DATA_POOL: PoolId = poolId(2);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Secret } from "../../../cluster/runtime/config-value.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { claimsOf, claimsWithout, describeClaim } from "../../../gateway/users/user-claims.ts";
 

@@ -1,8 +1,8 @@
 import { randomBytes } from "node:crypto";
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { Secret } from "../../../cluster/runtime/config-value.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { newUser, type User } from "../../../gateway/users/user.ts";
 import { UserDirectory } from "../../../gateway/users/user-directory.ts";
 import { CHANGES_MAX } from "../../../gateway/users/user-journal.ts";

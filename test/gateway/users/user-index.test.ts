@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Secret } from "../../../cluster/runtime/config-value.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
 import { newUser, type User } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-index.ts";
 

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Secret } from "../../../cluster/runtime/config-value.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { NONCE_SIZE, UserSeal } from "../../../gateway/users/user-seal.ts";

@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
-import { Secret } from "../../../cluster/runtime/config-value.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
 import { newUser, type User } from "../../../gateway/users/user.ts";
 import {
   CHANGES_MAX,

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Secret } from "../../../cluster/runtime/config-value.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import {
   KEYS_MAX,

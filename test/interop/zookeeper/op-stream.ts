@@ -15,10 +15,10 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import { type Acl, digestId, OPEN_ACL, PERMS } from "../../../cluster/zookeeper/acl.ts";
-import type { MultiOp } from "../../../cluster/zookeeper/multi-records.ts";
-import { CREATE_FLAGS } from "../../../cluster/zookeeper/node-records.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
+import { type Acl, digestId, OPEN_ACL, PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
+import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
+import { CREATE_FLAGS } from "../../../cluster/zookeeper/protocol/node-records.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
 import { SUPER_CREDENTIALS } from "./reference-ensemble.ts";
 import { LAST_SEEN, ROOT_MARK, type Script, type ScriptRequest, type Step } from "./script.ts";
 

@@ -6,11 +6,18 @@
 import { connect, type Socket } from "node:net";
 import { present } from "../../../cluster/base/assert.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
-import { replyHeader, requestHeader, XIDS } from "../../../cluster/zookeeper/header-records.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
-import { JUTE_MAXBUFFER, PacketDecoder } from "../../../cluster/zookeeper/packet-decoder.ts";
-import { PacketEncoder } from "../../../cluster/zookeeper/packet-encoder.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import {
+  replyHeader,
+  requestHeader,
+  XIDS,
+} from "../../../cluster/zookeeper/protocol/header-records.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
+import {
+  JUTE_MAXBUFFER,
+  PacketDecoder,
+} from "../../../cluster/zookeeper/protocol/packet-decoder.ts";
+import { PacketEncoder } from "../../../cluster/zookeeper/protocol/packet-encoder.ts";
 import {
   type ConnectResponse,
   connectRequest,
@@ -18,8 +25,11 @@ import {
   NO_SESSION,
   PASSWORD_SIZE,
   PROTOCOL_VERSION,
-} from "../../../cluster/zookeeper/session-records.ts";
-import { type WatcherEvent, watcherEvent } from "../../../cluster/zookeeper/watch-records.ts";
+} from "../../../cluster/zookeeper/protocol/session-records.ts";
+import {
+  type WatcherEvent,
+  watcherEvent,
+} from "../../../cluster/zookeeper/protocol/watch-records.ts";
 
 export interface SessionTicket {
   readonly id: bigint;

@@ -8,15 +8,18 @@
 import { present } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
-import { OPEN_ACL } from "../../../cluster/zookeeper/acl.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import {
   createRequest,
   getChildrenResponse,
   getDataRequest,
-} from "../../../cluster/zookeeper/node-records.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
-import { childPath } from "../../../cluster/zookeeper/path.ts";
-import { authPacket, type ConnectResponse } from "../../../cluster/zookeeper/session-records.ts";
+} from "../../../cluster/zookeeper/protocol/node-records.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
+import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";
+import {
+  authPacket,
+  type ConnectResponse,
+} from "../../../cluster/zookeeper/protocol/session-records.ts";
 import {
   type Arrival,
   type ConnectOptions,

@@ -7,7 +7,7 @@ import {
   OPERATIONS,
   type OperationName,
   type RequestOf,
-} from "../../../cluster/zookeeper/operations.ts";
+} from "../../../cluster/zookeeper/client/operations.ts";
 import type { RawRequest } from "./raw-session.ts";
 
 /** In the place of a zxid: the last one that the session was told. */

@@ -9,10 +9,10 @@
  */
 import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import { errorName } from "../../../cluster/zookeeper/error-codes.ts";
-import { opName } from "../../../cluster/zookeeper/op-codes.ts";
-import { OPERATIONS } from "../../../cluster/zookeeper/operations.ts";
-import { eventTypeOf } from "../../../cluster/zookeeper/watch-records.ts";
+import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
+import { errorName } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import { opName } from "../../../cluster/zookeeper/protocol/op-codes.ts";
+import { eventTypeOf } from "../../../cluster/zookeeper/protocol/watch-records.ts";
 import type { Arrival, RawReply } from "./raw-session.ts";
 import { printValue, ROOT_MARK } from "./script.ts";
 

@@ -21,13 +21,13 @@ import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
-import { Messenger } from "../../../cluster/runtime/messenger.ts";
+import { Messenger } from "../../../cluster/net/messenger.ts";
+import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { tcpNetwork } from "../../../cluster/runtime/tcp.ts";
 import { SPOKEN } from "../../../cluster/wire/handshake.ts";
-import { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
-import { controllerConfig } from "../../../monitor/controller-config.ts";
-import { randomNumber } from "../../../monitor/monitor-process.ts";
+import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { randomNumber } from "../../../monitor/daemon/monitor-process.ts";
 import { Daemon } from "./daemon.ts";
 
 /** Compiled, as `npm test` and the benches have them: this file runs from its source or from there. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { MESSAGE_LIMITS } from "../../../cluster/runtime/outgoing.ts";
+import { MESSAGE_LIMITS } from "../../../cluster/net/outgoing.ts";
 import {
   ENTRY_BYTES_MAX,
   IDENTITY_BYTES_MAX,

@@ -1,6 +1,6 @@
 /** Three monitors as processes: what is acknowledged stays, and sessions live on, whoever is killed and restarted. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { Ensemble } from "./ensemble.ts";
 import { servingDeadlineMs } from "./member.ts";
 import { Writer } from "./writer.ts";

@@ -5,9 +5,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { present } from "../../../cluster/base/assert.ts";
+import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { tcpNetwork } from "../../../cluster/runtime/tcp.ts";
-import { ZooKeeperClient, type ZooKeeperClientOptions } from "../../../cluster/zookeeper/client.ts";
+import {
+  ZooKeeperClient,
+  type ZooKeeperClientOptions,
+} from "../../../cluster/zookeeper/client/client.ts";
 import { serverMode } from "../../interop/zookeeper/four-letter-word.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { DEADLINE_MS, Member, POLL_MS } from "./member.ts";

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 
 export class Writer {
   readonly #client: ZooKeeperClient;

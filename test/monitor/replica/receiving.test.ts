@@ -2,9 +2,9 @@ import { describe, expect, test } from "vitest";
 import { present } from "../../../cluster/base/assert.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import type { KeyValue } from "../../../cluster/kv/store.ts";
-import { encodeRows } from "../../../monitor/message/rows.ts";
+import { encodeRows } from "../../../monitor/message/snapshot.ts";
 import { GENERATION_KEY } from "../../../monitor/replica/rows.ts";
-import { Ledger } from "../../sim/consensus/ledger.ts";
+import { Ledger } from "../../sim/paxos/ledger.ts";
 import { Stage } from "./stage.ts";
 
 describe("rows of another member", () => {

@@ -2,10 +2,10 @@ import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
-import { entryWrite, identityWrite, promiseWrite } from "../../../monitor/consensus/keys.ts";
+import { entryWrite, identityWrite, promiseWrite } from "../../../monitor/paxos/keys.ts";
 import { recoverReplica } from "../../../monitor/replica/recover.ts";
 import { generationWrite, rowWrite } from "../../../monitor/replica/rows.ts";
-import { Ledger } from "../../sim/consensus/ledger.ts";
+import { Ledger } from "../../sim/paxos/ledger.ts";
 
 function newLedger(): Ledger {
   return new Ledger({ applied: () => {}, skipped: () => {} });

@@ -1,7 +1,7 @@
 /** One replica alone: what others say is made up, and what it persists is durable when a test says so. */
 import { concatBytes, toHex } from "../../../cluster/base/bytes.ts";
 import type { Persist } from "../../../cluster/runtime/core.ts";
-import { createConsensus, type Recovered } from "../../../monitor/consensus/state.ts";
+import { createConsensus, type Recovered } from "../../../monitor/paxos/state.ts";
 import type { BatchHeader, Unreadable } from "../../../monitor/replica/machine.ts";
 import {
   createReplica,
@@ -12,8 +12,8 @@ import {
   stepReplica,
   submitEntry,
 } from "../../../monitor/replica/replica.ts";
-import { Ledger } from "../../sim/consensus/ledger.ts";
-import type { Entry } from "../../sim/consensus/messages.ts";
+import { Ledger } from "../../sim/paxos/ledger.ts";
+import type { Entry } from "../../sim/paxos/messages.ts";
 
 export const ENTRY_BYTES = 12;
 const ACCEPTOR: Recovered = {

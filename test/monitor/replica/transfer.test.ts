@@ -5,10 +5,10 @@ import { peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KeyValue } from "../../../cluster/kv/store.ts";
-import { assertWithinLimits, payloadSize } from "../../../cluster/runtime/outgoing.ts";
-import type { Transport } from "../../../cluster/runtime/transport.ts";
+import { assertWithinLimits, payloadSize } from "../../../cluster/net/outgoing.ts";
+import type { Transport } from "../../../cluster/net/transport.ts";
 import { REQUEST_BYTES_MAX } from "../../../monitor/message/limits.ts";
-import { decodeRows } from "../../../monitor/message/rows.ts";
+import { decodeRows } from "../../../monitor/message/snapshot.ts";
 import { rowsOf, rowWrite } from "../../../monitor/replica/rows.ts";
 import { type RowsMessage, sendRows } from "../../../monitor/replica/transfer.ts";
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Log } from "../../../monitor/consensus/log.ts";
+import { Log } from "../../../monitor/paxos/log.ts";
 import {
   LOG_BYTES_KEPT,
   LOG_HELD,

@@ -1,6 +1,6 @@
 /** Each case is what Apache ZooKeeper 3.8.0 answers. */
 import { describe, expect, test } from "vitest";
-import { type Acl, digestId, OPEN_ACL } from "../../../cluster/zookeeper/acl.ts";
+import { type Acl, digestId, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import {
   ACL_COUNT_MAX,
   ACL_SIZE_MAX,

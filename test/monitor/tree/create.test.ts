@@ -1,8 +1,8 @@
 /** Each case is what Apache ZooKeeper 3.8.0 answers. */
 import { describe, expect, test } from "vitest";
-import { type Acl, OPEN_ACL } from "../../../cluster/zookeeper/acl.ts";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
-import { CREATE_FLAGS } from "../../../cluster/zookeeper/node-records.ts";
+import { type Acl, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import { CREATE_FLAGS } from "../../../cluster/zookeeper/protocol/node-records.ts";
 import { applyCreate, type CreateCommand, createMode } from "../../../monitor/tree/create.ts";
 import { CVERSION, ROOT } from "../../../monitor/tree/znode.ts";
 import { createFields, nameOf, World } from "./world.ts";

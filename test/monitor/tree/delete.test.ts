@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { OPEN_ACL } from "../../../cluster/zookeeper/acl.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { reapable } from "../../../monitor/tree/delete.ts";
 import { createFields, nameOf, World } from "./world.ts";
 

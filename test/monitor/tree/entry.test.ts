@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { present } from "../../../cluster/base/assert.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
 import type { Entry, EntryOf } from "../../../monitor/tree/batch.ts";
 import type { Place } from "../../../monitor/tree/session-table.ts";
 import { digestOf } from "../../../monitor/tree/tree.ts";

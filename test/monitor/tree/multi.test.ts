@@ -1,6 +1,6 @@
 /** Each case is what Apache ZooKeeper 3.8.0 answers. */
 import { describe, expect, test } from "vitest";
-import type { MultiOp } from "../../../cluster/zookeeper/multi-records.ts";
+import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import { digestOf } from "../../../monitor/tree/tree.ts";
 import { ACL } from "../../../monitor/tree/znode.ts";
 import { createFields, World } from "./world.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { OPEN_ACL, READ_ACL } from "../../../cluster/zookeeper/acl.ts";
+import { OPEN_ACL, READ_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import {
   changeAcl,
   changeData,

@@ -3,8 +3,8 @@
  * documentation and behaviour alone: one map, whole copies for a multi, everything looked for
  * instead of kept. No ACLs but that of /zookeeper/config.
  */
-import { ERRORS, type ErrorName } from "../../../cluster/zookeeper/error-codes.ts";
-import type { MultiOp } from "../../../cluster/zookeeper/multi-records.ts";
+import { ERRORS, type ErrorName } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import type { RandomWrite } from "./random-ops.ts";
 
 export interface NaiveNode {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { decode } from "../../../cluster/wire/codec.ts";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
 import { batch } from "../../../monitor/tree/batch.ts";
 import { usedBytes } from "../../../monitor/tree/quota.ts";
 import { metaRow, takeDirtyRows } from "../../../monitor/tree/rows.ts";

@@ -1,8 +1,8 @@
 /** Requests as fast-check draws them: few names and versions, so that they meet. */
 import fc from "fast-check";
-import { type Acl, OPEN_ACL, READ_ACL } from "../../../cluster/zookeeper/acl.ts";
-import type { MultiOp } from "../../../cluster/zookeeper/multi-records.ts";
-import type { RequestOf } from "../../../cluster/zookeeper/operations.ts";
+import type { RequestOf } from "../../../cluster/zookeeper/client/operations.ts";
+import { type Acl, OPEN_ACL, READ_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 
 const NAMES = ["a", "b", "Aa", "BB", "n-"];
 const name = fc.constantFrom(...NAMES);

@@ -1,7 +1,7 @@
 /** Each case is what Apache ZooKeeper 3.8.0 answers. */
 import { describe, expect, test } from "vitest";
-import { digestId, OPEN_ACL } from "../../../cluster/zookeeper/acl.ts";
-import type { MultiOp } from "../../../cluster/zookeeper/multi-records.ts";
+import { digestId, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import { MULTI_READ_BYTES_MAX, read } from "../../../monitor/tree/read.ts";
 import { digestOf } from "../../../monitor/tree/tree.ts";
 import { nameOf, World } from "./world.ts";

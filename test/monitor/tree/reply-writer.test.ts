@@ -6,7 +6,7 @@ import {
   create2Response,
   getDataResponse,
   setDataResponse,
-} from "../../../cluster/zookeeper/node-records.ts";
+} from "../../../cluster/zookeeper/protocol/node-records.ts";
 import { isValidPath } from "../../../monitor/tree/access.ts";
 import { unpackBytes } from "../../../monitor/tree/packed-bytes.ts";
 import { statOf } from "../../../monitor/tree/stat.ts";

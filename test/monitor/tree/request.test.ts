@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
-import { OPERATIONS } from "../../../cluster/zookeeper/operations.ts";
+import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
 import { contentOf } from "./content.ts";
 import { createFields, nameOf, World } from "./world.ts";
 

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { MultiOp } from "../../../cluster/zookeeper/multi-records.ts";
+import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import { takeDirtyRows } from "../../../monitor/tree/rows.ts";
 import { digestOf } from "../../../monitor/tree/tree.ts";
 import { contentOf } from "./content.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type Acl, OPEN_ACL } from "../../../cluster/zookeeper/acl.ts";
+import { type Acl, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { VERSION } from "../../../monitor/tree/znode.ts";
 import { World } from "./world.ts";
 

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { decode } from "../../../cluster/wire/codec.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
 import { batch } from "../../../monitor/tree/batch.ts";
 import { reapable } from "../../../monitor/tree/delete.ts";
 import { unpackBytes } from "../../../monitor/tree/packed-bytes.ts";

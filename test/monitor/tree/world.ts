@@ -1,15 +1,15 @@
 /** A tree with sessions that write to it one request per batch, as a test reads and writes it. */
 import { assert, present } from "../../../cluster/base/assert.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
-import { type Acl, OPEN_ACL } from "../../../cluster/zookeeper/acl.ts";
-import { type ErrorName, errorName } from "../../../cluster/zookeeper/error-codes.ts";
-import type { Stat } from "../../../cluster/zookeeper/node-records.ts";
 import {
   OPERATIONS,
   type OperationName,
   type RequestOf,
   type ResponseOf,
-} from "../../../cluster/zookeeper/operations.ts";
+} from "../../../cluster/zookeeper/client/operations.ts";
+import { type Acl, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { type ErrorName, errorName } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import type { Stat } from "../../../cluster/zookeeper/protocol/node-records.ts";
 import type { Entry, EntryOf, Identity } from "../../../monitor/tree/batch.ts";
 import { batch as batchCodec } from "../../../monitor/tree/batch.ts";
 import type { BatchOutcome, Outcome } from "../../../monitor/tree/outcome.ts";

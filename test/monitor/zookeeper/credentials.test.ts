@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
 import {
   addressIdentity,
   authenticate,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { present } from "../../../cluster/base/assert.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { connectRequest } from "../../../cluster/zookeeper/session-records.ts";
+import { connectRequest } from "../../../cluster/zookeeper/protocol/session-records.ts";
 import { placeOf, ServerWorld, type TestClient } from "./server-world.ts";
 
 const passwordOf = ({ id }: TestClient): Uint8Array => new Uint8Array(16).fill(id);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
 import { OPEN_ACL, ServerWorld, type TestClient } from "./server-world.ts";
 
 const EPHEMERAL = 1;

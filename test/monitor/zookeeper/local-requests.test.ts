@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { decode } from "../../../cluster/wire/codec.ts";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
-import { errorResponse } from "../../../cluster/zookeeper/header-records.ts";
-import { syncResponse } from "../../../cluster/zookeeper/node-records.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
-import { whoAmIResponse } from "../../../cluster/zookeeper/session-records.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import { errorResponse } from "../../../cluster/zookeeper/protocol/header-records.ts";
+import { syncResponse } from "../../../cluster/zookeeper/protocol/node-records.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
+import { whoAmIResponse } from "../../../cluster/zookeeper/protocol/session-records.ts";
 import { rawPacket, ServerWorld } from "./server-world.ts";
 
 const { MARSHALLINGERROR, NOWATCHER, OK } = ERRORS;

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
 import {
   type PendingRequest,
   REQUEST_OVERHEAD,

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
-import { createRequest } from "../../../cluster/zookeeper/node-records.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import { createRequest } from "../../../cluster/zookeeper/protocol/node-records.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
 import { OPEN_ACL, rawPacket, SERVER, ServerWorld } from "./server-world.ts";
 
 const body = encode(createRequest, {

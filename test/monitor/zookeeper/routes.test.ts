@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
-import { OPERATIONS } from "../../../cluster/zookeeper/operations.ts";
+import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
 import { isWrite, routeOf } from "../../../monitor/zookeeper/routes.ts";
 
 test("every operation that Kelp's own client knows goes some way", () => {

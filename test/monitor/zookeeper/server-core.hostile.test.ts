@@ -5,8 +5,8 @@
 import { expect, test } from "vitest";
 import { createPrng, type Prng, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { OPERATIONS, type OperationName } from "../../../cluster/zookeeper/operations.ts";
-import { connectRequest } from "../../../cluster/zookeeper/session-records.ts";
+import { OPERATIONS, type OperationName } from "../../../cluster/zookeeper/client/operations.ts";
+import { connectRequest } from "../../../cluster/zookeeper/protocol/session-records.ts";
 import { OPEN_ACL, rawPacket, ServerWorld, type TestClient } from "./server-world.ts";
 
 const { KELP_LONG } = process.env;

@@ -7,7 +7,10 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createPrng, type Prng, randomInt } from "../../../cluster/base/prng.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
-import { getDataResponse, setDataResponse } from "../../../cluster/zookeeper/node-records.ts";
+import {
+  getDataResponse,
+  setDataResponse,
+} from "../../../cluster/zookeeper/protocol/node-records.ts";
 import type { Entry } from "../../../monitor/tree/batch.ts";
 import { OPEN_ACL, type Received, ServerWorld, type TestClient } from "./server-world.ts";
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
 import { ENDING_MS, SESSIONLESS_MS, takeTouched } from "../../../monitor/zookeeper/server-core.ts";
 import { OPEN_ACL, placeOf, rawPacket, ServerWorld, type TestClient } from "./server-world.ts";
 

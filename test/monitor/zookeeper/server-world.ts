@@ -7,19 +7,23 @@ import { present } from "../../../cluster/base/assert.ts";
 import { type Codec, encode, type TypeOf } from "../../../cluster/wire/codec.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
-import { replyHeader, requestHeader, XIDS } from "../../../cluster/zookeeper/header-records.ts";
-import { OPERATIONS, type OperationName } from "../../../cluster/zookeeper/operations.ts";
-import { PacketDecoder } from "../../../cluster/zookeeper/packet-decoder.ts";
+import { OPERATIONS, type OperationName } from "../../../cluster/zookeeper/client/operations.ts";
+import {
+  replyHeader,
+  requestHeader,
+  XIDS,
+} from "../../../cluster/zookeeper/protocol/header-records.ts";
+import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packet-decoder.ts";
 import {
   type ConnectResponse,
   connectRequest,
   connectResponse,
-} from "../../../cluster/zookeeper/session-records.ts";
+} from "../../../cluster/zookeeper/protocol/session-records.ts";
 import {
   eventTypeOf,
   type WatcherEvent,
   watcherEvent,
-} from "../../../cluster/zookeeper/watch-records.ts";
+} from "../../../cluster/zookeeper/protocol/watch-records.ts";
 import type { Entry } from "../../../monitor/tree/batch.ts";
 import { applyEntry } from "../../../monitor/tree/entry.ts";
 import type { Place } from "../../../monitor/tree/session-table.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { WATCHER_TYPES } from "../../../cluster/zookeeper/watch-records.ts";
+import { WATCHER_TYPES } from "../../../cluster/zookeeper/protocol/watch-records.ts";
 import {
   type TriggerType,
   WATCH_OVERHEAD,

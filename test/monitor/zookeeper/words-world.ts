@@ -1,6 +1,7 @@
 /** Asks four-letter words of a server world, as an operator does. */
+
+import { parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import type { WordFacts } from "../../../monitor/zookeeper/word-facts.ts";
-import { parseZooCfg } from "../../../monitor/zookeeper/zoo-cfg.ts";
 import type { ServerWorld } from "./server-world.ts";
 
 const CFG = ["dataDir=/data", "tickTime=2000", "clientPort=2181", "maxClientCnxns=0"];

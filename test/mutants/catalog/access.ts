@@ -10,7 +10,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     find: "Object.assign(rows.shard.header, { generation, versioning });",
     replace: "Object.assign(rows.shard.header, { generation });",
     killedBy: {
-      test: "test/gateway/api/reauthorization.test.ts",
+      test: "test/gateway/s3/handlers/reauthorization.test.ts",
       title: "even if enabling it timed out",
     },
   },
@@ -26,7 +26,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
   {
     name: "access/no-reauthorization",
     invariant: "A write is authorized against the bucket settings in effect when it commits.",
-    file: "gateway/api/call.ts",
+    file: "gateway/s3/handlers/call.ts",
     find: "this.authorize(bucket, this.action, allowed.asked);",
     replace: "this.authorize(allowed.bucket, this.action, allowed.asked);",
     killedBy: { scenario, seed: 1 },
@@ -34,7 +34,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
   {
     name: "access/suspended-user-commits",
     invariant: "A request that is held open does not outlive its access key.",
-    file: "gateway/api/call.ts",
+    file: "gateway/s3/handlers/call.ts",
     find: "this.checkAccessKey();",
     replace: "",
     killedBy: { scenario, seed: 3 },
@@ -77,6 +77,9 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/listings.ts",
     find: "return key.startsWith(prefix) && ",
     replace: "return ",
-    killedBy: { test: "test/gateway/api/list-objects.test.ts", title: "does not reveal a key" },
+    killedBy: {
+      test: "test/gateway/s3/handlers/list-objects.test.ts",
+      title: "does not reveal a key",
+    },
   },
 ];

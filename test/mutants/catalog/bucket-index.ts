@@ -105,6 +105,6 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/objects.ts",
     find: "checkRemoval(context, condition, target);",
     replace: "",
-    killedBy: { test: "test/gateway/api/delete-object.test.ts", title: "conditions" },
+    killedBy: { test: "test/gateway/s3/handlers/delete-object.test.ts", title: "conditions" },
   },
 ];

@@ -4,31 +4,34 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
   {
     name: "controller/down-on-session-loss",
     invariant: "Marking an OSD down takes two independent observations (C4).",
-    file: "monitor/controller/down-verdict.ts",
+    file: "monitor/controller/membership/down-verdict.ts",
     find: "(words.length > 0 || probe",
     replace: "(words.length >= 0 || probe",
-    killedBy: { test: "test/monitor/controller/membership.test.ts", title: "healthy OSDs stay up" },
+    killedBy: {
+      test: "test/monitor/controller/membership/membership.test.ts",
+      title: "healthy OSDs stay up",
+    },
   },
   {
     name: "controller/responds-before-publish",
     invariant: "A command is acknowledged only after its epoch is published.",
-    file: "monitor/controller/edits.ts",
+    file: "monitor/controller/core/edits.ts",
     find: "call !== undefined && { waiter: { call, answer: answerAt } }",
     replace:
       'call !== undefined && { sent: state.out.push({ type: "answer", call, message: answerAt(baseOf(drafting).epoch) }) }',
     killedBy: {
-      test: "test/monitor/controller/controller-core.test.ts",
+      test: "test/monitor/controller/core/controller-core.test.ts",
       title: "is answered when the epoch with it is published",
     },
   },
   {
     name: "controller/retry-runs-again",
     invariant: "A retried command takes effect once (C2).",
-    file: "monitor/controller/operator-messages.ts",
+    file: "monitor/controller/core/operator-messages.ts",
     find: "requests.epochOf(requestId)",
     replace: "requests.epochOf(author)",
     killedBy: {
-      test: "test/monitor/controller/controller-core.test.ts",
+      test: "test/monitor/controller/core/controller-core.test.ts",
       title: "is answered with its epoch",
     },
   },

@@ -4,7 +4,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/commits-before-large-extents",
     invariant: "R3: large extents are durable before the journal refers to them.",
-    file: "osd/store/lanes.ts",
+    file: "osd/store/sequencer.ts",
     find: "await Promise.all([written, found]);",
     replace: "void Promise.all([written, found]);",
     killedBy: { test: "test/sim/osd-store-rules.test.ts", title: "R3:" },
@@ -12,7 +12,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/applies-metadata-before-extents",
     invariant: "R3: journaled extents reach their database before the metadata does.",
-    file: "osd/store/write-ahead.ts",
+    file: "osd/store/write-ahead-log.ts",
     find: "await extents.write(",
     replace: "void extents.write(",
     killedBy: { test: "test/osd/store/kv-object-store.crash.test.ts", title: "whole prefixes" },
@@ -20,7 +20,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/skips-replay",
     invariant: "R3: startup replays the journal records that the databases lack.",
-    file: "osd/store/write-ahead.ts",
+    file: "osd/store/write-ahead-log.ts",
     find: "if (found.length > 0) {",
     replace: "if (found.length < 0) {",
     killedBy: { test: "test/sim/osd-rules.test.ts", title: "after a power failure that one disk" },
@@ -36,7 +36,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/ignores-lost-record",
     invariant: "R4: a journal that lost a synced record is rejected.",
-    file: "osd/store/write-ahead.ts",
+    file: "osd/store/write-ahead-log.ts",
     find: "if (flaw !== undefined) throw meta.corrupt(flaw);",
     replace: "",
     killedBy: { test: "test/sim/osd-store-rules.test.ts", title: "lost a batch from the middle" },
@@ -44,26 +44,26 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/accepts-foreign-journal",
     invariant: "R4: a store is opened only with its own journal.",
-    file: "osd/store/write-ahead.ts",
+    file: "osd/store/write-ahead-log.ts",
     find: "numbering.journal !== file.id;",
     replace: "false;",
-    killedBy: { test: "test/osd/store/write-ahead.test.ts", title: "journal of another store" },
+    killedBy: { test: "test/osd/store/write-ahead-log.test.ts", title: "journal of another store" },
   },
   {
     name: "journal/ignores-lost-bypass",
     invariant: "R4: replay fails if a transaction that bypassed the journal is lost.",
-    file: "osd/store/write-ahead.ts",
+    file: "osd/store/write-ahead-log.ts",
     find: "bypassed !== numbering.bypassed",
     replace: "bypassed < 0",
     killedBy: {
-      test: "test/osd/store/write-ahead.test.ts",
+      test: "test/osd/store/write-ahead-log.test.ts",
       title: "lack what went past the journal",
     },
   },
   {
     name: "journal/skips-extent-checksum",
     invariant: "R4: extents are verified against their checksum when read.",
-    file: "osd/store/extent-store.ts",
+    file: "osd/blob/extent-store.ts",
     find: "=== checksum ? bytes : undefined",
     replace: "=== checksum ? bytes : bytes",
     killedBy: { test: "test/sim/osd-store-rules.test.ts", title: "an extent of a large one" },
@@ -106,18 +106,18 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/unapplied-records-released",
     invariant: "Journal space is reused only after LevelDB has its records.",
-    file: "osd/store/write-ahead.ts",
+    file: "osd/store/write-ahead-log.ts",
     find: "journal.release(until);",
     replace: "journal.release(this.#durable);",
     killedBy: {
-      test: "test/osd/store/write-ahead.test.ts",
+      test: "test/osd/store/write-ahead-log.test.ts",
       title: "records appended during a flush",
     },
   },
   {
     name: "journal/metadata-applied-without-sync",
     invariant: "LevelDB is synced before the journal records are released.",
-    file: "osd/store/write-ahead.ts",
+    file: "osd/store/write-ahead-log.ts",
     find: "await meta.batch(writes, DURABLE);\n    this.#applied",
     replace: "await meta.batch(writes, { durable: false });\n    this.#applied",
     killedBy: {
@@ -128,7 +128,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/large-transaction-overtakes",
     invariant: "A transaction that bypasses the journal commits after all earlier ones.",
-    file: "osd/store/write-ahead.ts",
+    file: "osd/store/write-ahead-log.ts",
     find: "await this.applied();\n      numbering.bypassJournal();",
     replace: "numbering.bypassJournal();",
     killedBy: {
@@ -139,7 +139,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/replayed-extents-not-synced",
     invariant: "Replay syncs extents before it marks their records as applied.",
-    file: "osd/store/write-ahead.ts",
+    file: "osd/store/write-ahead-log.ts",
     find: "extents.batch(extentRows, DURABLE)",
     replace: "extents.batch(extentRows, { durable: false })",
     killedBy: {

@@ -5,21 +5,21 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
   {
     name: "operator/changed-members",
     invariant: "A monitor does not start with other members than its store records.",
-    file: "monitor/consensus/formation.ts",
+    file: "monitor/paxos/formation.ts",
     find: "standing, members: state.members }",
     replace: "standing }",
     killedBy: {
-      test: "test/monitor/monitor.test.ts",
+      test: "test/monitor/daemon/monitor.test.ts",
       title: "refuses to restart with other members",
     },
   },
   {
     name: "operator/foreign-member-set",
     invariant: "A peer with another member set is never counted.",
-    file: "monitor/consensus/formation.ts",
+    file: "monitor/paxos/formation.ts",
     find: 'return { ...hello, standing: "empty", ensemble: undefined, knows: 0 };',
     replace: "return { ...hello, knows: 0 };",
-    killedBy: { test: "test/monitor/consensus/formation.test.ts", title: "stops being a peer" },
+    killedBy: { test: "test/monitor/paxos/formation.test.ts", title: "stops being a peer" },
   },
   {
     name: "operator/stranger-uses-reserve",
@@ -40,11 +40,11 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
   {
     name: "operator/unchecked-rule-change",
     invariant: "No unforced edit leaves a pool without OSDs.",
-    file: "monitor/controller/command/pool-hazards.ts",
+    file: "monitor/controller/commands/pool-hazards.ts",
     find: " && settings === before.poolSettings.get(pool)",
     replace: "",
     killedBy: {
-      test: "test/monitor/controller/command/pool-hazards.test.ts",
+      test: "test/monitor/controller/commands/pool-hazards.test.ts",
       title: "refuses a rule change",
     },
   },

@@ -4,7 +4,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/first-reported-value",
     invariant: "A new leader proposes the value of the highest round among its promises.",
-    file: "monitor/consensus/election.ts",
+    file: "monitor/paxos/election.ts",
     find: " || entry.round > known.round",
     replace: "",
     killedBy: { scenario: "monitors", seed: 7700000 },
@@ -12,7 +12,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/ignores-promised-values",
     invariant: "A new leader proposes again the values that its promises report.",
-    file: "monitor/consensus/election.ts",
+    file: "monitor/paxos/election.ts",
     find: "[own, ...role.promises.values()]",
     replace: "[own]",
     killedBy: { test: "test/sim/monitor-rules.test.ts", title: "a new leader proposes again" },
@@ -20,7 +20,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/accept-ack-before-sync",
     invariant: "An acceptor acknowledges only durable entries.",
-    file: "monitor/consensus/acceptor.ts",
+    file: "monitor/paxos/acceptor.ts",
     find: 'out.push({ type: "persist", writes, then: [answer] });',
     replace: 'out.push(answer, { type: "persist", writes, then: [] });',
     killedBy: { test: "test/sim/monitor-rules.test.ts", title: "an acceptor that has not synced" },
@@ -28,7 +28,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/round-promised-twice",
     invariant: "An acceptor promises a round to one candidate only (M2).",
-    file: "monitor/consensus/acceptor.ts",
+    file: "monitor/paxos/acceptor.ts",
     find: "return promise.node === from;",
     replace: "return from > 0;",
     killedBy: {
@@ -39,7 +39,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/forms-without-all-members",
     invariant: "An ensemble forms only if every member reports an empty disk (M1).",
-    file: "monitor/consensus/formation.ts",
+    file: "monitor/paxos/formation.ts",
     find: "return heard.every(",
     replace: "return heard.some(",
     killedBy: { test: "test/sim/monitor-rules.test.ts", title: "no fresh ensemble" },
@@ -47,7 +47,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/empty-disk-votes",
     invariant: "A member that lost its disk does not vote until it has caught up (M1).",
-    file: "monitor/consensus/formation.ts",
+    file: "monitor/paxos/formation.ts",
     find: '{ standing: "rejoining", ensemble }',
     replace: '{ standing: "acceptor", ensemble }',
     killedBy: { test: "test/sim/monitor-rules.test.ts", title: "cannot elect without 1" },
@@ -55,7 +55,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/rejoin-asks-majority",
     invariant: "A member that lost its disk hears from all other members before it votes (M1).",
-    file: "monitor/consensus/formation.ts",
+    file: "monitor/paxos/formation.ts",
     find: "const haveAll = heard.every(",
     replace: "const haveAll = heard.some(",
     killedBy: { test: "test/sim/monitor-rules.test.ts", title: "of five, one that lost its disk" },
@@ -63,18 +63,18 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/leader-adopts-later-commit",
     invariant: "A leader's commit index advances only over its own proposals.",
-    file: "monitor/consensus/learner.ts",
+    file: "monitor/paxos/learner.ts",
     find: "  if (!canLearn(state)) return;\n",
     replace: "",
-    killedBy: { test: "test/monitor/consensus/learner.test.ts", title: "returns log entries" },
+    killedBy: { test: "test/monitor/paxos/learner.test.ts", title: "returns log entries" },
   },
   {
     name: "paxos/leader-installs-snapshot",
     invariant: "A leader's commit index advances only over its own proposals.",
-    file: "monitor/consensus/learner.ts",
+    file: "monitor/paxos/learner.ts",
     find: "canLearn(state) && ",
     replace: "",
-    killedBy: { test: "test/monitor/consensus/learner.test.ts", title: "returns a snapshot" },
+    killedBy: { test: "test/monitor/paxos/learner.test.ts", title: "returns a snapshot" },
   },
   {
     name: "paxos/ignores-digest-mismatch",
@@ -87,7 +87,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/promise-sent-unsynced",
     invariant: "A promise is durable before it is sent.",
-    file: "monitor/consensus/acceptor.ts",
+    file: "monitor/paxos/acceptor.ts",
     find: "writes, then: [promised] }",
     replace: "writes, then: [] }, promised",
     killedBy: { scenario: "ensemble", seed: 1 },
@@ -95,7 +95,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/leader-counts-unsynced-entry",
     invariant: "A slot commits only once it is durable on a majority.",
-    file: "monitor/consensus/leader.ts",
+    file: "monitor/paxos/leader.ts",
     find: "  state.accepting.to = slot;",
     replace: "  state.accepting.to = role.durableTo = slot;",
     killedBy: { scenario: "monitors", seed: 1 },
@@ -103,33 +103,33 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/commit-beyond-accepted-prefix",
     invariant: "A follower commits only entries that it accepted in the leader's round.",
-    file: "monitor/consensus/acceptor.ts",
+    file: "monitor/paxos/acceptor.ts",
     find: "Math.min(commit, state.accepting.to)",
     replace: "Math.min(commit, state.log.last)",
     killedBy: {
-      test: "test/monitor/consensus/acceptor.test.ts",
+      test: "test/monitor/paxos/acceptor.test.ts",
       title: "believes a commit only as far as it holds that leader's values",
     },
   },
   {
     name: "paxos/promises-misaligned-after-commit",
     invariant: "A new leader proposes each recovered value in its original slot.",
-    file: "monitor/consensus/learner.ts",
+    file: "monitor/paxos/learner.ts",
     find: 'state.role = { type: "follower" };',
     replace: "",
     killedBy: {
-      test: "test/monitor/consensus/election.test.ts",
+      test: "test/monitor/paxos/election.test.ts",
       title: "takes rows before its own promise is durable",
     },
   },
   {
     name: "paxos/recovered-value-not-persisted",
     invariant: "A new leader persists recovered values under its own round.",
-    file: "monitor/consensus/leader.ts",
+    file: "monitor/paxos/leader.ts",
     find: "writes.push(entryWrite(slot, { round, value }));",
     replace: "",
     killedBy: {
-      test: "test/monitor/consensus/consensus.prop.test.ts",
+      test: "test/monitor/paxos/paxos.prop.test.ts",
       title: "3 members agree and go on, disks lost: false",
     },
   },

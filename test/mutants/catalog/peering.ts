@@ -4,7 +4,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   {
     name: "peering/skips-lease-wait",
     invariant: "O2: a new primary waits for the previous primary's lease to expire.",
-    file: "osd/pg/leader.ts",
+    file: "osd/pg/primary.ts",
     find: "await interval.pause(leftMs);",
     replace: "await interval.pause(0);",
     killedBy: { test: "test/sim/osd-rules.test.ts", title: "O2:" },
@@ -12,7 +12,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   {
     name: "peering/ignores-past-intervals",
     invariant: "Peering queries a survivor of every interval that may have accepted writes.",
-    file: "osd/pg/peering.ts",
+    file: "osd/pg/peering/peering.ts",
     find: "intervals: copy.info.pastIntervals",
     replace: "intervals: []",
     killedBy: { test: "test/sim/osd-history-rules.test.ts", title: "waits for the one OSD" },
@@ -20,7 +20,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   {
     name: "peering/activation-acked-before-sync",
     invariant: "A replica confirms activation only when the new interval is durable.",
-    file: "osd/pg/follower.ts",
+    file: "osd/pg/replica.ts",
     find: "await this.#writer.write([copy.set(changes)]);",
     replace: "void this.#writer.write([copy.set(changes)]);",
     killedBy: { scenario: "cluster", seed: 1 },
@@ -36,7 +36,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   {
     name: "peering/wiped-osd-is-survivor",
     invariant: "C6: an OSD that lost its disk is not a survivor of earlier intervals.",
-    file: "osd/pg/past-intervals.ts",
+    file: "osd/pg/state/past-intervals.ts",
     find: "info.born <= first",
     replace: "true",
     killedBy: { test: "test/sim/osd-history-rules.test.ts", title: "C6:" },
@@ -44,7 +44,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   {
     name: "peering/recreates-existing-pg",
     invariant: "C7: an OSD creates a PG only while the map lists it as creating.",
-    file: "osd/pgs.ts",
+    file: "osd/daemon/pgs.ts",
     find: "of pgEntries(map.creating)",
     replace:
       "of [...pgEntries(map.creating), ...[...map.pools.keys()].map((pool) => [{ pool, seed: 0 }] as const)]",
@@ -53,7 +53,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   {
     name: "peering/ignores-map-gap",
     invariant: "C7: an OSD that missed trimmed map epochs treats its PGs as outdated.",
-    file: "osd/pgs.ts",
+    file: "osd/daemon/pgs.ts",
     find: "before.epoch > 0;",
     replace: "before.epoch < 0;",
     killedBy: { test: "test/sim/osd-history-rules.test.ts", title: "epochs are missing" },
@@ -61,44 +61,44 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   {
     name: "peering/stale-interval-log-wins",
     invariant: "The authoritative log comes from the last interval that went active.",
-    file: "osd/pg/authority.ts",
+    file: "osd/pg/peering/authoritative-log.ts",
     find: "!isWhole(info) || info.started < started",
     replace: "!isWhole(info)",
     killedBy: {
-      test: "test/osd/pg/authority.test.ts",
+      test: "test/osd/pg/peering/authoritative-log.test.ts",
       title: "the log counts of the newest interval, though another goes further",
     },
   },
   {
     name: "peering/divergent-write-kept",
     invariant: "An object changed by a divergent entry is recovered to its prior version.",
-    file: "osd/pg/adoption.ts",
+    file: "osd/pg/peering/merge-log.ts",
     find: " else missing.set({ object, hash, need: prior, have: undefined, rows: [] });",
     replace: "",
     killedBy: {
-      test: "test/osd/pg/adoption.test.ts",
+      test: "test/osd/pg/peering/merge-log.test.ts",
       title: "by getting the object as it was before it",
     },
   },
   {
     name: "peering/min-size-interval-forgotten",
     invariant: "An interval with exactly min_size members may have accepted writes.",
-    file: "osd/pg/past-intervals.ts",
+    file: "osd/pg/state/past-intervals.ts",
     find: "members.length < minSize",
     replace: "members.length <= minSize",
     killedBy: {
-      test: "test/osd/pg/past-intervals.test.ts",
+      test: "test/osd/pg/state/past-intervals.test.ts",
       title: "when its primary was known to be alive in it",
     },
   },
   {
     name: "peering/peer-leases-ignored",
     invariant: "A new primary waits for read leases that its peers granted to the old one.",
-    file: "osd/pg/peering.ts",
+    file: "osd/pg/peering/peering.ts",
     find: "leasesEndMs = Math.max(leasesEndMs, host.clock.nowMs() + left);",
     replace: "",
     killedBy: {
-      test: "test/osd/pg/peering.test.ts",
+      test: "test/osd/pg/peering/peering.test.ts",
       title: "reads nothing old, though nobody who let it read is asked any more (O2)",
     },
   },

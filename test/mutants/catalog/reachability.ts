@@ -4,7 +4,7 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
   {
     name: "reachability/data-port-unwatched",
     invariant: "An OSD whose data port is unreachable is marked down.",
-    file: "osd/member.ts",
+    file: "osd/daemon/member.ts",
     find: "connectivity.keepConnected(name);",
     replace: "connectivity.keepConnected(name) ?? sentMs;",
     killedBy: { test: "test/sim/cluster/gray-failure.test.ts", title: "drop inbound data" },
@@ -12,7 +12,7 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
   {
     name: "reachability/boot-check-ignored",
     invariant: "An unreachable OSD stays down until it is reachable.",
-    file: "monitor/controller/readmission.ts",
+    file: "monitor/controller/membership/readmission.ts",
     find: "failed.length === 0 && !isBackingOff",
     replace: "!isBackingOff",
     killedBy: { test: "test/sim/cluster/gray-failure.test.ts", title: "drop inbound data" },
@@ -20,28 +20,34 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
   {
     name: "reachability/accuser-believed",
     invariant: "An OSD that reports all its peers is marked down instead of them.",
-    file: "monitor/controller/link-cover.ts",
+    file: "monitor/controller/membership/link-cover.ts",
     find: "connect(from, to);",
     replace: "",
     killedBy: {
-      test: "test/monitor/controller/broken-links.test.ts",
+      test: "test/monitor/controller/membership/broken-links.test.ts",
       title: "reports all its peers",
     },
   },
   {
     name: "reachability/stall-taken-for-broken-link",
     invariant: "A stalled OSD is not treated as unreachable.",
-    file: "monitor/controller/broken-links.ts",
+    file: "monitor/controller/membership/broken-links.ts",
     find: "state.stalledMs.set(osd, ownMs)",
     replace: "state.stalledMs.set(osd, 0)",
-    killedBy: { test: "test/monitor/controller/broken-links.test.ts", title: "a stalled OSD" },
+    killedBy: {
+      test: "test/monitor/controller/membership/broken-links.test.ts",
+      title: "a stalled OSD",
+    },
   },
   {
     name: "reachability/single-report-confirms",
     invariant: "One unrepeated report marks no OSD down.",
-    file: "monitor/controller/broken-links.ts",
+    file: "monitor/controller/membership/broken-links.ts",
     find: "Math.max(firstReportedMs,",
     replace: "Math.min(firstReportedMs,",
-    killedBy: { test: "test/monitor/controller/broken-links.test.ts", title: "not repeated" },
+    killedBy: {
+      test: "test/monitor/controller/membership/broken-links.test.ts",
+      title: "not repeated",
+    },
   },
 ];

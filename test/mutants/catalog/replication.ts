@@ -12,7 +12,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/replica-acks-before-sync",
     invariant: "A replica acknowledges only writes that are durable on its disk.",
-    file: "osd/pg/follower.ts",
+    file: "osd/pg/replica.ts",
     find: "let isDamaged = false;",
     replace: "let isDamaged = false; this.#durableNumber = number; this.#planAck();",
     killedBy: { scenario: "cluster", seed: 1 },
@@ -20,7 +20,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/push-acked-before-sync",
     invariant: "A recovery push is acknowledged only when the object is durable.",
-    file: "osd/pg/arrivals.ts",
+    file: "osd/pg/recovery/push-receiver.ts",
     find: "let isDamaged = false;\n    await this",
     replace: "let isDamaged = false;\n    void this",
     killedBy: { scenario: "cluster", seed: 1 },
@@ -60,7 +60,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/accepts-old-interval",
     invariant: "O5: messages from a past interval are dropped.",
-    file: "osd/dispatch.ts",
+    file: "osd/daemon/dispatch.ts",
     find: "if (!pg.isCurrent(message.since)) return;",
     replace: "",
     killedBy: { test: "test/sim/osd-rules.test.ts", title: "O5:" },
@@ -68,7 +68,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/trim-forgets-missing",
     invariant: "An object stays in the missing set after its log entry is trimmed.",
-    file: "osd/pg/pg-copy.ts",
+    file: "osd/pg/state/local-pg.ts",
     find: "return [...rows, this.infoRow()];",
     replace:
       "return [...rows, ...trimmed.flatMap(({ object }) => this.found(object)), this.infoRow()];",
@@ -77,7 +77,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/backfill-skips-deletes",
     invariant: "O6: backfill removes objects that the primary no longer has.",
-    file: "osd/pg/follower.ts",
+    file: "osd/pg/replica.ts",
     find: "remove(removed, rows)",
     replace: "remove([], rows)",
     killedBy: { test: "test/sim/osd-rules.test.ts", title: "removed during a backfill" },
@@ -85,7 +85,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/pushes-all-rows",
     invariant: "O7: recovery pushes only the rows that a replica missed.",
-    file: "osd/pg/recovery.ts",
+    file: "osd/pg/recovery/recovery.ts",
     find: "{ rows: missing.rows }",
     replace: "undefined",
     killedBy: { test: "test/sim/osd-rules.test.ts", title: "O7:" },
@@ -93,7 +93,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/pulls-all-rows",
     invariant: "O7: recovery pulls only the rows that the primary missed.",
-    file: "osd/pg/recovery.ts",
+    file: "osd/pg/recovery/recovery.ts",
     find: "let isPartial = have !== undefined;",
     replace: "let isPartial = false;",
     killedBy: { test: "test/sim/osd-rules.test.ts", title: "O7:" },
@@ -101,55 +101,55 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/primary-disk-not-awaited",
     invariant: "A write commits only after it is durable on the primary.",
-    file: "osd/pg/replication.ts",
+    file: "osd/pg/backend/replication.ts",
     find: "Math.min(this.#ownNumber, ",
     replace: "Math.min(this.#copy.log.head.number, ",
     killedBy: {
-      test: "test/osd/pg/replication.test.ts",
+      test: "test/osd/pg/backend/replication.test.ts",
       title: "until the primary's own disk has it",
     },
   },
   {
     name: "replication/newer-write-not-tracked",
     invariant: "A read waits for the newest in-flight write to its object.",
-    file: "osd/pg/replication.ts",
+    file: "osd/pg/backend/replication.ts",
     find: " && this.#inFlight.get(object) === next",
     replace: "",
     killedBy: {
-      test: "test/osd/pg/replication.test.ts",
+      test: "test/osd/pg/backend/replication.test.ts",
       title: "a read waits for the second write",
     },
   },
   {
     name: "replication/uncommitted-log-trimmed",
     invariant: "The PG log is trimmed only up to the last committed write.",
-    file: "osd/pg/replication.ts",
+    file: "osd/pg/backend/replication.ts",
     find: "Math.min(oldest, this.#committedNumber)",
     replace: "oldest",
     killedBy: {
-      test: "test/osd/pg/replication.test.ts",
+      test: "test/osd/pg/backend/replication.test.ts",
       title: "keeps uncommitted entries",
     },
   },
   {
     name: "replication/stale-push-applied",
     invariant: "A delayed recovery push never overwrites a newer write.",
-    file: "osd/pg/follower.ts",
+    file: "osd/pg/replica.ts",
     find: "this.#copy.log.mayHaveSince(at, piece.object)",
     replace: "Boolean(false)",
     killedBy: {
-      test: "test/osd/pg/follower.test.ts",
+      test: "test/osd/pg/replica.test.ts",
       title: "undoes no append",
     },
   },
   {
     name: "replication/corrupt-replica-acknowledges",
     invariant: "A replica does not acknowledge a write that it could not apply.",
-    file: "osd/pg/follower.ts",
+    file: "osd/pg/replica.ts",
     find: "Math.min(logged, ...lost.map((object) => object.number - 1))",
     replace: "logged",
     killedBy: {
-      test: "test/osd/pg/recovery.test.ts",
+      test: "test/osd/pg/recovery/recovery.test.ts",
       title: "holds nothing up, though nobody hears at first that it is whole again",
     },
   },

@@ -67,7 +67,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
   {
     name: "zookeeper/serves-without-quorum",
     invariant: "A member that has lost contact with the quorum stops serving (M7).",
-    file: "monitor/monitor-core.ts",
+    file: "monitor/core/monitor-core.ts",
     find: " || state.nowMs - state.backedMs > state.quietMs",
     replace: "",
     killedBy: { test: "test/sim/monitor/rules.test.ts", title: "disconnects its clients" },
@@ -75,7 +75,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
   {
     name: "zookeeper/new-leader-expires-sessions",
     invariant: "A new leader gives every session a full timeout (M8).",
-    file: "monitor/session-ends.ts",
+    file: "monitor/core/session-expiry.ts",
     find: "sessions.all(), nowMs)",
     replace: "sessions.all(), nowMs - 60_000)",
     killedBy: { test: "test/sim/monitor/rules.test.ts", title: "with a new leader" },
@@ -83,7 +83,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
   {
     name: "zookeeper/unconfirmed-leader-expires",
     invariant: "A session expires only once a quorum has confirmed the leader (M8).",
-    file: "monitor/session-ends.ts",
+    file: "monitor/core/session-expiry.ts",
     find: "takeExpired(role.backedAtMs)",
     replace: "takeExpired(Math.max(role.backedAtMs, state.nowMs))",
     killedBy: { test: "test/sim/monitor/rules.test.ts", title: "with a leader that hears nobody" },
@@ -91,7 +91,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
   {
     name: "zookeeper/activity-reported-once",
     invariant: "Session activity is reported until the leader acknowledges it (M8).",
-    file: "monitor/touched-reports.ts",
+    file: "monitor/core/session-activity.ts",
     find: "toldMs <= heardMs",
     replace: "toldMs <= Math.max(heardMs, nowMs)",
     killedBy: { test: "test/sim/monitor/rules.test.ts", title: "resends session activity" },
@@ -99,7 +99,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
   {
     name: "zookeeper/expires-during-reconnect",
     invariant: "A session with a reconnect in flight does not expire (M8).",
-    file: "monitor/session-ends.ts",
+    file: "monitor/core/session-expiry.ts",
     find: "isKnown && !returning.has(session)",
     replace: "isKnown",
     killedBy: { test: "test/sim/monitor/rules.test.ts", title: "reconnect is not yet committed" },
@@ -107,7 +107,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
   {
     name: "zookeeper/pause-expires-sessions",
     invariant: "A monitor's own pause does not count toward session timeouts (R6).",
-    file: "monitor/monitor-core.ts",
+    file: "monitor/core/monitor-core.ts",
     find: "tracker.delay(event.lateMs)",
     replace: "tracker.delay(0)",
     killedBy: {
@@ -118,7 +118,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
   {
     name: "zookeeper/unconfirmed-sync",
     invariant: "A sync completes only after a quorum has confirmed the leader (M9).",
-    file: "monitor/sync-rounds.ts",
+    file: "monitor/core/sync-rounds.ts",
     find: "confirmSyncs(state.syncs, confirmedSequence)",
     replace: "confirmSyncs(state.syncs, confirmedSequence + 1_000)",
     killedBy: {

@@ -7,7 +7,7 @@ import {
   refusalOf,
 } from "../../../cluster/client/class/class-method.ts";
 import type { Failure, ObjectStep } from "../../../cluster/message/osd-op.ts";
-import { applyChange, planToy, type ToyObject } from "../operation/toy-object.ts";
+import { applyChange, planToy, type ToyObject } from "../op/fake-object.ts";
 
 export class ClassWorld {
   object: ToyObject | undefined;

@@ -6,7 +6,7 @@ import { indexClass } from "../../../cluster/client/class/bucket-index/index-cla
 import { call } from "../../../cluster/client/class/class-method.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import { removalAt } from "../../../osd/pg/copy-writer.ts";
+import { removalAt } from "../../../osd/pg/backend/pg-writer.ts";
 import {
   AUTHORIZED,
   BUCKET,

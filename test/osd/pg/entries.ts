@@ -2,7 +2,7 @@
 import { epoch } from "../../../cluster/base/ids.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 
-import type { LogEntry } from "../../../osd/pg/log-entry.ts";
+import type { LogEntry } from "../../../osd/pg/state/log-entry.ts";
 
 /** As it is printed: v("3'7"). */
 export function v(text: string): ObjectVersion {

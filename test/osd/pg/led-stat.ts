@@ -2,7 +2,7 @@
 import { present } from "../../../cluster/base/assert.ts";
 import { formatPgState } from "../../../cluster/map/pg-state.ts";
 import type { PgStat } from "../../../cluster/message/osd-report.ts";
-import { type LedPg, statOfPg } from "../../../osd/pg-statistics.ts";
+import { type LedPg, statOfPg } from "../../../osd/daemon/pg-statistics.ts";
 import type { PgWorld } from "./pg-world.ts";
 
 export function led(world: PgWorld): LedPg {

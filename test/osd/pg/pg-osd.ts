@@ -2,6 +2,7 @@
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type Epoch, type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { loadConfig } from "../../../cluster/config/config.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
@@ -9,32 +10,31 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
-import { loadConfig } from "../../../cluster/runtime/config.ts";
-import { messageSize } from "../../../cluster/runtime/outgoing.ts";
+import { messageSize } from "../../../cluster/net/outgoing.ts";
 import type {
   Outgoing,
   Received,
   RequestContext,
   Transport,
-} from "../../../cluster/runtime/transport.ts";
+} from "../../../cluster/net/transport.ts";
 import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
-import { Dispatch } from "../../../osd/dispatch.ts";
-import { LEASE_MS, LeaseBook } from "../../../osd/lease-book.ts";
-import { loadMap } from "../../../osd/map-store.ts";
+import { Dispatch } from "../../../osd/daemon/dispatch.ts";
+import { LEASE_MS, LeaseBook } from "../../../osd/daemon/leases.ts";
+import { loadMap } from "../../../osd/daemon/map-store.ts";
+import { osdConfig } from "../../../osd/daemon/osd-config.ts";
+import { OsdWork } from "../../../osd/daemon/osd-work.ts";
+import { Maps, PeerCalls } from "../../../osd/daemon/peer-calls.ts";
+import { Pgs } from "../../../osd/daemon/pgs.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
-import { isMutation, plan } from "../../../osd/operation/plan.ts";
-import { osdConfig } from "../../../osd/osd-config.ts";
-import { OsdWork } from "../../../osd/osd-work.ts";
-import { Maps, PeerCalls } from "../../../osd/peer-calls.ts";
-import { loadCopies } from "../../../osd/pg/pg-copy.ts";
-import type { PgHost } from "../../../osd/pg/pg-host.ts";
-import { PG_ROWS } from "../../../osd/pg/pg-rows.ts";
-import { Pgs } from "../../../osd/pgs.ts";
-import { Reservations } from "../../../osd/reservations.ts";
+import { isMutation, plan } from "../../../osd/op/plan.ts";
+import type { PgHost } from "../../../osd/pg/backend/pg-host.ts";
+import { loadCopies } from "../../../osd/pg/state/local-pg.ts";
+import { PG_ROWS } from "../../../osd/pg/state/pg-rows.ts";
+import { Reservations } from "../../../osd/scheduler/reservations.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { Incarnation } from "../../sim/incarnation.ts";
 import type { Scheduler } from "../../sim/scheduler.ts";
-import { rethrow } from "../operation/toy-object.ts";
+import { rethrow } from "../op/fake-object.ts";
 import { storedJournalFile } from "../store/stored-journal-file.ts";
 
 const TICK_MS = 100;

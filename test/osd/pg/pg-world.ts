@@ -24,7 +24,7 @@ import { changedPgTable, pgTable } from "../../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../../cluster/map/pool.ts";
 import type { ObjectStep, Operate } from "../../../cluster/message/osd-op.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
-import type { Leader } from "../../../osd/pg/leader.ts";
+import type { Leader } from "../../../osd/pg/primary.ts";
 import { objectKey } from "../../../osd/store/meta-keys.ts";
 import type { ObjectKey } from "../../../osd/store/object-store.ts";
 import { positionOf } from "../../../osd/store/position.ts";

@@ -13,7 +13,7 @@ import {
   randomPick,
 } from "../../../cluster/base/prng.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
-import { WEIGHT_ONE } from "../../../crush/weight.ts";
+import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { PgWorld } from "./pg-world.ts";
 
 const { KELP_LONG } = process.env;

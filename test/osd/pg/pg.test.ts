@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { WEIGHT_ONE } from "../../../crush/weight.ts";
+import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { PgWorld, type Two } from "./pg-world.ts";
 
 describe("an OSD for which epochs are missing (C7)", () => {

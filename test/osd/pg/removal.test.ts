@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { PG_ROWS } from "../../../osd/pg/pg-rows.ts";
+import { PG_ROWS } from "../../../osd/pg/state/pg-rows.ts";
 import { PgWorld, type Two } from "./pg-world.ts";
 
 const NAMES = Array.from({ length: 100 }, (_, index) => `o${index}`);

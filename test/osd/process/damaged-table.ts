@@ -2,7 +2,7 @@
 import { open, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { present } from "../../../cluster/base/assert.ts";
-import { storeDirectory } from "../../../osd/data-directory.ts";
+import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import type { OsdProcess } from "./osd-process.ts";
 
 /** The index of a table ends where its footer begins. */

@@ -11,7 +11,7 @@ import { locate } from "../../../cluster/client/locate.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
-import { storeDirectory } from "../../../osd/data-directory.ts";
+import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
 import type { ObjectKey, ObjectStore } from "../../../osd/store/object-store.ts";
 import { expectPossible, type ObjectLoad, readContent } from "./object-load.ts";

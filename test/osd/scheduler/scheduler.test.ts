@@ -1,7 +1,7 @@
 /** The scheduler at work on a toy disk: one queue, first come first served, that takes so long for an operation and its bytes. */
 import { expect, test } from "vitest";
-import { loadConfig } from "../../../cluster/runtime/config.ts";
-import { osdConfig } from "../../../osd/osd-config.ts";
+import { loadConfig } from "../../../cluster/config/config.ts";
+import { osdConfig } from "../../../osd/daemon/osd-config.ts";
 import { BACKGROUND_KINDS, type BackgroundKind } from "../../../osd/scheduler/background.ts";
 import { Scheduler, WAITING_MAX } from "../../../osd/scheduler/scheduler.ts";
 import { Scheduler as VirtualTime } from "../../sim/scheduler.ts";

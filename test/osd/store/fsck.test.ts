@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
+import { openSealedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
-import { openSealedStore } from "../../../cluster/kv/sealed-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import { type FsckProgress, fsck } from "../../../osd/store/fsck.ts";
 import type { JournalFile } from "../../../osd/store/journal-file.ts";

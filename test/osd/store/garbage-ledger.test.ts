@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { openSealedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
-import { openSealedStore } from "../../../cluster/kv/sealed-store.ts";
 import { GarbageLedger } from "../../../osd/store/garbage-ledger.ts";
 import { EXTENT_BYTES } from "../../../osd/store/object-data.ts";
 

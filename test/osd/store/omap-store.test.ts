@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { textOf, utf8 } from "../../../cluster/base/bytes.ts";
+import { openSealedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
-import { openSealedStore } from "../../../cluster/kv/sealed-store.ts";
 import type { ScanOptions, Write } from "../../../cluster/kv/store.ts";
 import { keyInOmap, omapKey } from "../../../osd/store/meta-keys.ts";
 import { OmapStore } from "../../../osd/store/omap-store.ts";

@@ -7,7 +7,7 @@ import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf, situationOf } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
-import { IntervalOver } from "../../../osd/pg/interval.ts";
+import { IntervalOver } from "../../../osd/pg/backend/interval.ts";
 import { pause, retried } from "../controller/daemon.ts";
 import type { SimEnv } from "../process.ts";
 import { type Asked, connect, operated, poolOf } from "./client.ts";

@@ -10,9 +10,9 @@
  */
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
-import { nameOf } from "../../../monitor/monitor.ts";
+import { nameOf } from "../../../monitor/daemon/monitor.ts";
 import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
-import { isMutation } from "../../../osd/operation/plan.ts";
+import { isMutation } from "../../../osd/op/plan.ts";
 import { startMonitors } from "../controller/coordination.ts";
 import { Journal } from "../monitor/journal.ts";
 import { addressOf } from "../monitor/member.ts";

@@ -1,9 +1,9 @@
 /** What a simulated cluster with data runs below its clients: a controller, and OSDs on their hosts. */
 import { osdId, peerName } from "../../../cluster/base/ids.ts";
-import { loadConfig } from "../../../cluster/runtime/config.ts";
-import type { ControllerSettings } from "../../../monitor/controller/controller-settings.ts";
-import { controllerConfig } from "../../../monitor/controller-config.ts";
-import { type OsdSettings, osdConfig } from "../../../osd/osd-config.ts";
+import { loadConfig } from "../../../cluster/config/config.ts";
+import type { ControllerSettings } from "../../../monitor/controller/core/controller-settings.ts";
+import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { type OsdSettings, osdConfig } from "../../../osd/daemon/osd-config.ts";
 import { runController } from "../controller/coordination.ts";
 import { treeOf } from "../controller/daemon.ts";
 import type { SimEnv, Victim } from "../process.ts";

@@ -12,11 +12,11 @@ import {
   isSameVersion,
   type ObjectVersion,
 } from "../../../cluster/message/object-version.ts";
-import type { TransportHandler } from "../../../cluster/runtime/transport.ts";
+import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import type { OsdMessage, OsdMessageOf } from "../../../osd/message/peer-messages.ts";
-import type { NamedObject } from "../../../osd/pg/adoption.ts";
-import type { LogEntry } from "../../../osd/pg/log-entry.ts";
-import type { PgInfo } from "../../../osd/pg/pg-info.ts";
+import type { NamedObject } from "../../../osd/pg/peering/merge-log.ts";
+import type { LogEntry } from "../../../osd/pg/state/log-entry.ts";
+import type { PgInfo } from "../../../osd/pg/state/pg-info.ts";
 import { positionOf } from "../../../osd/store/position.ts";
 import type { Victim } from "../process.ts";
 import { DurableState } from "./durable-state.ts";

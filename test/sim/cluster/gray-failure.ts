@@ -11,9 +11,9 @@
 import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import { randomBetween, randomPick } from "../../../cluster/base/prng.ts";
 import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
-import { loadConfig } from "../../../cluster/runtime/config.ts";
-import { controllerConfig } from "../../../monitor/controller-config.ts";
-import { osdConfig } from "../../../osd/osd-config.ts";
+import { loadConfig } from "../../../cluster/config/config.ts";
+import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { osdConfig } from "../../../osd/daemon/osd-config.ts";
 import { startMonitors } from "../controller/coordination.ts";
 import { pause } from "../controller/daemon.ts";
 import { Journal } from "../monitor/journal.ts";

@@ -4,7 +4,7 @@
  */
 
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
-import type { TransportHandler } from "../../../cluster/runtime/transport.ts";
+import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
 import type { Seat } from "./seat.ts";
 

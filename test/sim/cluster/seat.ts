@@ -6,16 +6,12 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { OsdId, PeerName } from "../../../cluster/base/ids.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import type { Messenger } from "../../../cluster/runtime/messenger.ts";
-import type {
-  Connectivity,
-  Transport,
-  TransportHandler,
-} from "../../../cluster/runtime/transport.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { Messenger } from "../../../cluster/net/messenger.ts";
+import type { Connectivity, Transport, TransportHandler } from "../../../cluster/net/transport.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { Osd } from "../../../osd/daemon/osd.ts";
+import type { OsdSettings } from "../../../osd/daemon/osd-config.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
-import { Osd } from "../../../osd/osd.ts";
-import type { OsdSettings } from "../../../osd/osd-config.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { storedJournalFile } from "../../osd/store/stored-journal-file.ts";

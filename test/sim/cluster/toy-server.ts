@@ -7,14 +7,14 @@ import { epoch, peerName, poolId } from "../../../cluster/base/ids.ts";
 import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
-import { isMutation, plan } from "../../../osd/operation/plan.ts";
+import { isMutation, plan } from "../../../osd/op/plan.ts";
 import {
   applyChange,
   EMPTY_OBJECT,
   rethrow,
   type ToyObject,
   toyStore,
-} from "../../osd/operation/toy-object.ts";
+} from "../../osd/op/fake-object.ts";
 import type { ModelOperation } from "./object-model.ts";
 
 export const TOY_BUGS = [

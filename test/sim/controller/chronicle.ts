@@ -8,7 +8,7 @@ import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { applyDelta, digestOf, EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import type { Transport } from "../../../cluster/runtime/transport.ts";
+import type { Transport } from "../../../cluster/net/transport.ts";
 import type { Outcome, Trigger } from "../../../monitor/tree/outcome.ts";
 import { Witnesses } from "./witnesses.ts";
 

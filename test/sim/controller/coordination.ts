@@ -1,18 +1,19 @@
 /** What every whole cluster of a simulation stands on: monitors, and a controller that writes the map into their tree. */
+
+import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
-import { balanceUpmaps } from "../../../cluster/map/upmap.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import type { Messenger } from "../../../cluster/runtime/messenger.ts";
-import type { Transport } from "../../../cluster/runtime/transport.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
-import type { NodeId } from "../../../monitor/consensus/state.ts";
-import type { ControllerSettings } from "../../../monitor/controller/controller-settings.ts";
-import { Controller } from "../../../monitor/controller.ts";
+import type { Messenger } from "../../../cluster/net/messenger.ts";
+import type { Transport } from "../../../cluster/net/transport.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import type { ControllerSettings } from "../../../monitor/controller/core/controller-settings.ts";
+import { Controller } from "../../../monitor/controller/daemon/controller.ts";
+import { nameOf } from "../../../monitor/daemon/monitor.ts";
 import { type MonitorMessage, monitorRegistry } from "../../../monitor/message/registry.ts";
-import { nameOf } from "../../../monitor/monitor.ts";
+import type { NodeId } from "../../../monitor/paxos/state.ts";
 import type { Journal } from "../monitor/journal.ts";
 import { bootMember } from "../monitor/member.ts";
 import type { SimEnv, Victim } from "../process.ts";

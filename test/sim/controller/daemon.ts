@@ -12,12 +12,12 @@ import { openTree, treeIdentity } from "../../../cluster/coordination/identity.t
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
-import { Messenger } from "../../../cluster/runtime/messenger.ts";
-import type { TransportHandler } from "../../../cluster/runtime/transport.ts";
+import { Messenger } from "../../../cluster/net/messenger.ts";
+import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import { SPOKEN } from "../../../cluster/wire/handshake.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/zookeeper-error.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import type { SimEnv } from "../process.ts";
 
 const KEY = new Uint8Array(32).fill(9);

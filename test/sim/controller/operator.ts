@@ -13,7 +13,7 @@ import { ControllerClient } from "../../../cluster/coordination/controller-clien
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/zookeeper-error.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import type { SimEnv } from "../process.ts";
 import { messengerOf, pause, treeOf } from "./daemon.ts";
 import type { Orders } from "./orders.ts";

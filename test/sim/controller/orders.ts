@@ -8,8 +8,8 @@ import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { editOf, sectionOf } from "../../../cluster/map/osd-map-delta.ts";
 import type { Command } from "../../../cluster/message/command.ts";
-import { applyCommand } from "../../../monitor/controller/command/apply-command.ts";
-import type { CommandSettings } from "../../../monitor/controller/command/command-context.ts";
+import { applyCommand } from "../../../monitor/controller/commands/apply-command.ts";
+import type { CommandSettings } from "../../../monitor/controller/commands/command-context.ts";
 import { movedBy } from "./reversals.ts";
 
 type Answer = { readonly type: "done"; readonly epoch: Epoch } | { readonly type: "refused" };

@@ -7,7 +7,7 @@ import { assert } from "../../../cluster/base/assert.ts";
 import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import { randomChance, randomExponential, randomU32 } from "../../../cluster/base/prng.ts";
-import type { Transport } from "../../../cluster/runtime/transport.ts";
+import type { Transport } from "../../../cluster/net/transport.ts";
 import type { SimEnv } from "../process.ts";
 import type { CounterHistory } from "./counter-history.ts";
 import type { CounterMessage } from "./messages.ts";

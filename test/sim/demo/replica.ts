@@ -5,8 +5,8 @@
 import { assert, unreachable } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
+import type { Outgoing } from "../../../cluster/net/transport.ts";
 import { Loop } from "../../../cluster/runtime/loop.ts";
-import type { Outgoing } from "../../../cluster/runtime/transport.ts";
 import type { SimEnv } from "../process.ts";
 import { type BackupEffect, type BackupEvent, type BackupState, stepBackup } from "./backup.ts";
 import type { CounterHistory } from "./counter-history.ts";

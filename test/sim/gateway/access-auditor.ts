@@ -1,8 +1,8 @@
 /** Compares the cluster with the reference model through the S3 API, in zero simulated time. */
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { mendSplit } from "../../../gateway/store/splitter.ts";
-import { assembleGateway, callerTo, usersNamed } from "../../gateway/api/assembled-gateway.ts";
-import { type ToyGateway, VERSIONED } from "../../gateway/api/gateway-world.ts";
+import { assembleGateway, callerTo, usersNamed } from "../../gateway/http/assembled-gateway.ts";
+import { type ToyGateway, VERSIONED } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import {
   DATA_POOL,
   INDEX_POOL,

@@ -7,7 +7,7 @@ import {
   randomChance,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import type { S3Answer, S3Caller } from "../../gateway/api/s3-caller.ts";
+import type { S3Answer, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
 import {
   type Action,
   type BucketModel,

@@ -20,11 +20,11 @@ import {
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
-import type { Gateway } from "../../../gateway/api/gateway.ts";
 import { runLifecycle } from "../../../gateway/jobs/lifecycle-run.ts";
+import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import type { User } from "../../../gateway/users/user.ts";
-import { assembleGateway, slowCallerTo } from "../../gateway/api/assembled-gateway.ts";
+import { assembleGateway, slowCallerTo } from "../../gateway/http/assembled-gateway.ts";
 import { ToyClient, ToyCluster } from "../../gateway/store/toy-cluster.ts";
 import { pause } from "../controller/daemon.ts";
 import { WALL_START_MS } from "../incarnation.ts";

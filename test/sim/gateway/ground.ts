@@ -7,7 +7,7 @@ import { randomChance, randomExponential } from "../../../cluster/base/prng.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { POOLS } from "../../../gateway/store/pools.ts";
-import { nameOf } from "../../../monitor/monitor.ts";
+import { nameOf } from "../../../monitor/daemon/monitor.ts";
 import { DATA_POOL, INDEX_POOL, ToyClient, ToyCluster } from "../../gateway/store/toy-cluster.ts";
 import { connect, poolOf } from "../cluster/client.ts";
 import { CONTROLLER, startController, startOsds } from "../cluster/daemons.ts";

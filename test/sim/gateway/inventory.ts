@@ -4,8 +4,8 @@
  */
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { whichVersion } from "../../../gateway/api/version-id.ts";
-import type { S3Answer } from "../../gateway/api/s3-caller.ts";
+import { whichVersion } from "../../../gateway/s3/handlers/version-id.ts";
+import type { S3Answer } from "../../gateway/s3/handlers/s3-caller.ts";
 import { pause, retried } from "../controller/daemon.ts";
 import type { SimEnv } from "../process.ts";
 import {

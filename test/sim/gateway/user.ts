@@ -7,7 +7,7 @@ import {
   randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import type { S3Answer, S3Caller } from "../../gateway/api/s3-caller.ts";
+import type { S3Answer, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
 import { pause } from "../controller/daemon.ts";
 import type { SimEnv } from "../process.ts";
 import type { KeyCondition, KeyHistory, KeyOutcome } from "./key-history.ts";

@@ -2,9 +2,9 @@
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { randomBetween, randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
+import type { CreateMode } from "../../../cluster/zookeeper/client/transaction.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import { acquireLock } from "../../../cluster/zookeeper/recipe/lock.ts";
-import type { CreateMode } from "../../../cluster/zookeeper/transaction.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/zookeeper-error.ts";
 import type { Visit } from "./visit.ts";
 import { isWithoutEffect } from "./witness.ts";
 

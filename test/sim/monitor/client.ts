@@ -10,9 +10,9 @@ import {
   randomPick,
   randomU32,
 } from "../../../cluster/base/prng.ts";
-import { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
-import type { StatusListener } from "../../../cluster/zookeeper/status-feed.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/zookeeper-error.ts";
+import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import type { StatusListener } from "../../../cluster/zookeeper/client/status-feed.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import type { SimEnv } from "../process.ts";
 import { ACTS, type Act, DIRECTORIES } from "./acts.ts";
 import { MAX_SESSION_TIMEOUT_MS, MIN_SESSION_TIMEOUT_MS } from "./member.ts";

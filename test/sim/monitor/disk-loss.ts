@@ -5,8 +5,8 @@
  */
 import { present } from "../../../cluster/base/assert.ts";
 import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
-import type { NodeId } from "../../../monitor/consensus/state.ts";
-import type { MonitorState } from "../../../monitor/monitor-state.ts";
+import type { MonitorState } from "../../../monitor/core/monitor-state.ts";
+import type { NodeId } from "../../../monitor/paxos/state.ts";
 import type { Victim } from "../process.ts";
 import type { Simulation } from "../simulation.ts";
 

@@ -10,8 +10,8 @@
  *
  * Where messages get lost, what a member heard gets lost with them, so such runs are not judged by this.
  */
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
 import type { Entry } from "../../../monitor/tree/batch.ts";
 import type { Outcome } from "../../../monitor/tree/outcome.ts";
 import type { Client } from "../../../monitor/zookeeper/server-state.ts";

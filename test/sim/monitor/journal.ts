@@ -6,7 +6,7 @@
  */
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import { xxh64 } from "../../../cluster/wire/checksum.ts";
-import type { MonitorState } from "../../../monitor/monitor-state.ts";
+import type { MonitorState } from "../../../monitor/core/monitor-state.ts";
 import type { Entry } from "../../../monitor/tree/batch.ts";
 import type { Outcome, TriggerType } from "../../../monitor/tree/outcome.ts";
 

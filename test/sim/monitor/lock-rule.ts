@@ -4,7 +4,7 @@
  * pulse has stopped since it got the lock is not judged.
  */
 import type { Clock } from "../../../cluster/base/clock.ts";
-import type { SessionStatus } from "../../../cluster/zookeeper/session-state.ts";
+import type { SessionStatus } from "../../../cluster/zookeeper/client/session-state.ts";
 
 const PULSE_MS = 20;
 const PULSE_MS_MAX = 100;

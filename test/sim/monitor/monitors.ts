@@ -7,15 +7,15 @@
 
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { nameOf } from "../../../monitor/daemon/monitor.ts";
 import type { MonitorMessage } from "../../../monitor/message/registry.ts";
 import { monitorRegistry } from "../../../monitor/message/registry.ts";
-import { nameOf } from "../../../monitor/monitor.ts";
 import { checkLinearizable } from "../checker/linearizability.ts";
-import { AcceptorDisk } from "../consensus/acceptor-disk.ts";
-import { LeaderDuels } from "../consensus/leader-duels.ts";
-import { tapMessages } from "../consensus/message-tap.ts";
-import { PaxosChecker } from "../consensus/paxos-checker.ts";
+import { AcceptorDisk } from "../paxos/acceptor-disk.ts";
+import { LeaderDuels } from "../paxos/leader-duels.ts";
+import { tapMessages } from "../paxos/message-tap.ts";
+import { PaxosChecker } from "../paxos/paxos-checker.ts";
 import type { SimEnv, Victim } from "../process.ts";
 import type { Scenario, Simulation, Workload } from "../simulation.ts";
 import type { SimStreamNetwork } from "../stream-network.ts";

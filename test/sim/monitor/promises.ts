@@ -9,10 +9,10 @@
 import { present } from "../../../cluster/base/assert.ts";
 import type { TypeOf } from "../../../cluster/wire/codec.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
-import { getDataRequest } from "../../../cluster/zookeeper/node-records.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
-import { setWatches } from "../../../cluster/zookeeper/watch-records.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import { getDataRequest } from "../../../cluster/zookeeper/protocol/node-records.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
+import { setWatches } from "../../../cluster/zookeeper/protocol/watch-records.ts";
 import type { Change, Journal } from "./journal.ts";
 import type { WireListener, WireReply, WireRequest } from "./wire-tap.ts";
 

@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { Stage } from "./stage.ts";
 
 const NODES = 60;

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { present } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
-import { nameOf } from "../../../monitor/monitor.ts";
+import { nameOf } from "../../../monitor/daemon/monitor.ts";
 import { MIN_SESSION_TIMEOUT_MS } from "./member.ts";
 import { Stage } from "./stage.ts";
 

@@ -4,8 +4,8 @@
  * - An ephemeral node goes with its session or by a client's request, and by nothing else.
  * - What a session asks for after its end has no effect.
  */
-import { ERRORS } from "../../../cluster/zookeeper/error-codes.ts";
-import { OPCODES } from "../../../cluster/zookeeper/op-codes.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
 import type { Entry } from "../../../monitor/tree/batch.ts";
 import type { Outcome } from "../../../monitor/tree/outcome.ts";
 import type { Tree } from "../../../monitor/tree/state.ts";

@@ -1,5 +1,5 @@
 /** One session of a client of the simulated ensemble, as its workers see it. */
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { SimEnv } from "../process.ts";
 import type { WireTap } from "./wire-tap.ts";
 import type { Witness } from "./witness.ts";

@@ -4,12 +4,19 @@
  */
 import { present } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import type { ByteStream, StreamNetwork } from "../../../cluster/runtime/stream.ts";
+import type { ByteStream, StreamNetwork } from "../../../cluster/net/stream.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
-import { replyHeader, requestHeader, XIDS } from "../../../cluster/zookeeper/header-records.ts";
-import { PacketDecoder } from "../../../cluster/zookeeper/packet-decoder.ts";
-import { connectRequest, connectResponse } from "../../../cluster/zookeeper/session-records.ts";
-import { eventTypeOf, watcherEvent } from "../../../cluster/zookeeper/watch-records.ts";
+import {
+  replyHeader,
+  requestHeader,
+  XIDS,
+} from "../../../cluster/zookeeper/protocol/header-records.ts";
+import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packet-decoder.ts";
+import {
+  connectRequest,
+  connectResponse,
+} from "../../../cluster/zookeeper/protocol/session-records.ts";
+import { eventTypeOf, watcherEvent } from "../../../cluster/zookeeper/protocol/watch-records.ts";
 
 export interface WireRequest {
   readonly xid: number;

@@ -1,6 +1,6 @@
 /** Where clients write down what they asked for and were told. */
 import { isClusterError } from "../../../cluster/base/error.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/zookeeper-error.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import { History } from "../checker/linearizability.ts";
 import type { Journal } from "./journal.ts";
 import type { LockRule } from "./lock-rule.ts";

@@ -4,8 +4,8 @@
  * so bounds and orders of one connection are checked as those of so many.
  */
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import { MESSAGE_OVERHEAD } from "../../../cluster/runtime/outgoing.ts";
-import { INBOUND_BYTES_MAX, RUNNING_MAX } from "../../../cluster/runtime/serving.ts";
+import { MESSAGE_OVERHEAD } from "../../../cluster/net/outgoing.ts";
+import { INBOUND_BYTES_MAX, RUNNING_MAX } from "../../../cluster/net/request-server.ts";
 import { PAYLOAD_SIZE_MAX } from "./messages.ts";
 
 export class Life {

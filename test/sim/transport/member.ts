@@ -17,10 +17,10 @@ import {
   randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import { Messenger } from "../../../cluster/runtime/messenger.ts";
-import type { ByteStream, StreamNetwork } from "../../../cluster/runtime/stream.ts";
-import { parseAddress } from "../../../cluster/runtime/tcp.ts";
-import type { Outgoing, Received, RequestContext } from "../../../cluster/runtime/transport.ts";
+import { Messenger } from "../../../cluster/net/messenger.ts";
+import type { ByteStream, StreamNetwork } from "../../../cluster/net/stream.ts";
+import { parseAddress } from "../../../cluster/net/tcp.ts";
+import type { Outgoing, Received, RequestContext } from "../../../cluster/net/transport.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { SPOKEN } from "../../../cluster/wire/handshake.ts";
 import type { SimEnv } from "../process.ts";

@@ -6,7 +6,7 @@
  * - early-end: a graceful close takes down the streams at once.
  */
 import { type Prng, randomChance } from "../../../cluster/base/prng.ts";
-import type { ByteStream } from "../../../cluster/runtime/stream.ts";
+import type { ByteStream } from "../../../cluster/net/stream.ts";
 
 export const PLANTS = ["lost-chunk", "handled-twice", "early-end"] as const;
 export type Plant = (typeof PLANTS)[number] | "none";

@@ -11,7 +11,7 @@
  */
 import { type ClusterErrorCode, isClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import type { Received } from "../../../cluster/runtime/transport.ts";
+import type { Received } from "../../../cluster/net/transport.ts";
 import { Life } from "./life.ts";
 import { isPayloadOf, type Talk, type Verdict } from "./messages.ts";
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { enterBarrier, leaveBarrier } from "../../../../cluster/zookeeper/recipe/barrier.ts";
-import { ADDRESSES, ClientWorld } from "../client-world.ts";
+import { ADDRESSES, ClientWorld } from "../client/client-fixture.ts";
 
 async function start(): Promise<ClientWorld> {
   const world = new ClientWorld();

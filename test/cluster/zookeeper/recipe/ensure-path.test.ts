@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { ensurePath } from "../../../../cluster/zookeeper/recipe/ensure-path.ts";
-import { ADDRESSES, ClientWorld } from "../client-world.ts";
+import { ADDRESSES, ClientWorld } from "../client/client-fixture.ts";
 
 test("a path is made with all that is above it, and only once", async () => {
   const world = new ClientWorld();

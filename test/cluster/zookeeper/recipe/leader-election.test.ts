@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { textOf, utf8 } from "../../../../cluster/base/bytes.ts";
-import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import {
   currentLeader,
   LeaderElection,
 } from "../../../../cluster/zookeeper/recipe/leader-election.ts";
-import { ADDRESSES, ClientWorld } from "../client-world.ts";
+import { ADDRESSES, ClientWorld } from "../client/client-fixture.ts";
 
 interface Candidate {
   readonly client: ZooKeeperClient;

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { createPrng, randomInt } from "../../../../cluster/base/prng.ts";
 import { acquireLock } from "../../../../cluster/zookeeper/recipe/lock.ts";
-import { ADDRESSES, ClientWorld } from "../client-world.ts";
+import { ADDRESSES, ClientWorld } from "../client/client-fixture.ts";
 
 async function start(): Promise<ClientWorld> {
   const world = new ClientWorld();

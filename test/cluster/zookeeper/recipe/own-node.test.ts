@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
-import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import {
   abandon,
   disown,
   inSequence,
   ownNode,
 } from "../../../../cluster/zookeeper/recipe/own-node.ts";
-import { ADDRESSES, ClientWorld } from "../client-world.ts";
+import { ADDRESSES, ClientWorld } from "../client/client-fixture.ts";
 
 const OWNERSHIP = { directory: "/d", id: "x", data: utf8("me") };
 

@@ -2,9 +2,9 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { textOf, utf8 } from "../../../../cluster/base/bytes.ts";
+import { tcpNetwork } from "../../../../cluster/net/tcp.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
-import { tcpNetwork } from "../../../../cluster/runtime/tcp.ts";
-import { ZooKeeperClient } from "../../../../cluster/zookeeper/client.ts";
+import { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import { enterBarrier, leaveBarrier } from "../../../../cluster/zookeeper/recipe/barrier.ts";
 import {
   currentLeader,

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { ClusterError } from "../../../../cluster/base/error.ts";
+import { ZooKeeperError } from "../../../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import { isPassing, persistently, unless } from "../../../../cluster/zookeeper/recipe/retry.ts";
-import { ZooKeeperError } from "../../../../cluster/zookeeper/zookeeper-error.ts";
-import { ClientWorld } from "../client-world.ts";
+import { ClientWorld } from "../client/client-fixture.ts";
 
 const LOST = new ClusterError("CONNECTION_LOST", "x");
 const FULL = new ClusterError("OVERLOADED", "x");

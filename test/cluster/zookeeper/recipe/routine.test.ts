@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import { Routine } from "../../../../cluster/zookeeper/recipe/routine.ts";
-import { ADDRESSES, ClientWorld } from "../client-world.ts";
+import { ADDRESSES, ClientWorld } from "../client/client-fixture.ts";
 
 async function start(renews: boolean): Promise<{
   world: ClientWorld;

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { textOf, utf8 } from "../../../../cluster/base/bytes.ts";
-import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client.ts";
+import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import {
   MemberList,
   type Members,
   Registration,
 } from "../../../../cluster/zookeeper/recipe/service-registry.ts";
-import { ADDRESSES, ClientWorld } from "../client-world.ts";
+import { ADDRESSES, ClientWorld } from "../client/client-fixture.ts";
 
 function textsOf(members: Members): string {
   return [...members].map(([name, data]) => `${name}=${textOf(data)}`).join(" ");

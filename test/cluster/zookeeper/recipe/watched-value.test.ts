@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { textOf, utf8 } from "../../../../cluster/base/bytes.ts";
 import { WatchedValue } from "../../../../cluster/zookeeper/recipe/watched-value.ts";
-import { ADDRESSES, ClientWorld } from "../client-world.ts";
+import { ADDRESSES, ClientWorld } from "../client/client-fixture.ts";
 
 async function start(): Promise<{
   world: ClientWorld;

@@ -1,0 +1,163 @@
+/**
+ * How soon deleted S3 data leaves the disks of a default `kelp up` cluster, judged by the sizes of
+ * the files in the OSD directories, journals aside. Each case gets a new cluster.
+ *
+ * BENCH_PARTS=now,overwrite,idle selects the cases. `idle` waits out the 10-minute grace period.
+ */
+import { randomBytes } from "node:crypto";
+import { readdirSync } from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { directoryBytes } from "../../test/support/directory-bytes.ts";
+import { Kelp, placeOf } from "../load/local-kelp.ts";
+import { expectStatus, S3Connection } from "../load/s3-connection.ts";
+import type { Bench, Measurement } from "../support/bench.ts";
+
+const MIB = 1 << 20;
+const REPLICAS = 3;
+const POLL_MS = 250;
+/** Disk usage has settled when it has not fallen for this long. */
+const SETTLED_MS = 5_000;
+const GC_NOW_SECONDS = 120;
+const IDLE_SECONDS = 900;
+const MAX_PERCENT_OF_PEAK = 10;
+const MAX_TIMES_LIVE = 1.5;
+
+const { BENCH_PARTS = "now,overwrite,idle" } = process.env;
+const SIZES = {
+  full: { parts: BENCH_PARTS, objects: 16, objectBytes: 64 * MIB, overwrites: 20, keyBytes: 200e6 },
+  tiny: { parts: "now", objects: 2, objectBytes: 16 * MIB, overwrites: 0, keyBytes: 0 },
+};
+
+interface Run {
+  readonly kelp: Kelp;
+  readonly s3: S3Connection;
+  readonly sizes: typeof SIZES.full;
+  readonly progress: (step: string) => void;
+}
+
+const CASES = new Map<string, (run: Run) => Promise<Measurement[]>>([
+  ["now", (run) => deleteAll(run, true)],
+  ["overwrite", overwriteKey],
+  ["idle", (run) => deleteAll(run, false)],
+]);
+
+export const reclaimBench: Bench = {
+  name: "reclaim",
+  about: "kelp up: how soon deleted and overwritten data leaves the disks",
+  async run(scale, progress) {
+    const sizes = SIZES[scale];
+    const cases = sizes.parts.split(",").map((name) => {
+      const measure = CASES.get(name);
+      if (measure !== undefined) return measure;
+      throw new Error(`unknown case "${name}" in BENCH_PARTS; use ${[...CASES.keys()].join(", ")}`);
+    });
+    const measurements: Measurement[] = [];
+    for (const measure of cases) {
+      progress("starting a cluster");
+      measurements.push(
+        ...(await withCluster((kelp, s3) => measure({ kelp, s3, sizes, progress }))),
+      );
+    }
+    return measurements;
+  },
+};
+
+async function withCluster<T>(body: (kelp: Kelp, s3: S3Connection) => Promise<T>): Promise<T> {
+  const kelp = new Kelp(await mkdtemp(join(tmpdir(), "kelp-reclaim-")));
+  let s3: S3Connection | undefined;
+  try {
+    const ready = await kelp.run("up", "--detach", "--json", "--port", "0");
+    s3 = await S3Connection.open(placeOf(JSON.parse(ready)));
+    expectStatus(await s3.send("PUT", "/bench"), 200);
+    return await body(kelp, s3);
+  } finally {
+    s3?.close();
+    await kelp.run("down");
+    await rm(kelp.directory, { recursive: true });
+  }
+}
+
+async function deleteAll(run: Run, runsGc: boolean): Promise<Measurement[]> {
+  const { kelp, s3, sizes } = run;
+  const paths = Array.from({ length: sizes.objects }, (_, index) => `/bench/${index}`);
+  await putAll(run, paths, sizes.objectBytes);
+  const peakBytes = osdBytes(kelp);
+  for (const path of paths) expectStatus(await s3.send("DELETE", path), 204);
+  const atMost = runsGc ? GC_NOW_SECONDS : IDLE_SECONDS;
+  const targetBytes = (peakBytes * MAX_PERCENT_OF_PEAK) / 100;
+  const { seconds, bytes } = await awaitShrinking(run, { runsGc, targetBytes, maxSeconds: atMost });
+  const what = runsGc ? "delete, gc --now" : "delete, idle";
+  return [
+    { what: `${what}: until under 10 % of peak`, value: seconds, unit: "s", atMost },
+    {
+      what: `${what}: left of peak`,
+      value: (100 * bytes) / peakBytes,
+      unit: "%",
+      atMost: MAX_PERCENT_OF_PEAK,
+    },
+  ];
+}
+
+async function overwriteKey(run: Run): Promise<Measurement[]> {
+  const { overwrites, keyBytes } = run.sizes;
+  await putAll(run, Array(1 + overwrites).fill("/bench/key"), keyBytes);
+  const liveBytes = REPLICAS * keyBytes;
+  const targetBytes = MAX_TIMES_LIVE * liveBytes;
+  const { seconds, bytes } = await awaitShrinking(run, {
+    runsGc: true,
+    targetBytes,
+    maxSeconds: IDLE_SECONDS,
+  });
+  const what = "overwrite, gc --now";
+  return [
+    { what: `${what}: until under 1.5x`, value: seconds, unit: "s" },
+    {
+      what: `${what}: used to live replicas`,
+      value: bytes / liveBytes,
+      unit: "x",
+      atMost: MAX_TIMES_LIVE,
+    },
+  ];
+}
+
+async function putAll(
+  { s3, progress }: Run,
+  paths: readonly string[],
+  size: number,
+): Promise<void> {
+  const body = randomBytes(size);
+  for (const [index, path] of paths.entries()) {
+    progress(`PUT ${index + 1} of ${paths.length}`);
+    expectStatus(await s3.send("PUT", path, body), 200);
+  }
+}
+
+/** Returns the time to reach the target (or time out), and the size at which usage settled. */
+async function awaitShrinking(
+  { kelp, progress }: Run,
+  { runsGc, targetBytes, maxSeconds }: { runsGc: boolean; targetBytes: number; maxSeconds: number },
+): Promise<{ seconds: number; bytes: number }> {
+  const startMs = performance.now();
+  if (runsGc) await kelp.run("gateway", "gc", "--now");
+  let bytes: number;
+  let seconds: number;
+  do {
+    await delay(POLL_MS);
+    bytes = osdBytes(kelp);
+    seconds = (performance.now() - startMs) / 1_000;
+    progress(`${Math.round(bytes / MIB)} MiB on disk after ${Math.round(seconds)} s`);
+  } while (bytes >= targetBytes && seconds <= maxSeconds);
+  for (let before = Number.POSITIVE_INFINITY; bytes < before; bytes = osdBytes(kelp)) {
+    before = bytes;
+    await delay(SETTLED_MS);
+  }
+  return { seconds, bytes };
+}
+
+function osdBytes({ directory }: Kelp): number {
+  const osds = readdirSync(directory).filter((name) => /^osd\.\d+$/.test(name));
+  return osds.reduce((sum, name) => sum + directoryBytes(join(directory, name)), 0);
+}

@@ -1,0 +1,92 @@
+/** `kelp df`: stored data, the disk space it uses, and the space that is yet to be reclaimed. */
+import type { Command } from "commander";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import type { PoolDfRow } from "../../../cluster/message/query.ts";
+import { measureUsage } from "../../../gateway/store/collector.ts";
+import { subcommand } from "../../args/subcommand.ts";
+import { type ControllerFlags, takesController, withController } from "../../connect/controller.ts";
+import { type OsdAccess, withOsds } from "../../connect/osd-access.ts";
+import { formatBytes, formatShare } from "../../output/amount.ts";
+import { print, screen } from "../../output/output.ts";
+import { type TableOptions, tableLines } from "../../output/table.ts";
+import { openCollector } from "../gateway/gc.ts";
+import { ownBytes } from "../osd/osd-df.ts";
+import { poolDfLines } from "./pool-df.ts";
+
+/** Short, because most of the report is still useful while an index PG is down. */
+const INDEX_TIMEOUT_MS = 5_000;
+
+export interface SpaceReport {
+  readonly totalBytes: number;
+  readonly usedBytes: number;
+  readonly storedBytes: number;
+  readonly rawUsedBytes: number;
+  /** Undefined if a bucket index could not be read. */
+  readonly pendingGcBytes: number | undefined;
+  readonly pendingCompactionBytes: number;
+  readonly pools: readonly PoolDfRow[];
+}
+
+export function registerDf(program: Command): void {
+  takesController(subcommand(program, "df", "show stored, used and reclaimable space")).action(
+    showSpace,
+  );
+}
+
+async function showSpace(flags: ControllerFlags): Promise<void> {
+  const [{ status }, { df }, { rows: pools }] = await withController(flags, (asking) =>
+    Promise.all([
+      asking.ask({ type: "askStatus" }, "status"),
+      asking.ask({ type: "askOsdDf" }, "osdDf"),
+      asking.ask({ type: "askPoolDf" }, "poolDf"),
+    ]),
+  );
+  const osdFlags = { timeout: INDEX_TIMEOUT_MS, ...flags };
+  const report: SpaceReport = {
+    totalBytes: status.totalBytes,
+    usedBytes: status.usedBytes,
+    ...(await withOsds(osdFlags, (access) => measureStored(access, pools))),
+    rawUsedBytes: df.rows.reduce((sum, row) => sum + ownBytes(row), 0),
+    pendingCompactionBytes: df.rows.reduce((sum, row) => sum + (row.garbageBytes ?? 0), 0),
+    pools,
+  };
+  await print(flags, { value: () => report, lines: () => spaceLines(report, screen()) });
+}
+
+/** S3 data is summed from the indexes: pool statistics include garbage and omit inline objects. */
+async function measureStored(access: OsdAccess, pools: readonly PoolDfRow[]) {
+  const sum = (rows: typeof pools) => rows.reduce((bytes, row) => bytes + row.storedBytes, 0);
+  const collector = await openCollector(access);
+  if (collector === undefined) return { storedBytes: sum(pools), pendingGcBytes: 0 };
+  try {
+    const { storedBytes, garbageBytes } = await measureUsage(collector);
+    const others = pools.filter(
+      ({ pool }) => pool !== collector.pool && pool !== collector.stripes.pool,
+    );
+    return { storedBytes: storedBytes + sum(others), pendingGcBytes: garbageBytes };
+  } catch (error) {
+    if (!isClusterError(error)) throw error;
+    return { storedBytes: sum(pools), pendingGcBytes: undefined };
+  }
+}
+
+export function spaceLines(report: SpaceReport, options: TableOptions = {}): string[] {
+  const { totalBytes, usedBytes, pendingGcBytes, pendingCompactionBytes, pools } = report;
+  const used = formatShare(totalBytes === 0 ? 0 : usedBytes / totalBytes);
+  const available = formatBytes(Math.max(0, totalBytes - usedBytes));
+  const pendingGc =
+    pendingGcBytes === undefined
+      ? ["unknown", "a bucket index is unreadable; see kelp health"]
+      : [formatBytes(pendingGcBytes), "deleted S3 data, before replication"];
+  const rows = [
+    ["capacity", formatBytes(totalBytes), `${used} used by all files, ${available} available`],
+    ["stored", formatBytes(report.storedBytes), "live data, before replication"],
+    ["raw used", formatBytes(report.rawUsedBytes), "all replicas, journals and deleted data"],
+    ["pending reclamation"],
+    ["  garbage collection", ...pendingGc],
+    ["  compaction", formatBytes(pendingCompactionBytes), "deleted data on the OSDs, estimated"],
+  ];
+  const columns = [{ title: "" }, { title: "", align: "right" }, { title: "" }] as const;
+  const summary = tableLines(columns, rows, { ...options, withoutTitles: true });
+  return pools.length === 0 ? summary : [...summary, "\n", ...poolDfLines(pools, options)];
+}

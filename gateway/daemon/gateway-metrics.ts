@@ -1,0 +1,34 @@
+/** What a gateway counts. */
+import { counter, histogram, type Metrics } from "../../cluster/runtime/metrics.ts";
+import type { Gateway } from "../s3/handlers/gateway.ts";
+
+const GATEWAY_METRICS = {
+  requests: counter<"operation" | "status">({
+    name: "s3_requests_total",
+    help: "Requests of S3 that were answered.",
+    labels: ["operation", "status"],
+    seriesMax: 1_000,
+  }),
+  aborted: counter<"operation">({
+    name: "s3_aborted_responses_total",
+    help: "Responses cut short because a read failed after the headers had been sent.",
+    labels: ["operation"],
+  }),
+  seconds: histogram<"operation">({
+    name: "s3_request_seconds",
+    help: "How long requests took until their answer began.",
+    labels: ["operation"],
+    buckets: [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 60],
+  }),
+};
+
+/** Returns what is told of each request. */
+export function addGatewayMetrics(metrics: Metrics): Gateway["observe"] {
+  const { requests, aborted, seconds } = metrics.add(GATEWAY_METRICS);
+  return (event) => {
+    if ("isAborted" in event) return aborted.add(1, { operation: event.operation });
+    const { operation, status, ms } = event;
+    requests.add(1, { operation, status: String(status) });
+    seconds.observe(ms / 1_000, { operation });
+  };
+}

@@ -1,0 +1,106 @@
+/** Which function carries out an operation. Those without one are answered by fixed-answer.ts. */
+import type { Operation } from "../protocol/operation.ts";
+import type { Answer } from "./answer.ts";
+import {
+  createBucket,
+  deleteBucket,
+  getBucketLocation,
+  getBucketVersioning,
+  getUsage,
+  headBucket,
+  listBuckets,
+  putBucketVersioning,
+} from "./bucket-operations.ts";
+import {
+  bucketCors,
+  bucketLifecycle,
+  bucketOwnership,
+  bucketPolicy,
+  bucketTagging,
+  getBucketAcl,
+  getBucketPolicyStatus,
+  publicAccessBlock,
+  putBucketAcl,
+} from "./bucket-settings.ts";
+import type { Call } from "./call.ts";
+import { copyObject } from "./copy-object.ts";
+import { deleteObject, deleteObjects } from "./delete-object.ts";
+import { getObject, getObjectAttributes, headObject } from "./get-object.ts";
+import { listObjects, listObjectVersions } from "./list-objects.ts";
+import {
+  abortMultipartUpload,
+  completeMultipartUpload,
+  createMultipartUpload,
+  listMultipartUploads,
+  listParts,
+  uploadPart,
+  uploadPartCopy,
+} from "./multipart.ts";
+import {
+  deleteObjectTagging,
+  getObjectAcl,
+  getObjectTagging,
+  putObjectAcl,
+  putObjectTagging,
+} from "./object-settings.ts";
+import { postObject } from "./post-object.ts";
+import { putObject } from "./put-object.ts";
+
+export const HANDLERS: Partial<Record<Operation, (call: Call) => Promise<Answer>>> = {
+  ListBuckets: listBuckets,
+  GetUsage: getUsage,
+  CreateBucket: createBucket,
+  HeadBucket: headBucket,
+  DeleteBucket: deleteBucket,
+  GetBucketLocation: getBucketLocation,
+  GetBucketVersioning: getBucketVersioning,
+  PutBucketVersioning: putBucketVersioning,
+
+  GetBucketAcl: getBucketAcl,
+  PutBucketAcl: putBucketAcl,
+  GetBucketCors: bucketCors.get,
+  PutBucketCors: bucketCors.put,
+  DeleteBucketCors: bucketCors.remove,
+  GetBucketLifecycleConfiguration: bucketLifecycle.get,
+  PutBucketLifecycleConfiguration: bucketLifecycle.put,
+  DeleteBucketLifecycle: bucketLifecycle.remove,
+  GetBucketOwnershipControls: bucketOwnership.get,
+  PutBucketOwnershipControls: bucketOwnership.put,
+  DeleteBucketOwnershipControls: bucketOwnership.remove,
+  GetBucketPolicy: bucketPolicy.get,
+  PutBucketPolicy: bucketPolicy.put,
+  DeleteBucketPolicy: bucketPolicy.remove,
+  GetBucketPolicyStatus: getBucketPolicyStatus,
+  GetBucketTagging: bucketTagging.get,
+  PutBucketTagging: bucketTagging.put,
+  DeleteBucketTagging: bucketTagging.remove,
+  GetPublicAccessBlock: publicAccessBlock.get,
+  PutPublicAccessBlock: publicAccessBlock.put,
+  DeletePublicAccessBlock: publicAccessBlock.remove,
+
+  ListObjects: listObjects,
+  ListObjectsV2: listObjects,
+  ListObjectVersions: listObjectVersions,
+
+  GetObject: getObject,
+  HeadObject: headObject,
+  GetObjectAttributes: getObjectAttributes,
+  PutObject: putObject,
+  PostObject: postObject,
+  CopyObject: copyObject,
+  DeleteObject: deleteObject,
+  DeleteObjects: deleteObjects,
+  GetObjectAcl: getObjectAcl,
+  PutObjectAcl: putObjectAcl,
+  GetObjectTagging: getObjectTagging,
+  PutObjectTagging: putObjectTagging,
+  DeleteObjectTagging: deleteObjectTagging,
+
+  CreateMultipartUpload: createMultipartUpload,
+  UploadPart: uploadPart,
+  UploadPartCopy: uploadPartCopy,
+  ListParts: listParts,
+  ListMultipartUploads: listMultipartUploads,
+  CompleteMultipartUpload: completeMultipartUpload,
+  AbortMultipartUpload: abortMultipartUpload,
+};

@@ -1,0 +1,53 @@
+/** Decides when the OSD's store reclaims disk space, and throttles that as background work. */
+import type { Log } from "../../cluster/base/log.ts";
+import type { Scheduler } from "../scheduler/scheduler.ts";
+import type { ObjectStore } from "../store/object-store.ts";
+
+/** Waiting for a pause in writes avoids rewriting data that a bulk delete is about to remove. */
+const QUIET_MS = 3_000;
+export const MAX_DELAY_MS = 3 * 60_000;
+/** The scheduler caps the cost it charges per request, so I/O is requested in small pieces. */
+const PIECE_BYTES = 4 << 20;
+
+export interface SpaceReclaimerOptions {
+  readonly store: Pick<ObjectStore, "reclaim">;
+  readonly scheduler: Pick<Scheduler, "admit">;
+  readonly log: Log;
+  readonly fail: (error: unknown) => void;
+}
+
+export class SpaceReclaimer {
+  readonly #options: SpaceReclaimerOptions;
+  #isRunning = false;
+  #commits = 0;
+  #sinceCommitMs = 0;
+  #sinceRoundMs = 0;
+
+  constructor(options: SpaceReclaimerOptions) {
+    this.#options = options;
+  }
+
+  /** `commits` counts client writes so far. `isUrgent` means that the disk is nearly full. */
+  tick(passedMs: number, { commits, isUrgent }: { commits: number; isUrgent: boolean }): void {
+    this.#sinceCommitMs = commits === this.#commits ? this.#sinceCommitMs + passedMs : 0;
+    this.#commits = commits;
+    if (this.#isRunning) return;
+    this.#sinceRoundMs += passedMs;
+    const isIdle = this.#sinceCommitMs >= QUIET_MS;
+    const delayMs = isUrgent || isIdle ? QUIET_MS : MAX_DELAY_MS;
+    if (this.#sinceRoundMs < delayMs) return;
+    this.#isRunning = true;
+    this.#sinceRoundMs = 0;
+    const { store, log, fail } = this.#options;
+    const throttle = (bytes: number) => this.#throttle(bytes);
+    store.reclaim({ isUrgent, isIdle, log, throttle }).then(() => {
+      this.#isRunning = false;
+    }, fail);
+  }
+
+  async #throttle(bytes: number): Promise<void> {
+    for (let left = bytes; left > 0; left -= PIECE_BYTES) {
+      await this.#options.scheduler.admit("trim", Math.min(left, PIECE_BYTES));
+    }
+  }
+}

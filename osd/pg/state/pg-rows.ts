@@ -1,0 +1,91 @@
+/**
+ * The rows that an OSD keeps of its PGs beside their objects:
+ *
+ *   | "p" | u64 pool | u32 seed | kind | ...
+ *
+ *   kind 0  info
+ *   kind 1  log entry       | u64 number
+ *   kind 2  missing object  | name in UTF-8
+ *   kind 3  duplicate       | client in UTF-8 | 0 | u64 number
+ *
+ * Numbers are big-endian, so that a scan gives a log in order.
+ */
+import { concatBytes, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
+import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
+import type { KeyRange } from "../../../cluster/kv/store.ts";
+import type { PgId } from "../../../cluster/map/pg-id.ts";
+import type { RequestId } from "./log-entry.ts";
+
+export const PG_ROW_KINDS = { info: 0, entry: 1, missing: 2, duplicate: 3 } as const;
+export type PgRowKind = (typeof PG_ROW_KINDS)[keyof typeof PG_ROW_KINDS];
+
+const TAG = 0x70;
+const PREFIX_SIZE = 14;
+
+export function pgKeyPrefix({ pool, seed }: PgId): Uint8Array {
+  const key = Buffer.alloc(PREFIX_SIZE - 1);
+  key[0] = TAG;
+  key.writeBigUInt64BE(BigInt(pool), 1);
+  key.writeUInt32BE(seed, 9);
+  return key;
+}
+
+export class PgKeys {
+  readonly info: Uint8Array;
+  readonly #prefix: Uint8Array;
+
+  constructor(pg: PgId) {
+    this.#prefix = pgKeyPrefix(pg);
+    this.info = this.#key(PG_ROW_KINDS.info);
+  }
+
+  /** Of everything that is kept of the PG. */
+  get range(): KeyRange {
+    return rangeOf(this.#prefix);
+  }
+
+  entry(number: number): Uint8Array {
+    return this.#key(PG_ROW_KINDS.entry, numberBytes(number));
+  }
+
+  missing(object: string): Uint8Array {
+    return this.#key(PG_ROW_KINDS.missing, utf8(object));
+  }
+
+  duplicate({ client, number }: RequestId): Uint8Array {
+    return this.#key(
+      PG_ROW_KINDS.duplicate,
+      concatBytes(utf8(client), Uint8Array.of(0), numberBytes(number)),
+    );
+  }
+
+  #key(kind: PgRowKind, rest?: Uint8Array): Uint8Array {
+    const tail = rest ?? new Uint8Array(0);
+    return concatBytes(this.#prefix, Uint8Array.of(kind), tail);
+  }
+}
+
+/** Of the rows of all PGs. */
+export const PG_ROWS: KeyRange = rangeOf(Uint8Array.of(TAG));
+
+export interface PgRowKey {
+  readonly pg: PgId;
+  readonly kind: number;
+}
+
+export function parsePgKey(key: Uint8Array): PgRowKey {
+  const view = Buffer.from(key.buffer, key.byteOffset, key.byteLength);
+  const pool: PoolId = poolId(Number(view.readBigUInt64BE(1)));
+  return { pg: { pool, seed: view.readUInt32BE(9) }, kind: view.readUInt8(PREFIX_SIZE - 1) };
+}
+
+function rangeOf(prefix: Uint8Array): KeyRange {
+  const end = prefixEnd(prefix);
+  return { gte: prefix, ...(end !== undefined && { lt: end }) };
+}
+
+function numberBytes(number: number): Uint8Array {
+  const bytes = Buffer.alloc(8);
+  bytes.writeBigUInt64BE(BigInt(number));
+  return bytes;
+}

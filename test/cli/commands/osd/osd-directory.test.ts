@@ -1,0 +1,99 @@
+import { mkdtemp, readdir, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { epoch, poolId } from "../../../../cluster/base/ids.ts";
+import { openLevelStore } from "../../../../cluster/kv/level-store.ts";
+import { storeDirectory } from "../../../../osd/daemon/data-directory.ts";
+import { openLevelObjectStore } from "../../../../osd/store/level-object-store.ts";
+import { KelpCluster } from "../../kelp-cluster.ts";
+
+const CHANGE = {
+  version: { epoch: epoch(1), number: 1 },
+  exists: true,
+  isFresh: true,
+  keeps: 0,
+  size: 100_000,
+  writes: [{ offset: 0, length: 100_000 }],
+  attributes: [],
+  removedRanges: [],
+  rows: [],
+};
+
+describe("an OSD's directory", () => {
+  let cluster: KelpCluster;
+  let root = "";
+  const at = (name: string): string => join(root, name);
+
+  beforeAll(async () => {
+    cluster = await KelpCluster.start();
+    root = await mkdtemp(join(tmpdir(), "kelp-mkfs-"));
+  });
+  afterAll(async () => {
+    await cluster.stop();
+    await rm(root, { recursive: true, force: true });
+  });
+
+  test("is made with the next id, once", async () => {
+    const [first, again] = [await mkfs("a"), await mkfs("a")];
+    expect(first.out).toBe(
+      `osd.0 is made; run it with kelp osd run --dir ${at("a")} --listen ADDRESS:PORT\n`,
+    );
+    expect(again.out).toBe(
+      `osd.0 is there already; run it with kelp osd run --dir ${at("a")} --listen ADDRESS:PORT\n`,
+    );
+    expect((await readdir(at("a"))).toSorted()).toEqual(["osd.json", "store"]);
+    const { osd, uuid } = await cluster.json("osd", "mkfs", "--dir", at("a"));
+    expect(cluster.map.osds.get(osd)?.uuid).toBe(uuid);
+  });
+
+  test("takes the id of a destroyed OSD, and of no other", async () => {
+    await mkfs("b", "--osd", "7");
+    const refused = await mkfs("c", "--osd", "7");
+    expect(refused).toMatchObject({
+      exitCode: 3,
+      err: expect.stringContaining("osd.7 belongs to another store; destroy it first"),
+    });
+    expect(await readdir(at("c"))).toEqual([]);
+    await cluster.out("osd", "destroy", "7", "--yes-i-really-mean-it");
+    expect((await mkfs("c", "--osd", "7")).out).toContain("osd.7 is made");
+    expect(await mkfs("c", "--osd", "8")).toMatchObject({
+      exitCode: 3,
+      err: expect.stringContaining("is the directory of osd.7"),
+    });
+  });
+
+  test("is checked: what is damaged is listed, and the exit code says so", async () => {
+    await mkfs("d");
+    const directory = storeDirectory(at("d"));
+    const store = await openLevelObjectStore({ directory });
+    const object = await store.open({ pool: poolId(1), hash: 1, name: "photo" });
+    const payload = new Uint8Array(CHANGE.size);
+    await store.commit({ lane: "a", changes: [{ object, change: CHANGE, payload }] });
+    await store.close();
+    expect(await fsck("d")).toMatchObject({
+      exitCode: 0,
+      out: expect.stringMatching(/1 objects.*well/),
+    });
+    const extents = await openLevelStore({ directory: join(directory, "extent") });
+    for await (const [key] of extents.iterate({})) {
+      await extents.batch([{ type: "put", key, value: new Uint8Array(5) }], { durable: true });
+    }
+    await extents.close();
+    const { out, err, exitCode } = await fsck("d");
+    expect(out).toContain('object "photo" of pool 1');
+    expect(err).toContain("is damaged");
+    expect(exitCode).toBe(1);
+  });
+
+  test("that is none is not checked", async () => {
+    expect(await fsck("nowhere")).toMatchObject({
+      exitCode: 1,
+      err: expect.stringContaining("no OSD has its data in"),
+    });
+  });
+
+  const mkfs = (name: string, ...words: string[]) =>
+    cluster.run("osd", "mkfs", "--dir", at(name), ...words);
+  const fsck = (name: string) => cluster.run("osd", "fsck", "--dir", at(name));
+});

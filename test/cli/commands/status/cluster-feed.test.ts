@@ -1,0 +1,40 @@
+import { afterEach, beforeEach, expect, test } from "vitest";
+import {
+  followCluster,
+  type WatchedCluster,
+} from "../../../../cli/commands/status/cluster-feed.ts";
+import { KelpCluster } from "../../kelp-cluster.ts";
+
+let kelp: KelpCluster;
+beforeEach(async () => {
+  kelp = await KelpCluster.start();
+  await kelp.bootOsds(3);
+});
+afterEach(() => kelp.stop());
+
+test("it shows what happens until it is told to stop", async () => {
+  const ending = new AbortController();
+  const texts = ({ events }: WatchedCluster): string[] => events.map(({ text }) => text);
+  let seen: WatchedCluster | undefined;
+  const following = followCluster({}, ending.signal, (cluster) => {
+    seen = cluster;
+  });
+  await expect.poll(() => seen?.osds.map(({ host }) => host)).toEqual(["h0", "h1", "h2"]);
+  await kelp.out("osd", "out", "1");
+  await expect.poll(() => seen?.status.osds.in, { timeout: 5_000 }).toBe(2);
+  await expect
+    .poll(() => seen && texts(seen), { timeout: 5_000 })
+    .toContainEqual(expect.stringMatching(/^mark osd\.1 out, by /));
+  ending.abort();
+  await following;
+});
+
+test("where no controller answers from the start on, it says so", async () => {
+  const lonely = await KelpCluster.start({ withController: false });
+  try {
+    const following = followCluster({ timeout: 300 }, new AbortController().signal, () => {});
+    await expect(following).rejects.toMatchObject({ exitCode: 75 });
+  } finally {
+    await lonely.stop();
+  }
+});

@@ -1,0 +1,52 @@
+/** Two users, a third one of a tenant, and a request that says nothing in particular. */
+import type {
+  ConditionFacts,
+  Requester,
+  RequestFacts,
+} from "../../../../gateway/s3/access/condition-keys.ts";
+import type { Accounts } from "../../../../gateway/s3/access/grantee.ts";
+import { S3Error } from "../../../../gateway/s3/protocol/s3-error.ts";
+
+export const ALICE: Requester = { id: "alice-id", name: "alice", tenant: "" };
+export const BOB: Requester = { id: "bob-id", name: "bob", tenant: "" };
+export const CAROL: Requester = { id: "acme$carol", name: "carol", tenant: "acme" };
+export const ANONYMOUS = undefined;
+
+const USERS = [ALICE, BOB, CAROL].map(({ id, name }) => ({ id, displayName: name.toUpperCase() }));
+export const accounts: Accounts = {
+  byId: (id) => USERS.find((user) => user.id === id),
+  byEmail: (email) => USERS.find((user) => `${user.displayName}@example.com` === email),
+};
+
+export const NOW_MS = 1_800_000_000_000; // 15 January 2027, 08:00 UTC
+
+export function requestOf(given: Partial<RequestFacts> = {}): RequestFacts {
+  return {
+    headers: {},
+    query: new Map(),
+    remoteAddress: "192.0.2.7",
+    isSecure: false,
+    nowMs: NOW_MS,
+    signature: { scheme: "v4", via: "header", signedMs: NOW_MS - 1000 },
+    ...given,
+  };
+}
+
+export function factsOf(request: Partial<RequestFacts> = {}, requester = BOB): ConditionFacts {
+  return { requester, request: requestOf(request) };
+}
+
+/** As policies write it. */
+export function variable(name: string): string {
+  return `$\{${name}}`;
+}
+
+export function codeOf(call: () => unknown): string {
+  try {
+    call();
+  } catch (error) {
+    if (error instanceof S3Error) return error.code;
+    throw error;
+  }
+  return "none";
+}

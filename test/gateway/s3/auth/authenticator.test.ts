@@ -1,0 +1,198 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { Secret } from "../../../../cluster/config/config-value.ts";
+import { Authenticator } from "../../../../gateway/s3/auth/authenticator.ts";
+import type { HttpRequest } from "../../../../gateway/s3/protocol/http-request.ts";
+import {
+  EXAMPLE_CREDENTIALS,
+  httpRequest,
+  presignV2,
+  presignV4,
+  signV2,
+  signV4,
+} from "./signer.ts";
+
+const nowMs = Date.UTC(2013, 4, 24);
+const signing = { ...EXAMPLE_CREDENTIALS, nowMs };
+const { accessKey, secretKey } = EXAMPLE_CREDENTIALS;
+const authenticator = new Authenticator({
+  keyOf: (key) => (key === accessKey ? { secretKey: new Secret(secretKey) } : undefined),
+  publicUrls: [{ isSecure: true, host: "files.example", pathPrefix: "" }],
+});
+
+const authenticate = (request: HttpRequest, hostBucket?: string) =>
+  authenticator.authenticate(request, { nowMs, hostBucket });
+
+const plain = httpRequest("PUT", "http://s3.example/bucket/a%20key?partNumber=1&uploadId=u", {
+  "content-type": "text/plain",
+  date: "Fri, 24 May 2013 00:00:00 GMT",
+  "x-amz-meta-a": "b",
+});
+
+const SIGNED = {
+  "v4 header": signV4(plain, signing, Buffer.from("body")),
+  "v4 query": presignV4(plain, signing, 60),
+  "v2 header": signV2(plain, signing),
+  "v2 query": presignV2(plain, signing, nowMs / 1000 + 60),
+};
+
+test.each(Object.entries(SIGNED))("knows who signed by %s", (kind, request) => {
+  const [scheme, via] = kind.split(" ");
+  expect(authenticate(request)).toMatchObject({ accessKey, scheme, via });
+});
+
+test.each(Object.entries(SIGNED))("nothing signed by %s can be changed", (kind, request) => {
+  // Version 2 is not over the host, and its URLs are not over the date.
+  const free = { "v2 header": ["host"], "v2 query": ["host", "date"] }[kind] ?? [];
+  const names = Object.keys(request.headers).filter((name) => !free.includes(name));
+  const texts = {
+    method: request.method,
+    rawPath: request.rawPath,
+    rawQuery: request.rawQuery,
+    ...Object.fromEntries(names.map((name) => [name, request.headers[name] ?? ""])),
+  };
+  const places = Object.entries(texts).flatMap(([name, text]) =>
+    Array.from(text, (_, index) => [name, index] as const),
+  );
+  fc.assert(
+    fc.property(fc.constantFrom(...places), fc.constantFrom(..."q7/"), ([name, index], other) => {
+      const text = texts[name as keyof typeof texts];
+      fc.pre(text[index]?.toLowerCase() !== other);
+      const changed = text.slice(0, index) + other + text.slice(index + 1);
+      const all = { ...request, headers: { ...request.headers } };
+      if (name in request.headers) all.headers[name] = changed;
+      else Object.assign(all, { [name]: changed });
+      let identity: { readonly accessKey: string | undefined } | undefined;
+      try {
+        identity = authenticate(all);
+      } catch (error) {
+        expect(error).toMatchObject({ name: "S3Error" });
+      }
+      expect(identity?.accessKey).toBeUndefined();
+    }),
+    { numRuns: 500 },
+  );
+});
+
+test("whoever does not sign is nobody", () => {
+  expect(authenticate(plain)).toMatchObject({
+    accessKey: undefined,
+    scheme: "anonymous",
+    body: { type: "unsigned" },
+  });
+});
+
+test("a header that was added to what is signed is refused by name", () => {
+  for (const request of [SIGNED["v4 header"], SIGNED["v4 query"]]) {
+    const headers = {
+      ...request.headers,
+      "x-amz-copy-source": "/secret/key",
+      "x-amzn-trace-id": "",
+    };
+    expect(() => authenticate({ ...request, headers })).toThrow(
+      expect.objectContaining({
+        code: "AccessDenied",
+        message: expect.stringContaining("x-amz-copy-source"),
+        details: { HeadersNotSigned: "x-amz-copy-source" },
+      }),
+    );
+  }
+});
+
+test.each([
+  ["x-amz-date", "20130523T235959Z", "20130524T000000Z"],
+  ["x-amz-content-sha256", "0".repeat(64), "UNSIGNED-PAYLOAD"],
+])("beside a presigned URL, %s cannot say something else than its query", (name, other, same) => {
+  const url = "http://s3.example/b/k?X-Amz-Content-Sha256=UNSIGNED-PAYLOAD";
+  const request = presignV4(httpRequest("GET", url), signing, 60);
+  const send = (value: string) =>
+    authenticate({ ...request, headers: { ...request.headers, [name]: value } });
+  expect(() => send(other)).toThrow(
+    expect.objectContaining({ code: "AccessDenied", details: { HeadersNotSigned: name } }),
+  );
+  expect(send(same)).toMatchObject({ accessKey, signedMs: nowMs });
+});
+
+test("when a request was signed only its signature says", () => {
+  const timeOf = (kind: keyof typeof SIGNED) => authenticate(SIGNED[kind]).signedMs;
+  expect(timeOf("v4 header")).toBe(nowMs);
+  expect(timeOf("v4 query")).toBe(nowMs);
+  expect(timeOf("v2 header")).toBe(nowMs);
+  expect(timeOf("v2 query")).toBeUndefined();
+  const headers = { ...plain.headers, "x-amz-date": "20130524T000000Z" };
+  expect(authenticate({ ...plain, headers }).signedMs).toBeUndefined();
+});
+
+test("a signature that leaves out the host is refused: it would be good for any bucket", () => {
+  const { host: _, ...headers } = plain.headers;
+  expect(() => authenticate(presignV4({ ...plain, headers }, signing, 60))).toThrow(
+    expect.objectContaining({ details: { HeadersNotSigned: "host" } }),
+  );
+});
+
+test("a public address stands for the gateway, not for one of its buckets", () => {
+  const { headers, ...request } = signV4(httpRequest("GET", "http://files.example/b/k"), signing);
+  const forwarded = { ...request, headers: { ...headers, host: "b2.gateway" } };
+  expect(authenticate(forwarded)).toMatchObject({ accessKey });
+  expect(() => authenticate(forwarded, "b2")).toThrow(
+    expect.objectContaining({ code: "SignatureDoesNotMatch" }),
+  );
+});
+
+test("headers in a presigned URL are among those of the request", () => {
+  const url = "http://s3.example/b/k?x-amz-acl=public-read";
+  const { headers } = authenticate(presignV4(httpRequest("PUT", url), signing, 60));
+  expect(headers).toEqual({ host: "s3.example", "x-amz-acl": "public-read" });
+  expect(authenticate(presignV2(httpRequest("GET", "http://h/b/k"), signing, 2e9)).headers).toEqual(
+    { host: "h" },
+  );
+});
+
+test("without a body its hash may be missing, with one not", () => {
+  const { headers, ...request } = signV4(httpRequest("GET", "http://h/b/k"), signing);
+  const { "x-amz-content-sha256": hash, ...others } = headers;
+  const send = (more: object) => authenticate({ ...request, headers: { ...others, ...more } });
+  expect(() => send({})).toThrow(
+    expect.objectContaining({
+      details: expect.objectContaining({ CanonicalRequest: expect.stringMatching(`\n${hash}$`) }),
+    }),
+  );
+  expect(() => send({ "content-length": "3" })).toThrow(
+    expect.objectContaining({ code: "InvalidRequest" }),
+  );
+});
+
+test.each([
+  ["AWS HAHAHA", "InvalidArgument"],
+  ["Bearer token", "InvalidArgument"],
+  ["AWS4-HMAC-SHA256", "InvalidArgument"],
+  ["AWS4-HMAC-SHA256 x", "AuthorizationHeaderMalformed"],
+  ["AWS4-ECDSA-P256-SHA256 Credential=x", "NotImplemented"],
+  ["AWS unknown:signature", "InvalidAccessKeyId"],
+])("Authorization: %s is answered with %s", (authorization, code) => {
+  const headers = { ...plain.headers, authorization };
+  expect(() => authenticate({ ...plain, headers })).toThrow(expect.objectContaining({ code }));
+});
+
+test("a request is not signed in two ways", () => {
+  const { rawQuery } = SIGNED["v4 query"];
+  expect(() => authenticate({ ...SIGNED["v4 header"], rawQuery })).toThrow(
+    expect.objectContaining({ code: "InvalidArgument" }),
+  );
+});
+
+test("a form is signed by its fields", () => {
+  const fields = new Map([["key", "k"]]);
+  expect(authenticator.authenticateForm({ fields, bucket: "b", nowMs })).toMatchObject({
+    scheme: "anonymous",
+    via: "form",
+  });
+  const signed = new Map([
+    ["awsaccesskeyid", "unknown"],
+    ["signature", ""],
+    ["policy", ""],
+  ]);
+  expect(() => authenticator.authenticateForm({ fields: signed, bucket: "b", nowMs })).toThrow(
+    expect.objectContaining({ code: "InvalidAccessKeyId" }),
+  );
+});

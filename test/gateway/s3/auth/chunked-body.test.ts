@@ -1,0 +1,117 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import type { ChunkedForm } from "../../../../gateway/s3/auth/body-form.ts";
+import { ChunkedBody } from "../../../../gateway/s3/auth/chunked-body.ts";
+import { SigningKeys } from "../../../../gateway/s3/auth/signing-keys.ts";
+import { chunkedBody, EXAMPLE_CREDENTIALS, httpRequest, signV4 } from "./signer.ts";
+
+const signing = { ...EXAMPLE_CREDENTIALS, nowMs: Date.UTC(2013, 4, 24) };
+const chunks = [Buffer.from("hello, "), Buffer.from("world"), Buffer.alloc(100, "!")];
+const data = Buffer.concat(chunks).toString();
+const checksum = { "x-amz-checksum-crc32": "sOO8/Q==" };
+const scope = "20130524/us-east-1/s3/aws4_request";
+
+function example(payload: string): { readonly form: ChunkedForm; readonly body: Uint8Array } {
+  const signed = signV4(httpRequest("PUT", "http://h/b/k"), signing, payload);
+  const { authorization = "" } = signed.headers;
+  const hasTrailer = payload.endsWith("TRAILER");
+  return {
+    body: chunkedBody(signed, signing, hasTrailer ? { chunks, trailer: checksum } : { chunks }),
+    form: {
+      type: "chunked",
+      decodedLength: data.length,
+      trailerNames: hasTrailer ? Object.keys(checksum) : undefined,
+      signing: payload.includes("UNSIGNED")
+        ? undefined
+        : {
+            key: new SigningKeys().find(signing.secretKey, scope),
+            scope,
+            timestamp: "20130524T000000Z",
+            seedSignature: authorization.slice(-64),
+          },
+    },
+  };
+}
+
+function decode(form: ChunkedForm, pieces: readonly Uint8Array[]): [string, object] {
+  const decoder = new ChunkedBody(form);
+  const slices = pieces.flatMap((piece) => decoder.push(piece));
+  return [Buffer.concat(slices).toString(), Object.fromEntries(decoder.end())];
+}
+
+const UNSIGNED = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
+const SIGNED = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
+const FORMS = [UNSIGNED, SIGNED, `${SIGNED}-TRAILER`];
+
+test.each(FORMS)("%s decodes the same however it is split", (payload) => {
+  const { form, body } = example(payload);
+  const expected = [data, payload === SIGNED ? {} : checksum];
+  fc.assert(
+    fc.property(fc.array(fc.nat(body.length)), (cuts) => {
+      const ends = [...cuts.sort((a, b) => a - b), body.length];
+      const pieces = ends.map((end, index) => body.subarray(ends[index - 1] ?? 0, end));
+      expect(decode(form, pieces)).toEqual(expected);
+    }),
+  );
+});
+
+test.each([SIGNED, `${SIGNED}-TRAILER`])("no byte of %s can be changed", (payload) => {
+  const { form, body } = example(payload);
+  for (const [index, byte] of body.entries()) {
+    const changed = Uint8Array.from(body);
+    changed[index] = byte ^ 1;
+    expect(() => decode(form, [changed]), `byte ${index}`).toThrow(
+      expect.objectContaining({ name: "S3Error" }),
+    );
+  }
+});
+
+test.each(FORMS)("%s that ends early is refused wherever it ends", (payload) => {
+  const { form, body } = example(payload);
+  for (let end = 0; end < body.length; end++) {
+    expect(() => decode(form, [body.subarray(0, end)]), `${end} bytes`).toThrow(
+      expect.objectContaining({ name: "S3Error" }),
+    );
+  }
+});
+
+const unsigned: ChunkedForm = {
+  type: "chunked",
+  decodedLength: 3,
+  trailerNames: ["x-a"],
+  signing: undefined,
+};
+
+test.each([
+  ["3\r\nabc\r\n0\r\nx-a:1\n\r\n", undefined],
+  ["3\r\nabc\r\n0\r\nx-a: 1\r\n\r\n", undefined],
+  ["4\r\nabcd\r\n0\r\nx-a:1\r\n\r\n", "IncompleteBody"],
+  ["2\r\nab\r\n0\r\nx-a:1\r\n\r\n", "IncompleteBody"],
+  ["3\r\nabcd\r\n0\r\nx-a:1\r\n\r\n", "IncompleteBody"],
+  ["-3\r\nabc\r\n0\r\nx-a:1\r\n\r\n", "IncompleteBody"],
+  ["3\nabc\r\n0\r\nx-a:1\r\n\r\n", "IncompleteBody"],
+  ["ffffffffffffffff\r\nabc", "IncompleteBody"],
+  [`${"0".repeat(300)}`, "IncompleteBody"],
+  [`3\r\nabc\r\n0\r\nx-a:${"1".repeat(9000)}\r\n\r\n`, "IncompleteBody"],
+  ["3\r\nabc\r\n0\r\nx-a:1\r\n", "IncompleteBody"],
+  ["3\r\nabc\r\n0\r\n\r\n", "MalformedTrailerError"],
+  ["3\r\nabc\r\n0\r\nx-b:1\r\n\r\n", "MalformedTrailerError"],
+  ["3\r\nabc\r\n0\r\nx-a:1\r\nx-b:1\r\n\r\n", "MalformedTrailerError"],
+  ["3\r\nabc\r\n0\r\nx-a\r\n\r\n", "MalformedTrailerError"],
+])("%j: %s", (body, code) => {
+  const read = () => decode(unsigned, [Buffer.from(body)]);
+  if (code === undefined) expect(read()).toEqual(["abc", { "x-a": "1" }]);
+  else expect(read).toThrow(expect.objectContaining({ code }));
+});
+
+test("data is not copied, but for chunks so small that a list of them would be larger", () => {
+  const decoder = new ChunkedBody({ ...unsigned, decodedLength: 3000 });
+  const large = Buffer.concat([Buffer.from("3e8\r\n"), Buffer.alloc(1000), Buffer.from("\r\n")]);
+  expect(decoder.push(large).map((slice) => slice.buffer)).toEqual([large.buffer]);
+  expect(decoder.push(Buffer.from("1\r\na\r\n".repeat(1000)))).toHaveLength(1);
+});
+
+test("hands data on before its chunk is whole", () => {
+  const decoder = new ChunkedBody({ ...unsigned, decodedLength: 2 ** 40 });
+  expect(decoder.push(Buffer.from("10000000000\r\nab")).map(String)).toEqual(["ab"]);
+});

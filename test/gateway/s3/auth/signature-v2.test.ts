@@ -1,0 +1,116 @@
+import { expect, test } from "vitest";
+import { fromHeaderV2, fromQueryV2, verifyV2 } from "../../../../gateway/s3/auth/signature-v2.ts";
+import { parseQuery } from "../../../../gateway/s3/auth/uri-encoding.ts";
+import type { HttpRequest } from "../../../../gateway/s3/protocol/http-request.ts";
+import { EXAMPLE_CREDENTIALS, httpRequest } from "./signer.ts";
+
+const { secretKey } = EXAMPLE_CREDENTIALS;
+const MARCH_27 = Date.UTC(2007, 2, 27, 21);
+const johnsmith = "http://johnsmith.s3.amazonaws.com";
+
+function verify(
+  { method, rawPath, rawQuery, headers }: HttpRequest,
+  signature: string,
+  hostBucket: string | undefined,
+): void {
+  const { date = "" } = headers;
+  const resource = { method, rawPath, headers, parameters: parseQuery(rawQuery), hostBucket };
+  verifyV2(resource, { accessKey: "K", signature, date, signedMs: undefined }, secretKey);
+}
+
+test.each([
+  [
+    httpRequest("GET", `${johnsmith}/photos/puppy.jpg`, {
+      date: "Tue, 27 Mar 2007 19:36:42 +0000",
+    }),
+    "bWq2s1WEIj+Ydj0vQ697zp+IXMU=",
+    "johnsmith",
+  ],
+  [
+    httpRequest("PUT", `${johnsmith}/photos/puppy.jpg`, {
+      "content-type": "image/jpeg",
+      date: "Tue, 27 Mar 2007 21:15:45 +0000",
+    }),
+    "MyyxeRY7whkBe+bq8fHCL/2kKUg=",
+    "johnsmith",
+  ],
+  [
+    httpRequest("GET", `${johnsmith}/?prefix=photos&max-keys=50&marker=puppy`, {
+      date: "Tue, 27 Mar 2007 19:42:41 +0000",
+    }),
+    "htDYFYduRNen8P9ZfE/s9SuKy0U=",
+    "johnsmith",
+  ],
+  [
+    httpRequest("GET", `${johnsmith}/?acl`, { date: "Tue, 27 Mar 2007 19:44:46 +0000" }),
+    "c2WLPFtWHVgbEmeEG93a4cG37dM=",
+    "johnsmith",
+  ],
+  [
+    httpRequest("PUT", "http://static.johnsmith.net:8080/db-backup.dat.gz", {
+      "content-md5": "4gJE4saaMU4BqNR0kLY+lw==",
+      "content-type": "application/x-download",
+      date: "Tue, 27 Mar 2007 21:06:08 +0000",
+      "x-amz-acl": "public-read",
+      "x-amz-meta-checksumalgorithm": "crc32",
+      "x-amz-meta-filechecksum": "0x02661779",
+      "x-amz-meta-reviewedby": "joe@johnsmith.net, jane@johnsmith.net",
+    }),
+    "ilyl83RwaSoYIEdixDQcA4OnAnc=",
+    "static.johnsmith.net",
+  ],
+  [
+    httpRequest("GET", "http://s3.amazonaws.com/dictionary/fran%C3%A7ais/pr%c3%a9f%c3%a8re", {
+      date: "Wed, 28 Mar 2007 01:49:49 +0000",
+    }),
+    "DNEZGsoieTZ92F3bUfSPQcbGmlM=",
+    undefined,
+  ],
+])("verifies AWS's example %#", (request, signature, hostBucket) => {
+  verify(request, signature, hostBucket);
+  for (const changed of [
+    { ...request, rawQuery: "policy" },
+    { ...request, rawPath: "/another" },
+    { ...request, headers: { ...request.headers, "x-amz-copy-source": "/b/k" } },
+  ]) {
+    expect(() => verify(changed, signature, hostBucket)).toThrow(
+      expect.objectContaining({ code: "SignatureDoesNotMatch" }),
+    );
+  }
+});
+
+test("a bucket's path may be signed with a slash that is not sent", () => {
+  const date = "Tue, 27 Mar 2007 19:42:41 +0000";
+  const request = httpRequest("GET", "http://s3.amazonaws.com/johnsmith", { date });
+  verify(request, "htDYFYduRNen8P9ZfE/s9SuKy0U=", undefined);
+});
+
+test("the header has a key and a signature, and needs a date", () => {
+  const date = "Tue, 27 Mar 2007 21:00:00 +0000";
+  expect(fromHeaderV2({ date }, "a:b:c=", MARCH_27)).toEqual({
+    accessKey: "a:b",
+    signature: "c=",
+    signedMs: MARCH_27,
+    date,
+  });
+  expect(fromHeaderV2({ date: "any", "x-amz-date": date }, "a:b", MARCH_27).date).toBe("");
+  expect(() => fromHeaderV2({ date }, "HAHAHA", MARCH_27)).toThrow(
+    expect.objectContaining({ code: "InvalidArgument" }),
+  );
+  expect(() => fromHeaderV2({}, "a:b", MARCH_27)).toThrow(
+    expect.objectContaining({ code: "AccessDenied" }),
+  );
+});
+
+test("a presigned URL ends when it says", () => {
+  const parameters = parseQuery("AWSAccessKeyId=a&Signature=b%3D&Expires=1175029200");
+  expect(fromQueryV2(parameters, MARCH_27)).toEqual({
+    accessKey: "a",
+    signature: "b=",
+    date: "1175029200",
+  });
+  expect(() => fromQueryV2(parameters, MARCH_27 + 1)).toThrow("has expired");
+  expect(() => fromQueryV2(parameters.slice(1), MARCH_27)).toThrow(
+    expect.objectContaining({ code: "AccessDenied" }),
+  );
+});

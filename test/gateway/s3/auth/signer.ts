@@ -1,0 +1,201 @@
+/**
+ * Signs requests as clients do, for tests. Written from AWS's documentation without the code it tests; the published examples in
+ * signer.test.ts hold it to that.
+ */
+import { createHash, createHmac } from "node:crypto";
+import type { HttpRequest } from "../../../../gateway/s3/protocol/http-request.ts";
+
+export interface Credentials {
+  readonly accessKey: string;
+  readonly secretKey: string;
+}
+
+/** Those of AWS's examples. */
+export const EXAMPLE_CREDENTIALS: Credentials = {
+  accessKey: "AKIAIOSFODNN7EXAMPLE",
+  secretKey: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
+};
+
+export interface Signing extends Credentials {
+  readonly nowMs: number;
+  readonly region?: string;
+}
+
+type Headers = Readonly<Record<string, string>>;
+
+/** "PUT", "http://localhost/bucket/key?acl": the host becomes a header. */
+export function httpRequest(method: string, url: string, headers: Headers = {}): HttpRequest {
+  const [, host = "", rawPath = "", rawQuery = ""] =
+    /^https?:\/\/([^/]+)([^?]*)\??(.*)$/.exec(url) ?? [];
+  const remoteAddress = "127.0.0.1";
+  return {
+    method,
+    rawPath: rawPath || "/",
+    rawQuery,
+    headers: { host, ...headers },
+    remoteAddress,
+  };
+}
+
+/** The payload is the body, or a text that stands for it in x-amz-content-sha256: "UNSIGNED-PAYLOAD" or a STREAMING one. */
+export function signV4(
+  request: HttpRequest,
+  signing: Signing,
+  payload: Uint8Array | string = new Uint8Array(),
+): HttpRequest {
+  const hash = typeof payload === "string" ? payload : sha256(payload);
+  const { date } = request.headers;
+  const headers = {
+    ...request.headers,
+    "x-amz-content-sha256": hash,
+    ...(date !== undefined ? {} : { "x-amz-date": timestampOf(signing.nowMs) }),
+  };
+  const signedHeaders = Object.keys(headers).sort().join(";");
+  const signature = signatureV4({ ...request, headers }, signing, signedHeaders, hash);
+  const credential = `${signing.accessKey}/${scopeOf(signing)}`;
+  const authorization = `AWS4-HMAC-SHA256 Credential=${credential}, SignedHeaders=${signedHeaders}, Signature=${signature}`;
+  return { ...request, headers: { ...headers, authorization } };
+}
+
+/** A presigned URL. All headers that the request has are signed. */
+export function presignV4(request: HttpRequest, signing: Signing, expiresS: number): HttpRequest {
+  const signedHeaders = Object.keys(request.headers).sort().join(";");
+  const query = [
+    request.rawQuery,
+    "X-Amz-Algorithm=AWS4-HMAC-SHA256",
+    `X-Amz-Credential=${encodeURIComponent(`${signing.accessKey}/${scopeOf(signing)}`)}`,
+    `X-Amz-Date=${timestampOf(signing.nowMs)}`,
+    `X-Amz-Expires=${expiresS}`,
+    `X-Amz-SignedHeaders=${encodeURIComponent(signedHeaders)}`,
+  ];
+  const rawQuery = query.filter((part) => part !== "").join("&");
+  const signature = signatureV4(
+    { ...request, rawQuery },
+    signing,
+    signedHeaders,
+    "UNSIGNED-PAYLOAD",
+  );
+  return { ...request, rawQuery: `${rawQuery}&X-Amz-Signature=${signature}` };
+}
+
+/** Needs a Date or x-amz-date header. The bucket is that of the host, if it names one. */
+export function signV2(
+  request: HttpRequest,
+  { accessKey, secretKey }: Credentials,
+  hostBucket?: string,
+): HttpRequest {
+  const { date = "", "x-amz-date": amazonDate } = request.headers;
+  const place = amazonDate === undefined ? date : "";
+  const signature = signatureV2(request, secretKey, place, hostBucket);
+  const authorization = `AWS ${accessKey}:${signature}`;
+  return { ...request, headers: { ...request.headers, authorization } };
+}
+
+/** Valid until that time, in seconds since 1970. */
+export function presignV2(
+  request: HttpRequest,
+  { accessKey, secretKey }: Credentials,
+  expiresAtS: number,
+  hostBucket?: string,
+): HttpRequest {
+  const signature = signatureV2(request, secretKey, String(expiresAtS), hostBucket);
+  const own = `AWSAccessKeyId=${accessKey}&Expires=${expiresAtS}&Signature=${encodeURIComponent(signature)}`;
+  const rawQuery = request.rawQuery === "" ? own : `${request.rawQuery}&${own}`;
+  return { ...request, rawQuery };
+}
+
+export interface Chunking {
+  readonly chunks: readonly Uint8Array[];
+  readonly trailer?: Headers;
+}
+
+/** The aws-chunked body of a request that signV4 signed with one of the STREAMING payloads. */
+export function chunkedBody(
+  signed: HttpRequest,
+  signing: Signing,
+  { chunks, trailer }: Chunking,
+): Uint8Array {
+  const { authorization = "", "x-amz-content-sha256": payload = "" } = signed.headers;
+  const isSigned = payload.includes("HMAC");
+  let previous = /Signature=(\w+)/.exec(authorization)?.[1] ?? "";
+  const next = (kind: string, ...hashes: readonly string[]): string => {
+    const text = [`AWS4-HMAC-SHA256-${kind}`, timestampOf(signing.nowMs), scopeOf(signing)];
+    previous = hmac(keyOf(signing), [...text, previous, ...hashes].join("\n")).toString("hex");
+    return previous;
+  };
+  const parts: (Uint8Array | string)[] = [];
+  for (const chunk of [...chunks, new Uint8Array()]) {
+    const size = chunk.byteLength.toString(16);
+    const signature = isSigned ? next("PAYLOAD", sha256(""), sha256(chunk)) : undefined;
+    parts.push(
+      signature === undefined ? `${size}\r\n` : `${size};chunk-signature=${signature}\r\n`,
+    );
+    if (chunk.byteLength > 0) parts.push(chunk, "\r\n");
+  }
+  if (trailer !== undefined) {
+    const lines = Object.entries(trailer).map(([name, value]) => `${name}:${value}`);
+    parts.push(...lines.map((line) => `${line}\r\n`));
+    const text = lines.map((line) => `${line}\n`).join("");
+    if (isSigned) parts.push(`x-amz-trailer-signature:${next("TRAILER", sha256(text))}\r\n`);
+  }
+  return Buffer.concat([...parts, "\r\n"].map((part) => Buffer.from(part as string)));
+}
+
+function signatureV4(
+  { method, rawPath, rawQuery, headers }: HttpRequest,
+  signing: Signing,
+  signedHeaders: string,
+  payload: string,
+): string {
+  const query = rawQuery
+    .split("&")
+    .filter((part) => part !== "")
+    .map((part) => (part.includes("=") ? part : `${part}=`))
+    .sort();
+  const lines = signedHeaders.split(";").map((name) => `${name}:${headers[name]}\n`);
+  const canonical = [method, rawPath, query.join("&"), lines.join(""), signedHeaders, payload];
+  const text = ["AWS4-HMAC-SHA256", timestampOf(signing.nowMs), scopeOf(signing)];
+  const toSign = [...text, sha256(canonical.join("\n"))].join("\n");
+  return hmac(keyOf(signing), toSign).toString("hex");
+}
+
+function signatureV2(
+  { method, rawPath, rawQuery, headers }: HttpRequest,
+  secretKey: string,
+  date: string,
+  hostBucket: string | undefined,
+): string {
+  const amazon = Object.keys(headers).filter((name) => name.startsWith("x-amz-"));
+  const ofResource =
+    /^(?:acl|delete|location|partNumber|uploads|uploadId|versionId|tagging)(?:=|$)/;
+  const query = rawQuery.split("&").filter((part) => ofResource.test(part));
+  const resource = `${hostBucket === undefined ? "" : `/${hostBucket}`}${rawPath}`;
+  const lines = [
+    ...[method, headers["content-md5"] ?? "", headers["content-type"] ?? "", date],
+    ...amazon.sort().map((name) => `${name}:${headers[name]}`),
+    query.length === 0 ? resource : `${resource}?${query.sort().join("&")}`,
+  ];
+  return createHmac("sha1", secretKey).update(lines.join("\n")).digest("base64");
+}
+
+export function keyOf({ secretKey, nowMs, region = "us-east-1" }: Signing): Buffer {
+  const day = timestampOf(nowMs).slice(0, 8);
+  const ofDay = hmac(Buffer.from(`AWS4${secretKey}`), day);
+  return hmac(hmac(hmac(ofDay, region), "s3"), "aws4_request");
+}
+
+export function scopeOf({ nowMs, region = "us-east-1" }: Signing): string {
+  return `${timestampOf(nowMs).slice(0, 8)}/${region}/s3/aws4_request`;
+}
+
+export function timestampOf(ms: number): string {
+  return new Date(ms).toISOString().replace(/\.\d+|[-:]/g, "");
+}
+
+function hmac(key: Uint8Array, text: string): Buffer {
+  return createHmac("sha256", key).update(text).digest();
+}
+
+export function sha256(data: Uint8Array | string): string {
+  return createHash("sha256").update(data).digest("hex");
+}

@@ -1,0 +1,64 @@
+import { expect, test } from "vitest";
+import { startBucket, VERSIONED } from "./gateway-fixture.ts";
+
+test("what is gone can be deleted again, and conditions speak of what is there", async () => {
+  const alice = (await startBucket("key")).caller();
+  const { etag } = await alice.head("/bucket/key");
+  const refused = await alice.delete("/bucket/key", { "if-match": '"x"' });
+  expect(refused.outcome).toBe("412 PreconditionFailed");
+  expect((await alice.delete("/bucket/key", { "if-match": etag })).outcome).toBe("204");
+  for (const headers of [{}, { "if-match": etag }]) {
+    expect((await alice.delete("/bucket/key", headers)).outcome).toBe("204");
+  }
+});
+
+test("a delete marker can be deleted, and what it hid is there again", async () => {
+  const alice = (await startBucket()).caller();
+  await alice.put("/bucket?versioning", VERSIONED);
+  const { versionId } = await alice.put("/bucket/key", "text");
+  const marker = await alice.delete("/bucket/key");
+  const removed = await alice.delete(`/bucket/key?versionId=${marker.versionId}`);
+  expect(removed.headers).toMatchObject({
+    "x-amz-version-id": marker.versionId,
+    "x-amz-delete-marker": "true",
+  });
+  expect((await alice.get("/bucket/key")).text).toBe("text");
+  await alice.delete(`/bucket/key?versionId=${versionId}`);
+  expect((await alice.get("/bucket?versions")).all("Key")).toEqual([]);
+});
+
+test("of many deletions, each has its own outcome", async () => {
+  const world = await startBucket("a", "b", "c&d");
+  const alice = world.caller();
+  const { etag } = await alice.head("/bucket/a");
+  const keys = [
+    "<Key>a</Key><ETag>x</ETag>",
+    "<Key>c&amp;d</Key>",
+    "<Key>none</Key>",
+    `<Key>${"k".repeat(1_025)}</Key>`,
+    "<Key>b</Key><VersionId>what</VersionId>",
+  ];
+  const objects = keys.map((key) => `<Object>${key}</Object>`).join("");
+  const answer = await alice.post("/bucket?delete", `<Delete>${objects}</Delete>`);
+  expect(answer.status).toBe(200);
+  expect(answer.all("Code")).toEqual(["PreconditionFailed", "KeyTooLongError", "NoSuchVersion"]);
+  const deleted = [...answer.text.matchAll(/<Deleted><Key>([^<]*)/g)].map(([, key]) => key);
+  expect(deleted).toEqual(["c&amp;d", "none"]);
+  expect((await alice.get("/bucket")).all("Key")).toEqual(["a", "b"]);
+  const quiet = `<Delete><Quiet>true</Quiet><Object><Key>a</Key><ETag>${etag}</ETag></Object></Delete>`;
+  expect((await alice.post("/bucket?delete", quiet)).text).not.toContain("Deleted");
+  expect((await alice.get("/bucket")).all("Key")).toEqual(["b"]);
+});
+
+test("a thousand objects are deleted by one request, which asks for each whether it may", async () => {
+  const world = await startBucket("b");
+  const [alice, bob] = [world.caller(), world.caller("bob")];
+  const listed = (count: number) =>
+    `<Delete>${Array.from({ length: count }, (_, at) => `<Object><Key>${at}</Key></Object>`).join("")}</Delete>`;
+  expect((await alice.post("/bucket?delete", listed(1_000))).all("Key")).toHaveLength(1_000);
+  expect((await alice.post("/bucket?delete", listed(1_001))).outcome).toBe("400 MalformedXML");
+  expect((await bob.post("/bucket?delete", listed(2))).all("Code")).toEqual([
+    "AccessDenied",
+    "AccessDenied",
+  ]);
+});

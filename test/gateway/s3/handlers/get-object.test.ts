@@ -1,0 +1,120 @@
+import { createHash } from "node:crypto";
+import { expect, test } from "vitest";
+import { STRIPE_BYTES } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
+import { startBucket } from "./gateway-fixture.ts";
+
+const KEY = "/bucket/key";
+
+test("a range is what stands there, also across stripes", async () => {
+  const alice = (await startBucket()).caller();
+  const text = Buffer.alloc(STRIPE_BYTES + 100);
+  for (let at = 0; at < text.byteLength; at += 4) text.writeUInt32BE(at, at);
+  await alice.put(KEY, text);
+  const size = text.byteLength;
+  for (const [range, first, last] of [
+    ["bytes=0-0", 0, 0],
+    [`bytes=${STRIPE_BYTES - 10}-${STRIPE_BYTES + 9}`, STRIPE_BYTES - 10, STRIPE_BYTES + 9],
+    [`bytes=${STRIPE_BYTES}-`, STRIPE_BYTES, size - 1],
+    ["bytes=-7", size - 7, size - 1],
+    [`bytes=5-${2 * size}`, 5, size - 1],
+  ] as const) {
+    const part = await alice.get(KEY, { range });
+    expect(part.status).toBe(206);
+    expect(part.headers).toMatchObject({
+      "content-range": `bytes ${first}-${last}/${size}`,
+      "content-length": String(last + 1 - first),
+    });
+    expect(text.subarray(first, last + 1).equals(part.bytes)).toBe(true);
+  }
+  expect((await alice.get(KEY, { range: `bytes=${size}-` })).outcome).toBe("416 InvalidRange");
+  const head = await alice.head(KEY);
+  expect([head.bytes.byteLength, head.headers["content-length"]]).toEqual([0, String(size)]);
+});
+
+test("whoever names a key to decrypt it with hears that it is not encrypted", async () => {
+  const world = await startBucket("key");
+  const alice = world.caller();
+  const headers = { "x-amz-server-side-encryption-customer-algorithm": "AES256" };
+  expect((await alice.get(KEY, headers)).outcome).toBe("400 InvalidRequest");
+  expect((await alice.head(KEY, headers)).status).toBe(400);
+  const asked = { ...headers, "x-amz-object-attributes": "ETag" };
+  expect((await alice.get(`${KEY}?attributes`, asked)).outcome).toBe("400 InvalidRequest");
+  expect((await alice.get("/bucket/none", headers)).outcome).toBe("404 NoSuchKey");
+  expect((await world.caller("bob").get(KEY, headers)).outcome).toBe("403 AccessDenied");
+});
+
+test("an object can be empty", async () => {
+  const alice = (await startBucket()).caller();
+  await alice.put(KEY, "");
+  const found = await alice.get(KEY);
+  const etag = `"${createHash("md5").digest("hex")}"`;
+  expect([found.outcome, found.text, found.etag]).toEqual(["200", "", etag]);
+  expect(found.headers["content-length"]).toBe("0");
+  expect((await alice.get(KEY, { range: "bytes=0-" })).outcome).toBe("416 InvalidRange");
+  const part = await alice.get(`${KEY}?partNumber=1`);
+  expect([part.outcome, part.headers["content-range"]]).toEqual(["200", undefined]);
+});
+
+test("conditions are judged before ranges, and a range of another version is not sent", async () => {
+  const alice = (await startBucket("key")).caller();
+  const { etag, headers } = await alice.head(KEY);
+  const modified = headers["last-modified"] ?? "";
+  const beyond = { range: "bytes=99-" };
+  for (const [condition, status] of [
+    [{ "if-none-match": etag }, 304],
+    [{ "if-modified-since": modified }, 304],
+    [{ "if-match": '"x"' }, 412],
+    [{ "if-match": etag, "if-unmodified-since": "Thu, 01 Jan 1970 00:00:00 GMT" }, 416],
+    [{ "if-none-match": '"x"', "if-modified-since": modified }, 416],
+    [{ "if-range": '"x"' }, 200],
+    [{ "if-range": etag }, 416],
+  ] as const) {
+    const answer = await alice.get(KEY, { ...beyond, ...condition });
+    expect([condition, answer.status]).toEqual([condition, status]);
+    if (status === 304) expect(answer.text).toBe("");
+  }
+});
+
+test("an object that came as a whole is its own first part", async () => {
+  const alice = (await startBucket("key")).caller();
+  const first = await alice.get(`${KEY}?partNumber=1`);
+  expect([first.status, first.text]).toEqual([206, "key"]);
+  expect((await alice.get(`${KEY}?partNumber=2`)).outcome).toBe("400 InvalidPart");
+  const both = await alice.get(`${KEY}?partNumber=1`, { range: "bytes=0-1" });
+  expect(both.outcome).toBe("400 InvalidRequest");
+});
+
+test("whoever gets all bytes gets their checksum, however they were asked for", async () => {
+  const alice = (await startBucket()).caller();
+  const sha256 = createHash("sha256").update("text").digest("base64");
+  await alice.put(KEY, "text", { "x-amz-checksum-sha256": sha256 });
+  const checksumOf = async (query: string, range?: string) => {
+    const asked = { "x-amz-checksum-mode": "ENABLED", ...(range && { range }) };
+    return (await alice.get(KEY + query, asked)).headers["x-amz-checksum-sha256"];
+  };
+  expect(await checksumOf("?partNumber=1")).toBe(sha256);
+  expect(await checksumOf("", "bytes=0-100")).toBe(sha256);
+  expect(await checksumOf("", "no range")).toBe(sha256);
+  expect(await checksumOf("", "bytes=1-")).toBeUndefined();
+});
+
+test("what was said when it was put is said when it is read, or what the reader wants instead", async () => {
+  const alice = (await startBucket()).caller();
+  const sha256 = createHash("sha256").update("text").digest("base64");
+  const about = { "cache-control": "no-cache", "x-amz-meta-a": "b", "content-type": "text/x" };
+  await alice.put(KEY, "text", { ...about, "x-amz-checksum-sha256": sha256 });
+  const plain = await alice.get(KEY);
+  expect(plain.headers).toMatchObject(about);
+  expect(plain.headers).not.toHaveProperty("x-amz-checksum-sha256");
+  const asked = await alice.get(`${KEY}?response-content-type=text%2Fy`, {
+    "x-amz-checksum-mode": "ENABLED",
+  });
+  expect(asked.headers).toMatchObject({
+    "content-type": "text/y",
+    "x-amz-checksum-sha256": sha256,
+  });
+  const names = { "x-amz-object-attributes": "ETag,Checksum,ObjectSize" };
+  const attributes = await alice.get(`${KEY}?attributes`, names);
+  expect(attributes.one("ChecksumSHA256")).toBe(sha256);
+  expect([attributes.one("ObjectSize"), attributes.one("StorageClass")]).toEqual(["4", ""]);
+});

@@ -1,0 +1,145 @@
+/** Invalid requests get a client error and change nothing. */
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { HttpWorld } from "../../http/http-fixture.ts";
+import { httpRequest, presignV2, presignV4 } from "../auth/signer.ts";
+
+const ALICE = { accessKey: "alice", secretKey: "alice" };
+const LONG = "x".repeat(3_000);
+
+let world: HttpWorld;
+beforeAll(async () => {
+  world = await HttpWorld.start();
+  await world.client().put("/bucket/key", "content");
+});
+afterAll(() => world.close());
+
+const cors = (elements: string) =>
+  `<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>${elements}</CORSRule></CORSConfiguration>`;
+const attributes = Array.from({ length: 2_000 }, (_, index) => `a${index}=""`).join(" ");
+const deleteXml = (key: string, rest = "") =>
+  `<Delete ${rest}><Object><Key>${key}</Key></Object></Delete>`;
+
+test.each<[string, string, string, { body?: string; headers?: Record<string, string> }?]>([
+  ["a bucket subresource on an object", "DELETE /bucket/key?policy", "405 MethodNotAllowed"],
+  ["a bucket setting written to an object", "PUT /bucket/key?cors", "405 MethodNotAllowed"],
+  ["an object subresource on a bucket", "DELETE /bucket?uploadId=1", "405 MethodNotAllowed"],
+  [
+    "a copy source in a URL that is not presigned",
+    "PUT /bucket/key?x-amz-copy-source=a",
+    "400 InvalidArgument",
+  ],
+  ["a long upload ID", `GET /bucket/key?uploadId=${LONG}`, "404 NoSuchUpload"],
+  [
+    "a long upload ID marker",
+    `GET /bucket?uploads&key-marker=k&upload-id-marker=${LONG}${LONG}`,
+    "400 KeyTooLongError",
+  ],
+  ["a long tenant", `GET /${LONG}%3Abucket`, "404 NoSuchBucket"],
+  [
+    "101 entity tags",
+    "PUT /bucket/key",
+    "400 InvalidArgument",
+    { headers: { "if-match": `${"a,".repeat(100)}a` } },
+  ],
+  [
+    "a time before 1970",
+    "DELETE /bucket/key",
+    "400 InvalidArgument",
+    { headers: { "x-amz-if-match-last-modified-time": "1960-01-01" } },
+  ],
+  [
+    "an exposed header that cannot be sent",
+    "PUT /bucket?cors",
+    "400 InvalidRequest",
+    { body: cors("<ExposeHeader>a\nb</ExposeHeader>") },
+  ],
+  [
+    "a large CORS configuration",
+    "PUT /bucket?cors",
+    "400 MaxMessageLengthExceeded",
+    { body: cors(`<AllowedHeader>${LONG}</AllowedHeader>`.repeat(30)) },
+  ],
+  [
+    "too many XML attributes",
+    "POST /bucket?delete",
+    "400 MalformedXML",
+    { body: deleteXml("key", attributes) },
+  ],
+  [
+    "a long XML value",
+    "POST /bucket?delete",
+    "400 MalformedXML",
+    { body: deleteXml(LONG.repeat(3)) },
+  ],
+])("rejects %s", async (_, request, outcome, { body, headers } = {}) => {
+  const [method = "", path = ""] = request.split(" ");
+  expect((await world.client().send(method, path, body, headers)).outcome).toBe(outcome);
+  expect((await world.client().get("/bucket/key")).text).toBe("content");
+});
+
+function presignedPut(path: string, version = 4) {
+  const request = httpRequest("PUT", `http://${world.host}${path}`);
+  if (version === 4) return presignV4(request, { ...ALICE, nowMs: Date.now() }, 600);
+  // Version 2 signs hoisted parameters as if they were headers.
+  const headers = Object.fromEntries(new URLSearchParams(request.rawQuery));
+  const { rawQuery } = presignV2(
+    { ...request, headers },
+    ALICE,
+    Math.floor(Date.now() / 1000) + 600,
+  );
+  return { ...request, rawQuery };
+}
+
+test.each([4, 2])(
+  "a presigned copy (version %i) copies instead of emptying its target",
+  async (version) => {
+    const target = `/bucket/copy-${version}`;
+    await world.send(
+      presignedPut(`${target}?x-amz-copy-source=bucket%2Fkey`, version),
+      Buffer.of(),
+    );
+    expect((await world.client().get(target)).text).toBe("content");
+  },
+);
+
+test("a presigned part copy copies its range", async () => {
+  const client = world.client();
+  const upload = `/bucket/parts?uploadId=${(await client.post("/bucket/parts?uploads")).one("UploadId")}`;
+  const source = "X-Amz-Copy-Source=bucket%2Fkey&x-amz-copy-source-range=bytes%3D0-2";
+  await world.send(presignedPut(`${upload}&partNumber=1&${source}`), Buffer.of());
+  expect((await client.get(upload)).all("Size")).toEqual(["3"]);
+});
+
+test.each(["x-amz-meta-a%20b=c", "x-amz-meta-a=%0A"])(
+  "rejects presigned metadata %s",
+  async (query) => {
+    expect((await world.send(presignedPut(`/bucket/new?${query}`), Buffer.of())).status).toBe(400);
+  },
+);
+
+test("a preflight request may name at most 100 headers", async () => {
+  await world.client().put("/bucket?cors", cors("<AllowedHeader>*</AllowedHeader>"));
+  const preflight = (count: number) =>
+    world.client("").send("OPTIONS", "/bucket", "", {
+      origin: "http://web.test",
+      "access-control-request-method": "GET",
+      "access-control-request-headers": "a,".repeat(count),
+    });
+  expect([(await preflight(100)).status, (await preflight(101)).status]).toEqual([200, 403]);
+});
+
+test("rejects a policy that is not UTF-8", async () => {
+  const { outcome } = await world.client().put("/bucket?policy", Buffer.of(0xff));
+  expect(outcome).toBe("400 MalformedPolicy");
+});
+
+test("a header that is signed repeatedly appears once in the canonical request", async () => {
+  const url = presignedPut("/bucket/new");
+  const rawQuery = url.rawQuery.replace("SignedHeaders=host", "SignedHeaders=host;a;a;a");
+  const { bytes } = await world.send({ ...url, rawQuery, headers: { a: "value" } }, Buffer.of());
+  expect(
+    Buffer.from(bytes)
+      .toString()
+      .match(/a:value/g),
+  ).toHaveLength(1);
+});

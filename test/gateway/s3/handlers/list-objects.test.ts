@@ -1,0 +1,131 @@
+import { expect, test } from "vitest";
+import { divide, startBucket, VERSIONED } from "./gateway-fixture.ts";
+import type { S3Caller } from "./s3-caller.ts";
+
+const KEYS = ["a", "b/1", "b/2", "b/3", "c", "c/1", "d-1", "d/1", "d/2", "e", "ä", "\u{1f33f}"];
+/** Between keys, within a group, at its end, and for nothing at all. */
+const BORDERS = ["b/2", "c/", "d/2", "dd", "de"];
+
+async function startShards() {
+  const world = await startBucket();
+  await divide(world, ...BORDERS);
+  const alice = world.caller();
+  for (const key of KEYS) await alice.put(`/bucket/${encodeURIComponent(key)}`, key);
+  return { world, alice };
+}
+
+async function listed(alice: S3Caller, query: string): Promise<readonly string[]> {
+  const found: string[] = [];
+  for (let token = ""; ; ) {
+    const path = `/bucket?list-type=2&${query}${token && `&continuation-token=${encodeURIComponent(token)}`}`;
+    const page = await alice.get(path);
+    expect(page.outcome).toBe("200");
+    const prefixes = [...page.text.matchAll(/<CommonPrefixes><Prefix>([^<]*)/g)];
+    const names = [...page.all("Key"), ...prefixes.map(([, prefix = ""]) => prefix)];
+    expect(page.one("KeyCount")).toBe(String(names.length));
+    found.push(...names);
+    token = page.one("NextContinuationToken");
+    expect(page.one("IsTruncated")).toBe(String(token !== ""));
+    if (token === "")
+      return found.sort((left, right) => Buffer.compare(Buffer.from(left), Buffer.from(right)));
+  }
+}
+
+test("however a bucket is divided, its listing has every key and group once", async () => {
+  const { alice } = await startShards();
+  for (const max of [1, 2, 3, 1_000]) {
+    const of = (query: string) => listed(alice, `max-keys=${max}&${query}`);
+    expect(await of("")).toEqual(KEYS);
+    expect(await of("delimiter=%2F")).toEqual([
+      "a",
+      "b/",
+      "c",
+      "c/",
+      "d-1",
+      "d/",
+      "e",
+      "ä",
+      "\u{1f33f}",
+    ]);
+    expect(await of("prefix=b%2F&delimiter=%2F")).toEqual(["b/1", "b/2", "b/3"]);
+    expect(await of("prefix=d")).toEqual(["d-1", "d/1", "d/2"]);
+    expect(await of("start-after=d%2F1")).toEqual(["d/2", "e", "ä", "\u{1f33f}"]);
+    expect(await of("prefix=x")).toEqual([]);
+  }
+});
+
+test("a page of nothing is whole, and one that is just full says whether there are more", async () => {
+  const alice = (await startBucket("a", "b")).caller();
+  for (const [max, isTruncated] of [
+    [0, "false"],
+    [1, "true"],
+    [2, "false"],
+  ] as const) {
+    const page = await alice.get(`/bucket?max-keys=${max}`);
+    expect([page.all("Key").length, page.one("IsTruncated")]).toEqual([max, isTruncated]);
+  }
+});
+
+test("versions go on behind the last one of a page, also in the middle of a key", async () => {
+  const { world, alice } = await startShards();
+  await alice.put("/bucket?versioning", VERSIONED);
+  for (const text of ["2", "3"]) await alice.put("/bucket/b/2", text);
+  await alice.delete("/bucket/b/3");
+  const whole = await alice.get("/bucket?versions&prefix=b%2F");
+  expect(whole.all("Key")).toEqual(["b/1", "b/2", "b/2", "b/2", "b/3", "b/3"]);
+  expect(whole.all("IsLatest")).toEqual(["true", "true", "false", "false", "true", "false"]);
+  expect(await pagedVersions(alice, "prefix=b%2F")).toEqual(whole.all("VersionId"));
+  expect(world.errors).toEqual([]);
+});
+
+async function pagedVersions(alice: S3Caller, query: string): Promise<readonly string[]> {
+  const found: string[] = [];
+  for (let after = ""; ; ) {
+    const page = await alice.get(`/bucket?versions&${query}&max-keys=1${after}`);
+    found.push(...page.all("VersionId"));
+    if (page.one("IsTruncated") === "false") return found;
+    const [key, version] = [page.one("NextKeyMarker"), page.one("NextVersionIdMarker")];
+    after = `&key-marker=${encodeURIComponent(key)}&version-id-marker=${version}`;
+  }
+}
+
+test("versions go on behind the null version, and behind where it was", async () => {
+  const alice = (await startBucket("key", "other")).caller();
+  await alice.put("/bucket?versioning", VERSIONED);
+  const { versionId } = await alice.put("/bucket/key", "2");
+  await alice.put("/bucket?versioning", VERSIONED.replace("Enabled", "Suspended"));
+  await alice.put("/bucket/key", "3");
+  expect(await pagedVersions(alice, "")).toEqual(["null", versionId, "null"]);
+  await alice.delete("/bucket/key?versionId=null");
+  const rest = await alice.get("/bucket?versions&key-marker=key&version-id-marker=null");
+  expect(rest.all("VersionId")).toEqual([versionId, "null"]);
+});
+
+test("a group of which everything is deleted is not listed", async () => {
+  const alice = (await startBucket()).caller();
+  await alice.put("/bucket?versioning", VERSIONED);
+  await alice.put("/bucket/folder/file", "text");
+  await alice.delete("/bucket/folder/file");
+  expect(await listed(alice, "")).toEqual([]);
+  expect(await listed(alice, "delimiter=%2F")).toEqual([]);
+  await alice.put("/bucket/folder/other", "text");
+  expect(await listed(alice, "delimiter=%2F")).toEqual(["folder/"]);
+});
+
+test.each(["a", "in/folder/key", "z"])(
+  "the marker %s does not reveal a key that the prefix and delimiter exclude",
+  async (key) => {
+    const alice = (await startBucket(key)).caller();
+    await alice.post(`/bucket/${key}?uploads`);
+    const marker = encodeURIComponent(key);
+    for (const query of [
+      "versions&version-id-marker=000fffffffffffff",
+      "uploads&upload-id-marker=0",
+    ]) {
+      const listed = await alice.get(
+        `/bucket?${query}&prefix=in%2F&delimiter=%2F&key-marker=${marker}`,
+      );
+      expect([listed.outcome, listed.all("Key")]).toEqual(["200", []]);
+    }
+  },
+);

@@ -1,0 +1,61 @@
+import { createHash } from "node:crypto";
+import { expect, test } from "vitest";
+import { DATA_POOL } from "../../store/toy-cluster.ts";
+import { DAY_MS, startBucket } from "./gateway-fixture.ts";
+
+test("of many who create an object at once, one does", async () => {
+  const world = await startBucket();
+  const callers = [world.caller(), world.caller("alice", world.startGateway())];
+  const outcomes = await Promise.all(
+    Array.from({ length: 20 }, async (_, index) => {
+      const caller = callers[index % 2];
+      const answer = await caller?.put("/bucket/lock", `${index}`, { "if-none-match": "*" });
+      return answer?.status === 200 ? index : answer?.outcome;
+    }),
+  );
+  const winners = outcomes.filter((outcome) => typeof outcome === "number");
+  expect(winners).toHaveLength(1);
+  expect(new Set(outcomes)).toEqual(new Set([...winners, "412 PreconditionFailed"]));
+  expect((await callers[0]?.get("/bucket/lock"))?.text).toBe(String(winners[0]));
+});
+
+test("an object that somebody else has changed meanwhile is not overwritten", async () => {
+  const alice = (await startBucket("key")).caller();
+  const { etag } = await alice.head("/bucket/key");
+  const outcomes = await Promise.all(
+    ["one", "two", "three"].map((text) => alice.put("/bucket/key", text, { "if-match": etag })),
+  );
+  const statuses = outcomes.map(({ status }) => status).sort();
+  expect(statuses).toEqual([200, 412, 412]);
+  const missing = await alice.put("/bucket/none", "x", { "if-match": etag });
+  expect(missing.outcome).toBe("404 NoSuchKey");
+});
+
+test("what is not what was announced changes nothing", async () => {
+  const alice = (await startBucket("key")).caller();
+  const md5 = createHash("md5").update("other").digest("base64");
+  const sha1 = createHash("sha1").update("other").digest("base64");
+  for (const [headers, outcome] of [
+    [{ "content-md5": md5 }, "400 BadDigest"],
+    [{ "content-md5": "x" }, "400 InvalidDigest"],
+    [{ "x-amz-checksum-sha1": sha1 }, "400 BadDigest"],
+    [{ "x-amz-checksum-crc32": "?" }, "400 BadDigest"],
+  ] as const) {
+    expect((await alice.put("/bucket/key", "new", headers)).outcome).toBe(outcome);
+  }
+  expect((await alice.get("/bucket/key")).text).toBe("key");
+});
+
+test("a client that did not hear of its PUT can repeat it, and nothing is lost", async () => {
+  const world = await startBucket();
+  const alice = world.caller();
+  const large = Buffer.alloc(100_000, "text");
+  world.gateway.client.loseAnswerTo(([step]) => step?.type === "call" && step.method === "put");
+  expect((await alice.put("/bucket/key", large)).outcome).toBe("503 SlowDown");
+  expect(large.equals((await alice.get("/bucket/key")).bytes)).toBe(true);
+  expect((await alice.put("/bucket/key", large)).outcome).toBe("200");
+  world.clock.pass(DAY_MS);
+  await world.collect();
+  expect(large.equals((await alice.get("/bucket/key")).bytes)).toBe(true);
+  expect(world.cluster.namesIn(DATA_POOL)).toHaveLength(1);
+});

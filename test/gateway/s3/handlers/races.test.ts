@@ -1,0 +1,147 @@
+/** Several gateways, some of which die, and clients that want different things of the same few keys. */
+import { createHash } from "node:crypto";
+import { expect, test } from "vitest";
+import { createPrng, type Prng, randomInt } from "../../../../cluster/base/prng.ts";
+import { DATA_POOL } from "../../store/toy-cluster.ts";
+import {
+  DAY_MS,
+  during,
+  type GatewayWorld,
+  startBucket,
+  type ToyGateway,
+  VERSIONED,
+} from "./gateway-fixture.ts";
+import type { S3Caller } from "./s3-caller.ts";
+
+const KEYS = ["a", "b", "c"];
+const STEPS = 12;
+
+/** Its operations take one time or another, so that those of others come between them. */
+function startSlow(world: GatewayWorld, prng: Prng): ToyGateway {
+  const gateway = world.startGateway();
+  const operate = gateway.client.operate.bind(gateway.client);
+  gateway.client.operate = async (at, steps, options) => {
+    for (let turns = randomInt(prng, 4); turns > 0; turns--) await new Promise(setImmediate);
+    return await operate(at, steps, options);
+  };
+  return gateway;
+}
+
+class Client {
+  readonly #caller: S3Caller;
+  readonly #prng: Prng;
+  readonly #name: string;
+
+  constructor(caller: S3Caller, prng: Prng, name: string) {
+    this.#caller = caller;
+    this.#prng = prng;
+    this.#name = name;
+  }
+
+  async run(): Promise<void> {
+    for (let step = 0; step < STEPS; step++) await this.#step(`${this.#name}.${step} `);
+  }
+
+  #any<T>(values: readonly T[]): T {
+    return values[randomInt(this.#prng, values.length)] as T;
+  }
+
+  /** Some are too large for the index. */
+  #body(text: string): string {
+    return text.repeat(this.#any([1, 1, 20_000]));
+  }
+
+  async #step(text: string): Promise<void> {
+    const caller = this.#caller;
+    const path = `/bucket/${this.#any(KEYS)}`;
+    const condition = this.#any([{}, {}, { "if-none-match": "*" }]);
+    switch (this.#any(["put", "put", "delete", "copy", "parts", "read"])) {
+      case "put":
+        return allowed(await caller.put(path, this.#body(text), condition), 200, 412);
+      case "delete":
+        return allowed(await caller.delete(path), 204);
+      case "copy": {
+        const source = { "x-amz-copy-source": `/bucket/${this.#any(KEYS)}` };
+        // A copy onto itself is refused.
+        return allowed(await caller.put(path, "", { ...source, ...condition }), 200, 400, 404, 412);
+      }
+      case "parts": {
+        const id = (await caller.post(`${path}?uploads`)).one("UploadId");
+        const { etag } = await caller.put(`${path}?partNumber=1&uploadId=${id}`, this.#body(text));
+        const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
+        const body = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
+        return allowed(await caller.post(`${path}?uploadId=${id}`, body, condition), 200, 412);
+      }
+      case "read": {
+        const found = await caller.get(path);
+        allowed(found, 200, 404);
+        if (found.status === 200) expect(found.etag).toBe(etagOf(found.bytes, found.etag));
+      }
+    }
+  }
+}
+
+function allowed(
+  { status, outcome }: { status: number; outcome: string },
+  ...statuses: number[]
+): void {
+  if (!statuses.includes(status)) throw new Error(`${outcome} is none of ${statuses}`);
+}
+
+/** What it must be for these bytes, in one part or as a whole. */
+function etagOf(bytes: Uint8Array, etag: string): string {
+  const md5 = createHash("md5").update(bytes).digest();
+  const isOfParts = etag.endsWith('-1"');
+  return isOfParts
+    ? `"${createHash("md5").update(md5).digest("hex")}-1"`
+    : `"${md5.toString("hex")}"`;
+}
+
+async function collectAll(world: GatewayWorld): Promise<void> {
+  for (let round = 0; round < 4; round++) {
+    world.clock.pass(DAY_MS);
+    await world.collect();
+  }
+}
+
+test.each(Array.from({ length: 12 }, (_, seed) => seed))(
+  "whatever clients do at once, what is listed can be read and nothing else is kept (%i)",
+  async (seed) => {
+    const prng = createPrng(seed);
+    const world = await startBucket(...KEYS);
+    const alice = world.caller();
+    if (seed % 2 === 1) await alice.put("/bucket?versioning", VERSIONED);
+    const gateways = Array.from({ length: 4 }, () => startSlow(world, prng));
+    const running = gateways.map((gateway, index) => {
+      const client = new Client(world.caller("alice", gateway), prng, `${index}`).run();
+      // Two of them live.
+      return index < 2
+        ? client
+        : Promise.race([client, gateway.client.dieAfter(randomInt(prng, 60))]);
+    });
+    const splitting = (await gateways[0]?.buckets.get({ tenant: "", name: "bucket" }))?.index.split(
+      "a",
+    );
+    await during(world, Promise.all([...running, splitting]));
+    await collectAll(world);
+    const versions = await alice.get("/bucket?versions");
+    const keys = versions.all("Key");
+    for (const [index, versionId] of versions.all("VersionId").entries()) {
+      const found = await alice.get(`/bucket/${keys[index]}?versionId=${versionId}`);
+      if (found.status !== 405) expect(found.etag).toBe(etagOf(found.bytes, found.etag));
+    }
+    const usage = await alice.head("/bucket?read-stats=true");
+    expect(usage.headers["x-rgw-object-count"]).toBe(String(versions.all("ETag").length));
+    for (const [index, versionId] of versions.all("VersionId").entries()) {
+      await alice.delete(`/bucket/${keys[index]}?versionId=${versionId}`);
+    }
+    const uploads = await alice.get("/bucket?uploads");
+    for (const [index, id] of uploads.all("UploadId").entries()) {
+      await alice.delete(`/bucket/${uploads.all("Key")[index]}?uploadId=${id}`);
+    }
+    await collectAll(world);
+    expect(world.cluster.namesIn(DATA_POOL)).toEqual([]);
+    expect((await alice.delete("/bucket")).outcome).toBe("204");
+    expect(world.errors).toEqual([]);
+  },
+);

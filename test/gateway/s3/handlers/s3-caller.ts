@@ -1,0 +1,115 @@
+/** A client of S3 in a test: signs what it sends, and reads of answers what tests ask for. */
+import type { HttpRequest } from "../../../../gateway/s3/protocol/http-request.ts";
+import { type Credentials, httpRequest, signV4 } from "../auth/signer.ts";
+
+export interface Reply {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string | undefined>>;
+  readonly bytes: Uint8Array;
+}
+
+export type Send = (request: HttpRequest, body: Uint8Array) => Promise<Reply>;
+
+type Headers = Readonly<Record<string, string>>;
+type Body = string | Uint8Array;
+
+export class S3Answer {
+  readonly status: number;
+  readonly headers: Reply["headers"];
+  readonly bytes: Uint8Array;
+
+  constructor({ status, headers, bytes }: Reply) {
+    this.status = status;
+    this.headers = headers;
+    this.bytes = bytes;
+  }
+
+  get text(): string {
+    return Buffer.from(this.bytes).toString();
+  }
+
+  get etag(): string {
+    const { etag = "" } = this.headers;
+    return etag;
+  }
+
+  get versionId(): string {
+    return this.headers["x-amz-version-id"] ?? "";
+  }
+
+  /** What stands in all elements of that name. */
+  all(element: string): readonly string[] {
+    const found = this.text.matchAll(new RegExp(`<${element}>([^<]*)</${element}>`, "g"));
+    return [...found].map(([, text = ""]) => text.replaceAll("&quot;", '"'));
+  }
+
+  one(element: string): string {
+    return this.all(element)[0] ?? "";
+  }
+
+  /** "200", "404 NoSuchKey": what most tests want to know. */
+  get outcome(): string {
+    const code = this.status < 300 ? "" : this.one("Code");
+    return code === "" ? String(this.status) : `${this.status} ${code}`;
+  }
+}
+
+export class S3Caller {
+  readonly #send: Send;
+  readonly #host: string;
+  /** Undefined sends unsigned requests. */
+  readonly #credentials: Credentials | undefined;
+  readonly #wallMs: () => number;
+
+  constructor(options: {
+    readonly send: Send;
+    readonly host: string;
+    readonly credentials: Credentials | undefined;
+    readonly wallMs: () => number;
+  }) {
+    this.#send = options.send;
+    this.#host = options.host;
+    this.#credentials = options.credentials;
+    this.#wallMs = options.wallMs;
+  }
+
+  async send(
+    method: string,
+    path: string,
+    body: Body = "",
+    headers: Headers = {},
+  ): Promise<S3Answer> {
+    const bytes = Buffer.from(body as string);
+    const length = String(bytes.byteLength);
+    const isEmpty = bytes.byteLength === 0 && method !== "PUT" && method !== "POST";
+    const request = httpRequest(method, `http://${this.#host}${path}`, {
+      ...(isEmpty ? {} : { "content-length": length }),
+      ...headers,
+    });
+    const nowMs = this.#wallMs();
+    const credentials = this.#credentials;
+    const signed =
+      credentials === undefined ? request : signV4(request, { ...credentials, nowMs }, bytes);
+    return new S3Answer(await this.#send(signed, bytes));
+  }
+
+  get(path: string, headers?: Headers): Promise<S3Answer> {
+    return this.send("GET", path, "", headers);
+  }
+
+  head(path: string, headers?: Headers): Promise<S3Answer> {
+    return this.send("HEAD", path, "", headers);
+  }
+
+  put(path: string, body?: Body, headers?: Headers): Promise<S3Answer> {
+    return this.send("PUT", path, body, headers);
+  }
+
+  post(path: string, body?: Body, headers?: Headers): Promise<S3Answer> {
+    return this.send("POST", path, body, headers);
+  }
+
+  delete(path: string, headers?: Headers): Promise<S3Answer> {
+    return this.send("DELETE", path, "", headers);
+  }
+}

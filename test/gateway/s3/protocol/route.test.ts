@@ -1,0 +1,89 @@
+import { describe, expect, test } from "vitest";
+import { routeOf } from "../../../../gateway/s3/protocol/route.ts";
+import { requestOf } from "./request-of.ts";
+
+const DOMAINS = ["s3.test", "eu.s3.test", "localhost"];
+
+function route(line: string, headers: Record<string, string> = {}) {
+  return routeOf(requestOf(line, headers), DOMAINS);
+}
+
+describe("the bucket and the key", () => {
+  test.each([
+    ["/", "localhost:7480", undefined, undefined],
+    ["/abc", "localhost", "abc", undefined],
+    ["/abc/", "10.0.0.1:7480", "abc", undefined],
+    ["/abc/a/b", "s3.test", "abc", "a/b"],
+    ["/abc//a", "unknown.test", "abc", "/a"],
+    ["/abc/../a%2Fb+c", "s3.test", "abc", "../a/b+c"],
+    ["/", "ABC.s3.test:80", "abc", undefined],
+    ["/a/b", "abc.s3.test", "abc", "a/b"],
+    ["/a", "x.abc.s3.test", "x.abc", "a"],
+    ["/a", "abc.eu.s3.test", "abc", "a"],
+    ["/abc/a", "eu.s3.test", "abc", "a"],
+  ])("of %s at %s are %s and %s", (path, host, bucket, key) => {
+    expect(route(`GET ${path}`, { host })).toMatchObject(
+      JSON.parse(JSON.stringify({ bucket, key })),
+    );
+  });
+
+  test("a host that a proxy added counts for nothing: it is not signed", () => {
+    const headers = { host: "s3.test", "x-forwarded-host": "abc.s3.test" };
+    expect(route("GET /", headers).operation).toBe("ListBuckets");
+  });
+
+  test("a bucket of another tenant", () => {
+    expect(route("GET /acme%3Aabc/a")).toMatchObject({ tenant: "acme", bucket: "abc" });
+    expect(route("GET /:abc?x")).toMatchObject({ tenant: "", bucket: "abc" });
+  });
+});
+
+describe("the operation", () => {
+  test.each([
+    ["GET /", "ListBuckets"],
+    ["GET /?x-id=ListBuckets", "ListBuckets"],
+    ["GET /?usage", "GetUsage"],
+    ["GET /abc?prefix=acl&foo", "ListObjects"],
+    ["GET /abc?list-type=2&prefix=", "ListObjectsV2"],
+    ["GET /abc?versions", "ListObjectVersions"],
+    ["GET /abc?Versioning", "ListObjects"],
+    ["PUT /abc", "CreateBucket"],
+    ["PUT /abc?lifecycle=", "PutBucketLifecycleConfiguration"],
+    ["POST /abc?delete", "DeleteObjects"],
+    ["GET /abc/a?partNumber=1&versionId=x", "GetObject"],
+    ["GET /abc/a?unknown", "GetObject"],
+    ["PUT /abc/a?partNumber=1&uploadId=x", "UploadPart"],
+    ["POST /abc/a?uploads", "CreateMultipartUpload"],
+    ["OPTIONS /abc/a?acl&tagging", "Preflight"],
+  ])("of %s is %s", (line, operation) => {
+    expect(route(line).operation).toBe(operation);
+  });
+
+  test("depends on whether there is something to copy, and on the kind of a form", () => {
+    const copy = { "x-amz-copy-source": "abc/b" };
+    expect(route("PUT /abc/a", copy).operation).toBe("CopyObject");
+    expect(route("PUT /abc/a?partNumber=1&uploadId=x", copy).operation).toBe("UploadPartCopy");
+    const form = { "content-type": "multipart/form-data; boundary=x" };
+    expect(route("POST /abc", form).operation).toBe("PostObject");
+  });
+});
+
+test.each([
+  ["HEAD /", "MethodNotAllowed"],
+  ["POST /", "MethodNotAllowed"],
+  ["PATCH /abc/a", "MethodNotAllowed"],
+  ["DELETE /abc?versioning", "MethodNotAllowed"],
+  ["PUT /abc?metadataJournalTable", "MethodNotAllowed"],
+  ["PUT /abc/a?uploads", "MethodNotAllowed"],
+  ["POST /abc", "PreconditionFailed"],
+  ["GET /abc?versioning&acl", "InvalidArgument"],
+  ["PUT /abc/a?partNumber=1", "InvalidArgument"],
+  ["GET /favicon_ico", "InvalidBucketName"],
+  ["GET //a", "InvalidBucketName"],
+  ["GET /abc/%ff", "InvalidURI"],
+  ["GET /abc/a?prefix=%", "InvalidURI"],
+  ["GET *", "InvalidURI"],
+  [`PUT /abc/${"a".repeat(1025)}`, "KeyTooLongError"],
+])("%s is %s", (line, code) => {
+  expect(() => route(line)).toThrow(expect.objectContaining({ code }));
+});

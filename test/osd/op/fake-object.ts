@@ -1,0 +1,124 @@
+/** Objects in memory, as plain as they can be, with as much of a store as planning needs. */
+import { concatBytes, fromHex, toHex } from "../../../cluster/base/bytes.ts";
+import { epoch, type PeerName, peerName, poolId } from "../../../cluster/base/ids.ts";
+import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
+import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
+import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
+import type { ClassRegistry } from "../../../osd/class/object-class.ts";
+import type { ObjectChange } from "../../../osd/message/object-change.ts";
+import { type Plan, plan } from "../../../osd/op/plan.ts";
+import type { ObjectStore, OpenObject } from "../../../osd/store/object-store.ts";
+
+export interface ToyObject {
+  readonly data: Uint8Array;
+  readonly attributes: ReadonlyMap<string, Uint8Array>;
+  /** By the hexadecimal form of the key, whose order is that of the keys. */
+  readonly rows: ReadonlyMap<string, Uint8Array>;
+}
+
+export const EMPTY_OBJECT: ToyObject = {
+  data: new Uint8Array(0),
+  attributes: new Map(),
+  rows: new Map(),
+};
+
+export const VERSION: ObjectVersion = { epoch: epoch(3), number: 17 };
+export const CLIENT: PeerName = peerName("client.a");
+
+type RowStore = Pick<ObjectStore, "readParts" | "getRows" | "getRange">;
+
+export function openToy(object: ToyObject | undefined, name = "o"): OpenObject {
+  const head = object && {
+    version: VERSION,
+    size: object.data.byteLength,
+    attributes: object.attributes,
+  };
+  return { key: { pool: poolId(1), hash: 0, name }, head, close() {} };
+}
+
+export function toyStore({ data, rows }: ToyObject): RowStore {
+  return {
+    readParts: async (_, offset, length) => [data.subarray(offset, offset + length)],
+    getRows: async (_, keys) => keys.map((key) => rows.get(toHex(key))),
+    async getRange(_, { from, until, limit }) {
+      const [first, end] = [toHex(from), until && toHex(until)];
+      const keys = [...rows.keys()].filter(
+        (key) => key >= first && (end === undefined || key < end),
+      );
+      return keys
+        .sort()
+        .slice(0, limit)
+        .map((key) => ({ key: fromHex(key) as Uint8Array, value: rows.get(key) as Uint8Array }));
+    },
+  };
+}
+
+export interface Asking {
+  readonly payload?: Uint8Array;
+  readonly client?: PeerName;
+  readonly wallMs?: number;
+  readonly classes?: ClassRegistry;
+  readonly store?: Partial<RowStore>;
+  readonly name?: string;
+  readonly onMethodError?: (method: string, error: unknown) => void;
+}
+
+/** Makes an unexpected exception in a class method fail the test. */
+export function rethrow(_method: string, error: unknown): never {
+  throw error;
+}
+
+export function planToy(
+  object: ToyObject | undefined,
+  steps: readonly ObjectStep[],
+  asking: Asking = {},
+): Promise<Plan> {
+  const { payload = new Uint8Array(0), client = CLIENT, wallMs = 0, name } = asking;
+  const { classes = OBJECT_CLASSES, onMethodError = rethrow } = asking;
+  const store = { ...toyStore(object ?? EMPTY_OBJECT), ...asking.store };
+  return plan(openToy(object, name), steps, payload, {
+    store,
+    classes,
+    client,
+    wallMs,
+    onMethodError,
+  });
+}
+
+/** To the letter of object-change.ts. */
+export function applyChange(
+  object: ToyObject | undefined,
+  change: Omit<ObjectChange, "version">,
+  payload: readonly Uint8Array[],
+): ToyObject | undefined {
+  if (!change.exists) return undefined;
+  const old = object === undefined || change.isFresh ? EMPTY_OBJECT : object;
+  const data = new Uint8Array(change.size);
+  data.set(old.data.subarray(0, change.keeps));
+  const bytes = concatBytes(...payload);
+  let taken = 0;
+  for (const { offset, length } of change.writes) {
+    data.set(bytes.subarray(taken, taken + length), offset);
+    taken += length;
+  }
+  const attributes = new Map(old.attributes);
+  for (const { name, value } of change.attributes) setOrDelete(attributes, name, value);
+  const rows = new Map(old.rows);
+  for (const range of change.removedRanges) removeRange(rows, range);
+  for (const { key, value } of change.rows) setOrDelete(rows, toHex(key), value);
+  return { data, attributes, rows };
+}
+
+export function removeRange(
+  rows: Map<string, Uint8Array>,
+  { from, until }: ObjectChange["removedRanges"][number],
+): void {
+  for (const key of [...rows.keys()]) {
+    if (key >= toHex(from) && (until === undefined || key < toHex(until))) rows.delete(key);
+  }
+}
+
+export function setOrDelete<K, V>(map: Map<K, V>, key: K, value: V | undefined): void {
+  if (value === undefined) map.delete(key);
+  else map.set(key, value);
+}

@@ -1,0 +1,143 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { toHex } from "../../../cluster/base/bytes.ts";
+import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
+import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
+import { objectChange } from "../../../osd/message/object-change.ts";
+import { isMutation, type Plan } from "../../../osd/op/plan.ts";
+import { applyChange, planToy, type ToyObject, VERSION } from "./fake-object.ts";
+import { twinPlan } from "./reference-model.ts";
+
+const { KELP_LONG } = process.env;
+const RUNS = KELP_LONG ? 500_000 : 2_000;
+
+/** Old bytes are 1 to 100 and new ones more, so that what was written never looks like what was there. */
+const OLD_BYTE_MAX = 100;
+
+const place = fc.nat(12);
+const size = fc.nat(6);
+const key = fc.constantFrom("", "a", "b", "ba", "c", "d").map((text) => Buffer.from(text));
+const name = fc.constantFrom("x", "y", "z");
+const value = fc.uint8Array({ maxLength: 1 });
+const keys = fc.array(key, { maxLength: 4 });
+const row = fc.record({ key, value });
+const until = fc.option(key, { nil: undefined });
+const maybeValue = fc.option(value, { nil: undefined });
+
+const condition: fc.Arbitrary<ObjectStep> = fc.oneof(
+  fc.record({ type: fc.constant("assertExists" as const) }),
+  fc.record({ type: fc.constant("assertAbsent" as const) }),
+  fc.record({
+    type: fc.constant("assertVersion" as const),
+    version: fc.constantFrom(VERSION, VERSION_ZERO),
+  }),
+  fc.record({ type: fc.constant("compareAttribute" as const), name, value: maybeValue }),
+  fc.record({ type: fc.constant("compareRow" as const), key, value: maybeValue }),
+);
+
+const question: fc.Arbitrary<ObjectStep> = fc.oneof(
+  fc.record({ type: fc.constant("read" as const), offset: place, length: size }),
+  fc.record({ type: fc.constant("stat" as const) }),
+  fc.record({ type: fc.constant("getAttributes" as const) }),
+  fc.record({ type: fc.constant("getRows" as const), keys }),
+  fc.record({ type: fc.constant("getRange" as const), from: key, until, limit: fc.nat(4) }),
+);
+
+const change: fc.Arbitrary<ObjectStep> = fc.oneof(
+  fc.record({ type: fc.constant("create" as const), isExclusive: fc.boolean() }),
+  fc.record({ type: fc.constant("write" as const), offset: place, length: size }),
+  fc.record({ type: fc.constant("write" as const), offset: place, length: size }),
+  fc.record({ type: fc.constant("writeFull" as const), length: size }),
+  fc.record({ type: fc.constant("append" as const), length: size }),
+  fc.record({ type: fc.constant("zero" as const), offset: place, length: size }),
+  fc.record({ type: fc.constant("truncate" as const), size: place }),
+  fc.record({ type: fc.constant("remove" as const) }),
+  fc.record({
+    type: fc.constant("setAttributes" as const),
+    attributes: fc.array(fc.tuple(name, value), { maxLength: 3 }).map((pairs) => new Map(pairs)),
+  }),
+  fc.record({ type: fc.constant("removeAttributes" as const), names: fc.array(name) }),
+  fc.record({ type: fc.constant("setRows" as const), rows: fc.array(row, { maxLength: 4 }) }),
+  fc.record({ type: fc.constant("removeRows" as const), keys }),
+  fc.record({ type: fc.constant("removeRange" as const), from: key, until }),
+);
+
+const step = fc.oneof(
+  { weight: 1, arbitrary: condition },
+  { weight: 5, arbitrary: question },
+  { weight: 20, arbitrary: change },
+);
+
+const oldObject: fc.Arbitrary<ToyObject> = fc.record({
+  data: fc.uint8Array({ min: 1, max: OLD_BYTE_MAX, maxLength: 12 }),
+  attributes: fc.array(fc.tuple(name, value)).map((pairs) => new Map(pairs)),
+  rows: fc.array(row).map((rows) => new Map(rows.map((each) => [toHex(each.key), each.value]))),
+});
+
+test("an operation does what its steps would do one after the other", async () => {
+  const operation = fc.asyncProperty(
+    fc.option(oldObject, { nil: undefined }),
+    fc.array(step, { maxLength: 12 }),
+    async (object, steps) => {
+      const payload = payloadOf(steps);
+      const planned = await planToy(object, steps, { payload });
+      const expected = twinPlan(object, steps, payload);
+      if ("code" in expected) {
+        expect(planned).toMatchObject({ type: "failed", failure: expected });
+        return;
+      }
+      const { results, data } = planned as Extract<Plan, { type: "change" | "read" }>;
+      expect(results).toEqual(expected.results);
+      expect(data.map(toHex).join("")).toBe(expected.data.map(toHex).join(""));
+      expect(planned.type).toBe(isMutation(steps, OBJECT_CLASSES) ? "change" : "read");
+      if (planned.type === "change") expectChange(object, planned, expected.object);
+    },
+  );
+  await fc.assert(operation, { numRuns: RUNS });
+});
+
+function payloadOf(steps: readonly ObjectStep[]): Uint8Array {
+  const lengths = steps.map((each) => (isWrite(each) ? each.length : 0));
+  const total = lengths.reduce((sum, length) => sum + length, 0);
+  return Uint8Array.from({ length: total }, (_, index) => OLD_BYTE_MAX + 1 + index);
+}
+
+function isWrite(each: ObjectStep): each is Extract<ObjectStep, { type: "write" | "append" }> {
+  return ["write", "writeFull", "append"].includes(each.type);
+}
+
+function expectChange(
+  before: ToyObject | undefined,
+  { change, payload, changedRows }: Extract<Plan, { type: "change" }>,
+  after: ToyObject | undefined,
+): void {
+  expect(shown(applyChange(before, change, payload))).toEqual(shown(after));
+  // It fits into its declaration.
+  encode(objectChange, { version: VERSION, ...change });
+  let end = -1;
+  for (const { offset, length } of change.writes) {
+    expect(offset).toBeGreaterThan(end);
+    expect(length).toBeGreaterThan(0);
+    end = offset + length;
+  }
+  expect(end).toBeLessThanOrEqual(change.size);
+  if (changedRows === undefined || after === undefined) return;
+  // All else is as it was, except the attributes.
+  const rows = new Map(before?.rows);
+  for (const each of changedRows.map(toHex)) {
+    const found = after.rows.get(each);
+    if (found === undefined) rows.delete(each);
+    else rows.set(each, found);
+  }
+  expect(shown(before && { ...before, attributes: after.attributes, rows })).toEqual(shown(after));
+}
+
+function shown(object: ToyObject | undefined): unknown {
+  if (object === undefined) return undefined;
+  const texts = (map: ReadonlyMap<string, Uint8Array>) =>
+    [...map].map(([each, bytes]) => `${each}=${toHex(bytes)}`).sort();
+  const { data, attributes, rows } = object;
+  return { data: toHex(data), attributes: texts(attributes), rows: texts(rows) };
+}

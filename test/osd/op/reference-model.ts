@@ -1,0 +1,174 @@
+/** Carries out steps one after the other on a plain object, without a thought for changes, stores or limits. */
+import { concatBytes, equalBytes, fromHex, toHex } from "../../../cluster/base/bytes.ts";
+import { isSameVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
+import type { ObjectStep, OperationFailure, StepResult } from "../../../cluster/message/osd-op.ts";
+import { isMutation } from "../../../osd/op/plan.ts";
+import { removeRange, type ToyObject, VERSION } from "./fake-object.ts";
+
+type State = {
+  data: Uint8Array;
+  attributes: Map<string, Uint8Array>;
+  rows: Map<string, Uint8Array>;
+};
+
+const blank = (): State => ({ data: new Uint8Array(0), attributes: new Map(), rows: new Map() });
+
+export type TwinOutcome =
+  | { object: ToyObject | undefined; results: StepResult[]; data: Uint8Array[] }
+  | { code: OperationFailure; step: number };
+
+export function twinPlan(
+  before: ToyObject | undefined,
+  steps: readonly ObjectStep[],
+  payload: Uint8Array,
+): TwinOutcome {
+  const isChange = isMutation(steps, new Map());
+  const twin = new Twin(before, payload, isChange);
+  const results: StepResult[] = [];
+  for (const [index, step] of steps.entries()) {
+    const result = twin.run(step);
+    if (typeof result === "string") return { code: result, step: index };
+    results.push(result ?? { type: "done" });
+  }
+  return { object: twin.object, results, data: twin.read };
+}
+
+class Twin {
+  readonly read: Uint8Array[] = [];
+  readonly #before: ToyObject | undefined;
+  #payload: Uint8Array;
+  object: State | undefined;
+
+  readonly #isChange: boolean;
+
+  constructor(before: ToyObject | undefined, payload: Uint8Array, isChange: boolean) {
+    this.#isChange = isChange;
+    this.#before = before;
+    this.#payload = payload;
+    this.object = before && {
+      data: before.data,
+      attributes: new Map(before.attributes),
+      rows: new Map(before.rows),
+    };
+  }
+
+  run(step: ObjectStep): StepResult | OperationFailure | undefined {
+    const { object } = this;
+    const version = this.#before === undefined ? VERSION_ZERO : VERSION;
+    switch (step.type) {
+      case "assertExists":
+        return object === undefined ? "NOT_FOUND" : undefined;
+      case "assertAbsent":
+        return object === undefined ? undefined : "EXISTS";
+      case "assertVersion":
+        return isSameVersion(version, step.version) ? undefined : "MISMATCH";
+      case "compareAttribute":
+        return isSame(object?.attributes.get(step.name), step.value) ? undefined : "MISMATCH";
+      case "compareRow":
+        return isSame(object?.rows.get(toHex(step.key)), step.value) ? undefined : "MISMATCH";
+      case "create":
+        if (step.isExclusive && object !== undefined) return "EXISTS";
+        this.#made();
+        return undefined;
+      case "write":
+        this.#write(step.offset, step.length);
+        return undefined;
+      case "writeFull":
+        this.#made().data = new Uint8Array(0);
+        this.#write(0, step.length);
+        return undefined;
+      case "append":
+        this.#write(this.#made().data.byteLength, step.length);
+        return undefined;
+      case "setAttributes":
+        for (const [name, value] of step.attributes) this.#made().attributes.set(name, value);
+        this.#made();
+        return undefined;
+      case "setRows":
+        for (const { key, value } of step.rows) this.#made().rows.set(toHex(key), value);
+        this.#made();
+        return undefined;
+    }
+    return object === undefined ? "NOT_FOUND" : this.#runOn(object, step);
+  }
+
+  #runOn(object: State, step: ObjectStep): StepResult | OperationFailure | undefined {
+    switch (step.type) {
+      case "read": {
+        if (this.#isChange) return "INVALID";
+        const bytes = object.data.subarray(step.offset, step.offset + step.length);
+        this.read.push(bytes);
+        return { type: "data", length: bytes.byteLength };
+      }
+      case "stat":
+        return {
+          type: "stat",
+          size: object.data.byteLength,
+          version: this.#before === undefined ? VERSION_ZERO : VERSION,
+        };
+      case "getAttributes":
+        return { type: "attributes", attributes: new Map(object.attributes) };
+      case "getRows": {
+        const keys = step.keys.filter((key) => object.rows.has(toHex(key)));
+        return {
+          type: "rows",
+          rows: keys.map((key) => rowOf(object, toHex(key))),
+          isComplete: true,
+        };
+      }
+      case "getRange": {
+        const others = new Map(object.rows);
+        removeRange(others, step);
+        const keys = [...object.rows.keys()].filter((key) => !others.has(key)).sort();
+        const rows = keys.slice(0, step.limit).map((key) => rowOf(object, key));
+        return { type: "rows", rows, isComplete: keys.length <= step.limit };
+      }
+      case "zero":
+        object.data = object.data.map((byte, at) =>
+          at >= step.offset && at < step.offset + step.length ? 0 : byte,
+        );
+        return undefined;
+      case "truncate":
+        object.data = concatBytes(object.data, new Uint8Array(step.size)).subarray(0, step.size);
+        return undefined;
+      case "remove":
+        this.object = undefined;
+        return undefined;
+      case "removeAttributes":
+        for (const name of step.names) object.attributes.delete(name);
+        return undefined;
+      case "removeRows":
+        for (const key of step.keys) object.rows.delete(toHex(key));
+        return undefined;
+      case "removeRange":
+        removeRange(object.rows, step);
+        return undefined;
+    }
+    throw new Error(`the twin knows no ${step.type}`);
+  }
+
+  #made(): State {
+    this.object ??= blank();
+    return this.object;
+  }
+
+  #write(offset: number, length: number): void {
+    const object = this.#made();
+    const bytes = this.#payload.subarray(0, length);
+    this.#payload = this.#payload.subarray(length);
+    if (length === 0) return;
+    const data = new Uint8Array(Math.max(object.data.byteLength, offset + length));
+    data.set(object.data);
+    data.set(bytes, offset);
+    object.data = data;
+  }
+}
+
+function rowOf({ rows }: State, key: string): { key: Uint8Array; value: Uint8Array } {
+  return { key: fromHex(key) as Uint8Array, value: rows.get(key) as Uint8Array };
+}
+
+function isSame(left: Uint8Array | undefined, right: Uint8Array | undefined): boolean {
+  if (left === undefined || right === undefined) return left === right;
+  return equalBytes(left, right);
+}

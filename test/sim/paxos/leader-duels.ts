@@ -1,0 +1,100 @@
+/**
+ * Fault injector for duelling leaders. It cuts the leader off from the majority while a proposal is
+ * in flight, then does the same to each successor as soon as that proposes, which also reconnects
+ * the previous leader. Members end up with different values from different rounds in the same
+ * slots. Faults at random times almost never produce that state.
+ */
+import {
+  randomBetween,
+  randomChance,
+  randomExponential,
+  randomInt,
+  randomPick,
+  randomShuffle,
+} from "../../../cluster/base/prng.ts";
+import type { NodeId } from "../../../monitor/paxos/state.ts";
+import type { Breakable } from "../nemesis.ts";
+import type { Simulation } from "../simulation.ts";
+import { nameOf } from "./member.ts";
+import type { Envelope, MessageObserver } from "./message-tap.ts";
+
+/** Mean time between duels, during which the ensemble can commit. */
+const QUIET_MS_MEAN = 500;
+const LEADERS_PER_DUEL_MAX = 12;
+/** Mean delays from a proposal to the cut. A longer delay lets more followers receive it. */
+const CUT_DELAY_MS_MEANS = [0.01, 0.01, 0.2, 2];
+/** A cut ends after this time if no new leader appears. */
+const CUT_MS_MAX = 700;
+
+interface DuelOptions {
+  readonly simulation: Simulation;
+  readonly network: Breakable;
+  readonly members: readonly NodeId[];
+  /** Whether the fault phase of the run has ended. */
+  readonly isOver: () => boolean;
+}
+
+export class LeaderDuels implements MessageObserver {
+  readonly #options: DuelOptions;
+  #leadersLeft = 0;
+  #lastCutRound = 0;
+  #cutCount = 0;
+
+  /** Like every other fault, duels occur in half of the seeds. */
+  constructor(options: DuelOptions) {
+    this.#options = options;
+    if (options.simulation.choose("leader duels", 0, 1) === 1) this.#scheduleDuel();
+  }
+
+  sent({ from, message }: Envelope): void {
+    if (message.type !== "accept" || message.sizes.length === 0) return;
+    if (this.#leadersLeft === 0 || message.round <= this.#lastCutRound) return;
+    this.#lastCutRound = message.round;
+    this.#leadersLeft -= 1;
+    const { prng } = this.#options.simulation;
+    const delayMs = randomExponential(prng, randomPick(prng, CUT_DELAY_MS_MEANS));
+    this.#after(delayMs, () => this.#cutOff(from));
+    if (this.#leadersLeft === 0) this.#scheduleDuel();
+  }
+
+  #scheduleDuel(): void {
+    const { prng } = this.#options.simulation;
+    this.#after(randomExponential(prng, QUIET_MS_MEAN), () => {
+      this.#leadersLeft = randomBetween(prng, 2, LEADERS_PER_DUEL_MAX);
+    });
+  }
+
+  #cutOff(leader: NodeId): void {
+    const { simulation, network, members } = this.#options;
+    const { prng, scheduler } = simulation;
+    const followers = randomShuffle(prng, members.filter((node) => node !== leader).map(nameOf));
+    const keptCount = randomInt(prng, Math.floor(members.length / 2));
+    const minority = [nameOf(leader), ...followers.slice(0, keptCount)];
+    const majority = followers.slice(keptCount);
+    // A delayed link delivers the old leader's messages after its successor has been elected.
+    const isDelayed = randomChance(prng, 0.3);
+    network.heal();
+    if (!isDelayed) network.partition([minority, majority], "symmetric");
+    for (const near of minority) {
+      for (const far of majority) {
+        // A reset starts the election at once, while the old leader still believes that it leads.
+        network.reset(near, far);
+        if (!isDelayed) continue;
+        network.clog(near, far, scheduler.nowMs + CUT_MS_MAX);
+        network.clog(far, near, scheduler.nowMs + CUT_MS_MAX);
+      }
+    }
+    const cut = ++this.#cutCount;
+    this.#after(CUT_MS_MAX, () => {
+      if (cut !== this.#cutCount) return;
+      network.heal();
+      this.#lastCutRound = 0;
+    });
+  }
+
+  #after(delayMs: number, callback: () => void): void {
+    this.#options.simulation.scheduler.after(delayMs, () => {
+      if (!this.#options.isOver()) callback();
+    });
+  }
+}

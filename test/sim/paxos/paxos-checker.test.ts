@@ -1,0 +1,124 @@
+import { expect, test } from "vitest";
+import { present } from "../../../cluster/base/assert.ts";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
+import type { Write } from "../../../cluster/kv/store.ts";
+import { entryWrite, promiseWrite } from "../../../monitor/paxos/keys.ts";
+import { Log } from "../../../monitor/paxos/log.ts";
+import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
+import { applyWrite } from "../platter.ts";
+import { AcceptorDisk } from "./acceptor-disk.ts";
+import { LEDGER_FORMAT } from "./ledger.ts";
+import { PaxosChecker } from "./paxos-checker.ts";
+
+/** A hand-written history of three members that agree on slot 1. */
+class History {
+  readonly violations: string[] = [];
+  readonly checker = new PaxosChecker((reason) => this.violations.push(reason));
+  readonly #disks = new Map([1, 2, 3].map((node) => [node, new OrderedMap<Uint8Array>()]));
+
+  /** Member 1 leads round 1 with the promise of member 2, and has proposed and synced "a". */
+  constructor() {
+    for (const [node, synced] of this.#disks) {
+      this.checker.addMember(node, new AcceptorDisk({ synced }, LEDGER_FORMAT));
+    }
+    this.prepare(1, 1).promise(2, 1, 1).propose(1, 1, "a").store(1, 1, "a");
+  }
+
+  prepare(node: number, round: number): this {
+    this.#sync(node, promiseWrite({ round, node }));
+    return this.send(node, 0, { type: "prepare", round, life: 1, commit: 0 });
+  }
+
+  promise(node: number, to: number, round: number, held?: [round: number, text: string]): this {
+    this.#sync(node, promiseWrite({ round, node: to }));
+    const accepted = held === undefined ? [] : [{ round: held[0], size: 1 }];
+    return this.send(
+      node,
+      to,
+      { type: "promised", round, life: 1, commit: 0, accepted },
+      held?.[1],
+    );
+  }
+
+  propose(node: number, round: number, text: string): this {
+    return this.send(node, 0, { type: "accept", round, prev: 0, commit: 0, sizes: [1] }, text);
+  }
+
+  store(node: number, round: number, text: string): this {
+    this.#sync(node, entryWrite(1, { round, value: utf8(text) }));
+    return this;
+  }
+
+  acknowledge(node: number, round: number): this {
+    return this.send(node, 0, { type: "accepted", round, life: 1, to: 1, gap: false });
+  }
+
+  apply(node: number, text: string): this {
+    this.checker.applying(node, 1, utf8(text));
+    return this;
+  }
+
+  restartWithEmptyLog(node: number, round: number): void {
+    this.checker.restarted(node, { promise: { round, node: 1 }, log: new Log(1) });
+  }
+
+  /** Member 1 wins round 3. It holds "a" from round 1, and member 2 reports "b" from round 2. */
+  duel(): this {
+    this.prepare(2, 2).promise(3, 2, 2).propose(2, 2, "b").store(2, 2, "b");
+    return this.prepare(1, 3).promise(2, 1, 3, [2, "b"]);
+  }
+
+  send(from: number, to: number, message: ConsensusMessage, text = ""): this {
+    const envelope = { from, to, message, payload: utf8(text) };
+    this.checker.sent(envelope);
+    this.checker.received(envelope);
+    return this;
+  }
+
+  #sync(node: number, write: Write): void {
+    applyWrite(present(this.#disks.get(node), "a disk"), write);
+  }
+}
+
+type Case = [name: string, act: (history: History) => void];
+
+test.each<Case>([
+  ["a commit by a durable majority", (h) => h.store(2, 1, "a").acknowledge(2, 1).apply(1, "a")],
+  ["the highest round's value", (h) => h.duel().propose(1, 3, "b")],
+  ["a value that another majority allows", (h) => h.duel().promise(3, 1, 3).propose(1, 3, "a")],
+  [
+    "an empty restart after a disk replacement",
+    (h) => {
+      h.checker.diskReplaced(2);
+      h.restartWithEmptyLog(2, 0);
+    },
+  ],
+])("allows %s", (_, act) => {
+  const history = new History();
+  act(history);
+  expect(history.violations).toEqual([]);
+});
+
+test.each<Case>([
+  ["before its promise was durable", (h) => h.store(3, 1, "a").acknowledge(3, 1)],
+  ["slot 1 of round 1 before it was durable", (h) => h.acknowledge(2, 1)],
+  ["voted in round 1 after promising 2", (h) => h.prepare(2, 2).store(2, 1, "a").acknowledge(2, 1)],
+  ["promised round 1 to mon.1 and mon.3", (h) => h.promise(2, 3, 1)],
+  ["omitted slot 1", (h) => h.store(2, 1, "a").acknowledge(2, 1).promise(2, 3, 2)],
+  ["without promises from a majority", (h) => h.prepare(3, 2).propose(3, 2, "b")],
+  ["belongs to mon.1", (h) => h.propose(3, 1, "a")],
+  ["differs from its earlier proposal", (h) => h.propose(1, 1, "b")],
+  ["is not the highest round's", (h) => h.duel().propose(1, 3, "a")],
+  ["without a durable majority", (h) => h.apply(1, "a")],
+  ["applied a second value", (h) => h.store(2, 1, "a").apply(1, "a").apply(3, "b")],
+  ["lost its promise", (h) => h.restartWithEmptyLog(2, 0)],
+  [
+    "lost acknowledged slot 1",
+    (h) => h.store(2, 1, "a").acknowledge(2, 1).restartWithEmptyLog(2, 1),
+  ],
+])("reports: %s", (problem, act) => {
+  const history = new History();
+  act(history);
+  expect(history.violations).toEqual([expect.stringContaining(problem)]);
+});

@@ -1,0 +1,260 @@
+/**
+ * Checks each step of Paxos when a member takes it, from messages and synced disk contents.
+ *
+ * A protocol bug leads to two values in one slot only if several further faults follow in the right
+ * order. Checking the step itself detects the bug the first time it executes.
+ */
+import { present } from "../../../cluster/base/assert.ts";
+import { equalBytes } from "../../../cluster/base/bytes.ts";
+import type { LogEntry } from "../../../monitor/paxos/log.ts";
+import { type ConsensusState, type NodeId, splitPayload } from "../../../monitor/paxos/state.ts";
+import type { AcceptorDisk } from "./acceptor-disk.ts";
+import type { Envelope, MessageObserver } from "./message-tap.ts";
+
+type EntriesBySlot = ReadonlyMap<number, LogEntry>;
+
+/** What a member has told its peers since its disk was last replaced. */
+interface Member {
+  readonly disk: AcceptorDisk;
+  /** Highest round that the member has prepared, promised or accepted. */
+  round: number;
+  /** Round of the latest acknowledgement of each slot that the snapshot does not cover yet. */
+  readonly acknowledged: Map<number, number>;
+  /** The candidate that each round was promised to. */
+  readonly promisedTo: Map<number, NodeId>;
+  readonly elections: Map<number, Election>;
+}
+
+interface Election {
+  /** The candidate's commit index. Promises report the slots after it. */
+  readonly base: number;
+  /** Promises received before the first message as leader, including the candidate's own. */
+  readonly promises: Map<NodeId, EntriesBySlot>;
+}
+
+interface Term extends Election {
+  readonly leader: NodeId;
+  readonly proposals: Map<number, Uint8Array>;
+  /** Last slot that each follower has acknowledged. */
+  readonly acknowledgedTo: Map<NodeId, number>;
+}
+
+export class PaxosChecker implements MessageObserver {
+  readonly #violated: (reason: string) => void;
+  readonly #members = new Map<NodeId, Member>();
+  /** The rounds that have had a leader. */
+  readonly #terms = new Map<number, Term>();
+  readonly #committed = new Map<number, LogEntry>();
+
+  constructor(violated: (reason: string) => void) {
+    this.#violated = violated;
+  }
+
+  addMember(node: NodeId, disk: AcceptorDisk): void {
+    this.#members.set(node, {
+      disk,
+      round: 0,
+      acknowledged: new Map(),
+      promisedTo: new Map(),
+      elections: new Map(),
+    });
+  }
+
+  diskReplaced(node: NodeId): void {
+    this.addMember(node, this.#member(node).disk);
+  }
+
+  /** Checks the state that a member has just recovered from its disk. */
+  restarted(node: NodeId, { promise, log }: Pick<ConsensusState, "promise" | "log">): void {
+    const { round, acknowledged } = this.#member(node);
+    if (promise.round < round) this.#fail(node, `lost its promise of round ${round} in a restart`);
+    const last = Math.max(0, ...acknowledged.keys());
+    if (log.last < last) this.#fail(node, `lost acknowledged slot ${last} in a restart`);
+  }
+
+  sent(envelope: Envelope): void {
+    const { from, message } = envelope;
+    if (message.type === "prepare") this.#checkPrepare({ ...envelope, message });
+    else if (message.type === "promised") this.#checkPromise({ ...envelope, message });
+    else if (message.type === "accept") this.#checkProposals({ ...envelope, message });
+    else if (message.type === "accepted") this.#checkAcknowledgement({ ...envelope, message });
+    else if (message.type === "heartbeat") this.#checkLeader(from, message.round);
+    else if (message.type === "heartbeatAck") this.#checkNotStale(from, message.round);
+  }
+
+  received(envelope: Envelope): void {
+    const { from, to, message } = envelope;
+    if (message.type !== "promised" || this.#terms.has(message.round)) return;
+    const election = this.#member(to).elections.get(message.round);
+    election?.promises.set(from, promisedEntries({ ...envelope, message }));
+  }
+
+  /** A member is about to apply a slot. Client responses follow only from applied slots. */
+  applying(node: NodeId, slot: number, value: Uint8Array): void {
+    if (this.#committed.has(slot)) {
+      if (this.#isCommitted(slot, value)) return;
+      this.#fail(node, `applied a second value in slot ${slot}`);
+      return;
+    }
+    const round = [...this.#terms.keys()].findLast((round) =>
+      this.#isChosen(slot, { round, value }),
+    );
+    if (round === undefined) this.#fail(node, `committed slot ${slot} without a durable majority`);
+    else this.#committed.set(slot, { round, value: Uint8Array.from(value) });
+  }
+
+  #checkPrepare({ from, message: { round, commit } }: Envelope<"prepare">): void {
+    this.#checkVote({ from, to: from }, round);
+    const { elections, disk } = this.#member(from);
+    elections.set(round, { base: commit, promises: new Map([[from, disk.entriesAfter(commit)]]) });
+  }
+
+  #checkPromise(envelope: Envelope<"promised">): void {
+    const { from, message } = envelope;
+    this.#checkVote(envelope, message.round);
+    const reported = promisedEntries(envelope);
+    for (const [slot, round] of this.#member(from).acknowledged) {
+      if (slot <= message.commit || this.#covers(reported.get(slot), { slot, round })) continue;
+      this.#fail(from, `omitted slot ${slot} of round ${round} from a promise`);
+    }
+  }
+
+  #checkVote({ from, to }: Pick<Envelope, "from" | "to">, round: number): void {
+    this.#checkDurableRound(from, round);
+    // Once a round has a leader, members that voted for its rival may follow it.
+    if (this.#terms.get(round)?.leader === to) return;
+    const { promisedTo } = this.#member(from);
+    const earlier = promisedTo.get(round) ?? to;
+    if (earlier !== to) this.#fail(from, `promised round ${round} to mon.${earlier} and mon.${to}`);
+    promisedTo.set(round, to);
+  }
+
+  #checkAcknowledgement({ from, message: { round, to, gap } }: Envelope<"accepted">): void {
+    this.#checkDurableRound(from, round);
+    if (gap) return;
+    const { disk, acknowledged } = this.#member(from);
+    const snapshotSlot = disk.snapshotSlot();
+    for (const slot of acknowledged.keys()) if (slot <= snapshotSlot) acknowledged.delete(slot);
+    for (let slot = snapshotSlot + 1; slot <= to; slot++) {
+      if (acknowledged.get(slot) === round) continue;
+      acknowledged.set(slot, round);
+      if (this.#covers(disk.entry(slot), { slot, round })) continue;
+      this.#fail(from, `acknowledged slot ${slot} of round ${round} before it was durable`);
+    }
+    const acknowledgedTo = this.#terms.get(round)?.acknowledgedTo;
+    acknowledgedTo?.set(from, Math.max(to, acknowledgedTo.get(from) ?? 0));
+  }
+
+  #checkDurableRound(node: NodeId, round: number): void {
+    this.#checkNotStale(node, round);
+    const member = this.#member(node);
+    member.round = round;
+    if (member.disk.promisedRound() >= round) return;
+    this.#fail(node, `voted in round ${round} before its promise was durable`);
+  }
+
+  #checkNotStale(node: NodeId, round: number): void {
+    const promised = this.#member(node).round;
+    if (round < promised) this.#fail(node, `voted in round ${round} after promising ${promised}`);
+  }
+
+  #checkLeader(node: NodeId, round: number): void {
+    const term = this.#terms.get(round);
+    if (term?.leader === node) return;
+    const election = this.#member(node).elections.get(round);
+    if (term !== undefined) {
+      this.#fail(node, `leads round ${round}, which belongs to mon.${term.leader}`);
+    } else if (election === undefined || !this.#isMajority(election.promises.size)) {
+      this.#fail(node, `leads round ${round} without promises from a majority`);
+    } else {
+      const progress = { proposals: new Map(), acknowledgedTo: new Map() };
+      this.#terms.set(round, { leader: node, ...election, ...progress });
+    }
+  }
+
+  #checkProposals({ from, message: { round, prev, sizes }, payload }: Envelope<"accept">): void {
+    this.#checkLeader(from, round);
+    const term = this.#terms.get(round);
+    if (term === undefined) return;
+    for (const [index, value] of present(splitPayload(sizes, payload), "the values").entries()) {
+      const slot = prev + 1 + index;
+      const problem = this.#proposalProblem(term, slot, { round, value });
+      if (problem !== undefined) {
+        this.#fail(from, `proposed a value for slot ${slot} in round ${round} that ${problem}`);
+      }
+      term.proposals.set(slot, value);
+    }
+  }
+
+  #proposalProblem(term: Term, slot: number, { round, value }: LogEntry): string | undefined {
+    const earlier = term.proposals.get(slot);
+    if (earlier !== undefined) {
+      return equalBytes(earlier, value) ? undefined : "differs from its earlier proposal";
+    }
+    if (this.#isCommitted(slot, value)) return undefined;
+    const committedRound = this.#committed.get(slot)?.round ?? Number.POSITIVE_INFINITY;
+    if (slot <= term.base || committedRound <= round) return "differs from the committed value";
+    // The leader may have used any majority of its promises. One must exist that reports either
+    // nothing for the slot, or this value in its highest round.
+    const reports = Array.from(term.promises.values(), (entries) => entries.get(slot));
+    const valueRound = Math.max(
+      ...reports.map((entry) => (entry && equalBytes(entry.value, value) ? entry.round : 0)),
+    );
+    const compatible = reports.filter((entry) => (entry?.round ?? 0) <= valueRound);
+    return this.#isMajority(compatible.length) ? undefined : "is not the highest round's";
+  }
+
+  /** Whether `entry` is the round's proposal for the slot, or has legitimately replaced it. */
+  #covers(entry: LogEntry | undefined, { slot, round }: { slot: number; round: number }): boolean {
+    if (entry === undefined) return false;
+    if (entry.round > round || this.#isCommitted(slot, entry.value)) return true;
+    return entry.round === round && this.#wasProposed(slot, entry);
+  }
+
+  /**
+   * Whether a majority has synced this proposal. An acknowledgement was checked against the disk
+   * when it was sent, so it still counts after a later round overwrites the entry.
+   */
+  #isChosen(slot: number, proposal: LogEntry): boolean {
+    if (!this.#wasProposed(slot, proposal)) return false;
+    const { acknowledgedTo } = present(this.#terms.get(proposal.round), "the proposal's term");
+    const voters = [...this.#members].filter(
+      ([node, { disk }]) =>
+        (acknowledgedTo.get(node) ?? 0) >= slot || disk.entry(slot)?.round === proposal.round,
+    );
+    return this.#isMajority(voters.length);
+  }
+
+  #wasProposed(slot: number, { round, value }: LogEntry): boolean {
+    const proposed = this.#terms.get(round)?.proposals.get(slot);
+    return proposed !== undefined && equalBytes(proposed, value);
+  }
+
+  #isCommitted(slot: number, value: Uint8Array): boolean {
+    const committed = this.#committed.get(slot);
+    return committed !== undefined && equalBytes(committed.value, value);
+  }
+
+  #isMajority(count: number): boolean {
+    return 2 * count > this.#members.size;
+  }
+
+  #member(node: NodeId): Member {
+    return present(this.#members.get(node), `member ${node}`);
+  }
+
+  #fail(node: NodeId, problem: string): void {
+    this.#violated(`mon.${node} ${problem}`);
+  }
+}
+
+function promisedEntries({ message, payload }: Envelope<"promised">): EntriesBySlot {
+  const entries = new Map<number, LogEntry>();
+  let offset = 0;
+  for (const [index, { round, size }] of message.accepted.entries()) {
+    const value = payload.subarray(offset, offset + size);
+    entries.set(message.commit + 1 + index, { round, value });
+    offset += size;
+  }
+  return entries;
+}
