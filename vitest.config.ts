@@ -1,22 +1,35 @@
 import { availableParallelism } from "node:os";
 import { defineConfig } from "vitest/config";
-import { LongFilesFirst } from "./test/support/long-files-first.ts";
 import { OverdueTests } from "./test/support/overdue-tests.ts";
 
-// CI reads the JSON result to print its closing line (.ci/run); a person reads the default one.
+/** A test file's suffix selects its tier. See CONTRIBUTING.md. */
+const CLUSTER = "test/**/*.{cluster,long,prop,crash}.test.ts";
+const INTEROP = "test/**/*.interop.test.ts";
+
 export default defineConfig({
   test: {
-    include: ["test/**/*.test.ts"],
-    setupFiles: ["test/support/bound-properties.ts"],
+    projects: [
+      {
+        extends: true,
+        test: { name: "unit", include: ["test/**/*.test.ts"], exclude: [CLUSTER, INTEROP] },
+      },
+      { extends: true, test: { name: "cluster", include: [CLUSTER], testTimeout: 120_000 } },
+      { extends: true, test: { name: "interop", include: [INTEROP] } },
+    ],
+    setupFiles: ["test/support/setup.ts"],
     testTimeout: 30_000,
-    // Files of one worker share what they import: with modules of its own for each, a third of the time went to imports. So a
-    // test may leave no state in a module.
+    // Test files in one worker share imported modules, which saves a third of the run time. Tests
+    // must therefore not leave state in a module.
     isolate: false,
-    // One more than there are cores, as tests that start processes wait for them most of the time.
+    // One extra worker, because many tests spend their time waiting for I/O.
     maxWorkers: availableParallelism() + 1,
-    sequence: { sequencer: LongFilesFirst },
     reporters: ["default", new OverdueTests(), ...(process.env.CI ? ["json"] : [])],
     // Not an option of the reporter, which would take precedence over --outputFile.
     outputFile: { json: ".ci/out/vitest.json" },
+    coverage: {
+      include: ["{cli,cluster,crush,gateway,monitor,osd}/**/*.ts"],
+      exclude: ["crush/simd/assembly", "cluster/wire/crc"],
+      reporter: ["text-summary", "html"],
+    },
   },
 });

@@ -1,44 +1,37 @@
 /**
- * node .ci/count.mjs RESULT STATUS: prints "N passed, N failed, N skipped" from vitest's JSON
- * result, and exits with 1 if anything failed. STATUS is how the steps before ended.
+ * node .ci/count.mjs STATUS REPORT...: prints "N passed, N failed, N skipped" for vitest's JSON
+ * reports and exits with 1 if anything failed. STATUS is the exit status of the CI steps.
  *
- * What counts as failed beside failed tests, so that no broken run looks like a good one: a file
- * that could not be loaded (it has no tests to count), a result that is missing, unreadable or
- * empty, and steps that failed although no test did (the linter, the compiler, an error outside
- * every test).
+ * A broken run must never look like a good one, so these also count as a failure: a test file that
+ * did not load, a missing or empty report, and a failed step other than a test.
  */
 import { readFileSync } from "node:fs";
 
-/** Any other word, "pending" among them, is a test that began and never ended. */
-const KINDS = { passed: "passed", skipped: "skipped", todo: "skipped" };
+/** Any other status, including "pending", is a failure. */
+const OUTCOMES = { passed: "passed", skipped: "skipped", todo: "skipped" };
 
-function readResult(path) {
+function readReport(path) {
   try {
     return JSON.parse(readFileSync(path, "utf8"));
   } catch (error) {
-    process.stderr.write(`no result of the tests: ${error.message}\n`);
+    process.stderr.write(`cannot read test report: ${error.message}\n`);
     return undefined;
   }
 }
 
-/** A file that failed without a failed test did not load, or failed around its tests. */
-function outcomesOf(file) {
-  const tests = Array.isArray(file?.assertionResults) ? file.assertionResults : [];
-  const outcomes = tests.map((test) => KINDS[test?.status] ?? "failed");
-  const isBroken = file?.status !== "passed" && !outcomes.includes("failed");
+/** A file that failed without a failed test did not load, or failed in a hook. */
+function listOutcomes(file) {
+  const outcomes = file.assertionResults.map((test) => OUTCOMES[test.status] ?? "failed");
+  const isBroken = file.status !== "passed" && !outcomes.includes("failed");
   return isBroken ? [...outcomes, "failed"] : outcomes;
 }
 
-function count(result, status) {
-  const files = Array.isArray(result?.testResults) ? result.testResults : [];
-  const counts = { passed: 0, failed: 0, skipped: 0 };
-  for (const outcome of files.flatMap(outcomesOf)) counts[outcome] += 1;
-  const isGood = result?.success === true && status === "0" && counts.passed > 0;
-  if (!isGood && counts.failed === 0) counts.failed = 1;
-  return counts;
-}
-
-const [path = "", status = ""] = process.argv.slice(2);
-const { passed, failed, skipped } = count(readResult(path), status);
-process.stdout.write(`${passed} passed, ${failed} failed, ${skipped} skipped\n`);
+const [status, ...paths] = process.argv.slice(2);
+const reports = paths.map(readReport);
+const outcomes = reports.flatMap((report) => report?.testResults ?? []).flatMap(listOutcomes);
+const count = (outcome) => outcomes.filter((each) => each === outcome).length;
+const succeeded =
+  status === "0" && count("passed") > 0 && reports.every((report) => report?.success === true);
+const failed = Math.max(count("failed"), succeeded ? 0 : 1);
+process.stdout.write(`${count("passed")} passed, ${failed} failed, ${count("skipped")} skipped\n`);
 process.exitCode = failed === 0 ? 0 : 1;

@@ -19,7 +19,7 @@ import { upmapBench } from "./micro/upmap.ts";
 import { wireBench } from "./micro/wire.ts";
 import type { Bench } from "./support/bench.ts";
 
-/** Every bench there is, in the order in which `npm run bench` runs them. */
+/** All benchmarks, in the order in which `npm run bench` runs them. */
 export const BENCHES: readonly Bench[] = [
   wireBench,
   kvBench,

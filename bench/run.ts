@@ -1,19 +1,19 @@
 /**
  * npm run bench -- [name ...] [--json FILE] [--repeat N] [--list]
  *
- * Tables go to stdout, progress to stderr. A figure that is short of its target is a line to read,
- * not a failed command: it says as much of the machine and its neighbours as of the code.
+ * Prints tables to stdout and progress to stderr. A missed target does not fail the command,
+ * because results depend on the machine.
  */
 import { writeFile } from "node:fs/promises";
 import { parseArgs } from "node:util";
-import { setGarbageLimit } from "../cluster/runtime/gc-tuning.ts";
+import { tuneGarbageCollector } from "../cluster/runtime/gc-tuning.ts";
 import { BENCHES } from "./benches.ts";
 import type { Bench, Measurement } from "./support/bench.ts";
 import { thisMachine } from "./support/machine.ts";
-import { combine, listing, machineLine, table } from "./support/report.ts";
+import { combine, formatBenchList, machineLine, table } from "./support/report.ts";
 
 const USAGE = "usage: npm run bench -- [name ...] [--json FILE] [--repeat N] [--list]";
-const REPEAT_COUNT_MAX = 100;
+const MAX_REPEAT_COUNT = 100;
 const EXIT_USAGE = 2;
 
 interface Request {
@@ -25,15 +25,17 @@ interface Request {
 
 class UsageError extends Error {}
 
-function readRequest(words: string[]): Request {
-  const { values, positionals } = parseWords(words);
+function parseRequest(args: string[]): Request {
+  const { values, positionals } = parseOptions(args);
   const repeatCount = Number(values.repeat);
-  if (!Number.isInteger(repeatCount) || repeatCount < 1 || repeatCount > REPEAT_COUNT_MAX) {
-    throw new UsageError(`--repeat takes a number from 1 to ${REPEAT_COUNT_MAX}`);
+  if (!Number.isInteger(repeatCount) || repeatCount < 1 || repeatCount > MAX_REPEAT_COUNT) {
+    throw new UsageError(`--repeat takes a number from 1 to ${MAX_REPEAT_COUNT}`);
   }
   const unknown = positionals.filter((name) => !BENCHES.some((bench) => bench.name === name));
   if (unknown.length > 0) {
-    throw new UsageError(`no such bench: ${unknown.join(", ")}. There are:\n${listing(BENCHES)}`);
+    throw new UsageError(
+      `no such bench: ${unknown.join(", ")}. Available benchmarks:\n${formatBenchList(BENCHES)}`,
+    );
   }
   const benches = BENCHES.filter(
     ({ name }) => positionals.length === 0 || positionals.includes(name),
@@ -41,10 +43,10 @@ function readRequest(words: string[]): Request {
   return { benches, repeatCount, jsonFile: values.json, listOnly: values.list };
 }
 
-function parseWords(words: string[]) {
+function parseOptions(args: string[]) {
   try {
     return parseArgs({
-      args: words,
+      args,
       allowPositionals: true,
       options: {
         json: { type: "string" },
@@ -57,7 +59,7 @@ function parseWords(words: string[]) {
   }
 }
 
-/** One line that is written over again; a file or a pipe gets none of it. */
+/** Overwrites a single status line, on a terminal only. */
 function showProgress(text: string): void {
   const { stderr } = process;
   if (stderr.isTTY) stderr.write(`\r\x1b[2K${text.slice(0, (stderr.columns ?? 80) - 1)}`);
@@ -75,7 +77,7 @@ async function measure(bench: Bench, repeatCount: number): Promise<Measurement[]
 }
 
 async function run({ benches, repeatCount, jsonFile, listOnly }: Request): Promise<void> {
-  console.log(listing(benches));
+  console.log(formatBenchList(benches));
   if (listOnly) return;
   const machine = thisMachine();
   console.log(`\n${machineLine(machine)}`);
@@ -86,20 +88,20 @@ async function run({ benches, repeatCount, jsonFile, listOnly }: Request): Promi
       console.log(`\n${bench.name}\nnot measured: ${reason}`);
       continue;
     }
-    const leftOut = bench.leavesOut?.() ?? [];
+    const skipped = bench.skippedParts?.() ?? [];
     const measurements = await measure(bench, repeatCount);
     results.push({ name: bench.name, measurements });
     console.log(`\n${bench.name}\n${table(measurements)}`);
-    for (const part of leftOut) console.log(`not measured: ${part}`);
+    for (const part of skipped) console.log(`not measured: ${part}`);
   }
   if (jsonFile === undefined) return;
   await writeFile(jsonFile, `${JSON.stringify({ machine, benches: results }, undefined, 2)}\n`);
 }
 
-// As gateways do: the client of a cluster is a part of what is measured.
-setGarbageLimit();
+// Use the gateway's GC settings, because the cluster client runs in this process.
+tuneGarbageCollector();
 try {
-  await run(readRequest(process.argv.slice(2)));
+  await run(parseRequest(process.argv.slice(2)));
 } catch (error) {
   if (!(error instanceof UsageError)) throw error;
   console.error(`${error.message}\n${USAGE}`);

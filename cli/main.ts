@@ -1,30 +1,30 @@
 #!/usr/bin/env node
 /**
- * The `kelp` command. Everything ends here: what a command throws becomes a message and an exit
- * code. The exit code is set, not exited with, so that output on its way into a pipe arrives.
+ * Entry point of `kelp`. Errors become a message and an exit code here. It sets process.exitCode
+ * instead of calling exit(), so that buffered output is flushed.
  */
 import { readFileSync } from "node:fs";
-import { failureOf } from "./args/failure.ts";
-import { programFor } from "./program-for.ts";
+import { describeFailure } from "./args/errors.ts";
+import { createProgram } from "./program.ts";
 
-/** This file runs as dist/cli/main.js, in a checkout as in an installed package. */
+/** Resolved relative to dist/cli/main.js, both in a checkout and in an installed package. */
 function packageVersion(): string {
   const text = readFileSync(new URL("../../package.json", import.meta.url), "utf8");
   return String(JSON.parse(text).version);
 }
 
 function fail(error: unknown): void {
-  const { text, exitCode } = failureOf(error, process.stderr.columns);
+  const { text, exitCode } = describeFailure(error, process.stderr.columns);
   process.stderr.write(text);
   process.exitCode = exitCode;
 }
 
-// Whoever reads our output may stop reading, as `head` does. That is no failure of the command.
+// A reader that closes the pipe early, like `head`, is not an error.
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (error.code !== "EPIPE") throw error;
 });
 
-// And where nobody reads what went wrong, nobody can be told that either: kelp up has to end in order behind a terminal that is gone.
+// Ignore stderr errors: `kelp up` must still shut down cleanly after its terminal is closed.
 process.stderr.on("error", () => {});
 
 process.once("uncaughtException", (error) => {
@@ -33,7 +33,7 @@ process.once("uncaughtException", (error) => {
 });
 
 try {
-  const program = await programFor(process.argv.slice(2), packageVersion());
+  const program = await createProgram(packageVersion(), {}, process.argv[2]);
   await program.parseAsync();
 } catch (error) {
   fail(error);

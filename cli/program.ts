@@ -1,62 +1,140 @@
-import type { Command, OutputConfiguration } from "commander";
-import { commandLine } from "./args/command-line.ts";
-import { registerBench } from "./commands/bench/bench.ts";
-import { registerBlocklist } from "./commands/cluster/blocklist.ts";
-import { registerCluster } from "./commands/cluster/cluster.ts";
-import { registerConfig } from "./commands/cluster/config.ts";
-import { registerController } from "./commands/cluster/controller.ts";
-import { registerDown } from "./commands/cluster/down.ts";
-import { registerFlag } from "./commands/cluster/flag.ts";
-import { registerUp } from "./commands/cluster/up.ts";
-import { registerCompletion } from "./commands/completion/completion.ts";
-import { registerCrush } from "./commands/crush/crush.ts";
-import { registerGateway } from "./commands/gateway/gateway.ts";
-import { registerUser } from "./commands/gateway/user.ts";
-import { registerBalancer } from "./commands/map/balancer.ts";
-import { registerEpochs } from "./commands/map/epochs.ts";
-import { registerMap } from "./commands/map/map.ts";
-import { registerUpmap } from "./commands/map/upmap.ts";
-import { registerMonitor } from "./commands/monitor/monitor.ts";
-import { registerQuorum } from "./commands/monitor/quorum.ts";
-import { registerObject } from "./commands/object/object.ts";
-import { registerOsd } from "./commands/osd/osd.ts";
-import { registerPg } from "./commands/pg/pg.ts";
-import { registerDf } from "./commands/pool/df.ts";
-import { registerPool } from "./commands/pool/pool.ts";
-import { registerStatus } from "./commands/status/status.ts";
-import { registerWatch } from "./commands/status/watch.ts";
-import { registerZnode } from "./commands/znode/znode.ts";
+/** Builds the `kelp` command tree, loading only the command modules that an invocation needs. */
+import { Command, type HelpConfiguration, type OutputConfiguration } from "commander";
+import { EXIT_CODE_HELP } from "./args/errors.ts";
+import { wrapHanging } from "./output/text.ts";
 
-const COMMANDS = [
-  registerBalancer,
-  registerBench,
-  registerBlocklist,
-  registerCluster,
-  registerCompletion,
-  registerConfig,
-  registerController,
-  registerCrush,
-  registerDf,
-  registerDown,
-  registerEpochs,
-  registerFlag,
-  registerGateway,
-  registerMap,
-  registerMonitor,
-  registerObject,
-  registerOsd,
-  registerPg,
-  registerPool,
-  registerQuorum,
-  registerStatus,
-  registerUp,
-  registerUpmap,
-  registerUser,
-  registerWatch,
-  registerZnode,
-];
+type CommandLoader = () => Promise<(program: Command) => void>;
 
-/** The whole command line. */
-export function createProgram(version: string, output: OutputConfiguration = {}): Command {
-  return commandLine(version, output, COMMANDS);
+const loadStatus = async () => (await import("./commands/status/status.ts")).registerStatus;
+
+/** The top-level commands by help heading, in the order that `kelp --help` lists them. */
+const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>> = {
+  "Local cluster:": {
+    up: async () => (await import("./commands/cluster/up.ts")).registerUp,
+    down: async () => (await import("./commands/cluster/down.ts")).registerDown,
+  },
+  "Monitoring:": {
+    status: loadStatus,
+    "-s": loadStatus,
+    health: loadStatus,
+    progress: loadStatus,
+    log: loadStatus,
+    watch: async () => (await import("./commands/status/watch.ts")).registerWatch,
+    df: async () => (await import("./commands/pool/df.ts")).registerDf,
+    quorum: async () => (await import("./commands/monitor/quorum.ts")).registerQuorum,
+  },
+  "Data and users:": {
+    user: async () => (await import("./commands/gateway/user.ts")).registerUser,
+    pool: async () => (await import("./commands/pool/pool.ts")).registerPool,
+    object: async () => (await import("./commands/object/object.ts")).registerObject,
+  },
+  "Daemons:": {
+    osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,
+    gateway: async () => (await import("./commands/gateway/gateway.ts")).registerGateway,
+    monitor: async () => (await import("./commands/monitor/monitor.ts")).registerMonitor,
+    controller: async () => (await import("./commands/cluster/controller.ts")).registerController,
+  },
+  "Administration:": {
+    cluster: async () => (await import("./commands/cluster/cluster.ts")).registerCluster,
+    config: async () => (await import("./commands/cluster/config.ts")).registerConfig,
+    flag: async () => (await import("./commands/cluster/flag.ts")).registerFlag,
+    blocklist: async () => (await import("./commands/cluster/blocklist.ts")).registerBlocklist,
+  },
+  "Data placement:": {
+    pg: async () => (await import("./commands/pg/pg.ts")).registerPg,
+    crush: async () => (await import("./commands/crush/crush.ts")).registerCrush,
+    balancer: async () => (await import("./commands/map/balancer.ts")).registerBalancer,
+    upmap: async () => (await import("./commands/map/upmap.ts")).registerUpmap,
+    bench: async () => (await import("./commands/bench/bench.ts")).registerBench,
+  },
+  "Other commands:": {
+    map: async () => (await import("./commands/map/map.ts")).registerMap,
+    epochs: async () => (await import("./commands/map/epochs.ts")).registerEpochs,
+    znode: async () => (await import("./commands/znode/znode.ts")).registerZnode,
+    completion: async () => (await import("./commands/completion.ts")).registerCompletion,
+  },
+};
+
+const MAX_HELP_WIDTH = 80;
+
+const HELP: HelpConfiguration = {
+  sortSubcommands: true,
+  sortOptions: true,
+  // Omit arguments from command lists, to leave room for the summaries.
+  subcommandTerm: (command) => command.name(),
+};
+
+/**
+ * Creates the program. It throws instead of exiting, so that main.ts decides the exit code.
+ *
+ * If `firstArg` names a command, only that command's module is loaded: loading all of them takes
+ * several times as long as running a typical command.
+ */
+export async function createProgram(
+  version: string,
+  output: OutputConfiguration = {},
+  firstArg?: string,
+): Promise<Command> {
+  // Subcommands inherit these settings when they are created, so configure them first.
+  const program = new Command("kelp")
+    .exitOverride()
+    // An option after a subcommand belongs to it, even if the parent has one of the same name.
+    .enablePositionalOptions()
+    .configureOutput({
+      ...output,
+      getOutHelpWidth: helpWidth,
+      getErrHelpWidth: helpWidth,
+      outputError: (text, write) => write(wrapHanging(formatUsageError(text), helpWidth())),
+    })
+    .configureHelp(HELP)
+    .description("Kelp, a Ceph-style object store with an S3 API and a ZooKeeper-compatible core.")
+    .version(version, "-V, --version", "print the version")
+    .helpOption("-h, --help", "print this help")
+    .helpCommand("help [command]", "print help for a command")
+    .addHelpText("after", `\n${EXIT_CODE_HELP}`);
+
+  for (const [load, heading] of selectLoaders(firstArg)) {
+    (await load())(program.commandsGroup(heading));
+  }
+  // These apply to the top level only: keep the order of COMMANDS, with help in the last group.
+  program
+    .configureHelp({ ...HELP, sortSubcommands: false })
+    .helpCommand("help [command]", "print help for a command");
+  addHelpHints(program, program.name());
+  return program;
+}
+
+/** Returns the loaders to run, each with its help heading. */
+function selectLoaders(firstArg: string | undefined): Map<CommandLoader, string> {
+  const all = Object.entries(COMMANDS).flatMap(([heading, commands]) =>
+    Object.entries(commands).map(([name, load]) => ({ name, load, heading })),
+  );
+  // Completion scripts are generated from the complete tree.
+  const named = all.filter(({ name }) => name === firstArg && name !== "completion");
+  return new Map((named.length > 0 ? named : all).map(({ load, heading }) => [load, heading]));
+}
+
+/** Shortens commander's messages for invalid values. The parser's own explanation follows them. */
+function formatUsageError(text: string): string {
+  return text
+    .replace(/^error: /, "kelp: ")
+    .replace(
+      /^kelp: command-argument value ('.*') is invalid for argument ('[^']*')\./,
+      "kelp: $1 is not valid for $2.",
+    )
+    .replace(
+      /^kelp: option ('[^']*') argument ('.*') is invalid\./,
+      "kelp: $2 is not valid for $1.",
+    );
+}
+
+/** Makes each usage error point to the help of the command that failed. */
+function addHelpHints(command: Command, path: string): void {
+  const topic = command.commands.length > 0 ? "a list of commands" : "usage";
+  command.showHelpAfterError(`(run ${path} --help for ${topic})`);
+  for (const child of command.commands) addHelpHints(child, `${path} ${child.name()}`);
+}
+
+function helpWidth(): number {
+  return Math.min(process.stdout.columns ?? MAX_HELP_WIDTH, MAX_HELP_WIDTH);
 }

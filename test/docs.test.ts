@@ -1,33 +1,38 @@
-/** What documents say about the code, held against the code. That their links lead somewhere is in tidy.test.ts. */
+/** Checks the documentation against the code. structure.test.ts checks its links. */
 import { readdirSync, readFileSync } from "node:fs";
 import { CommanderError } from "commander";
 import { describe, expect, test } from "vitest";
 import { createProgram } from "../cli/program.ts";
-import { present } from "../cluster/base/assert.ts";
+import { assertDefined } from "../cluster/base/assert.ts";
 import { HANDLERS } from "../gateway/s3/handlers/operations.ts";
-import { fixedAnswer } from "../gateway/s3/protocol/fixed-answer.ts";
-import { OPERATIONS, type Operation } from "../gateway/s3/protocol/operation.ts";
-import { S3Error } from "../gateway/s3/protocol/s3-error.ts";
+import { OPERATIONS, type Operation } from "../gateway/s3/protocol/route.ts";
+import { stubResponse } from "../gateway/s3/protocol/unimplemented.ts";
+import { S3Error } from "../gateway/s3/s3-error.ts";
 import { HEALTH_CODES } from "../monitor/controller/health/health-codes.ts";
 import { readTable, skipReason } from "./interop/s3-tests/outcomes.ts";
-import { type ShownCommand, shownCommands } from "./support/document-commands.ts";
+import { type DocumentedCommand, extractCommands } from "./support/document-commands.ts";
+import { renderCliReference, renderConfigReference } from "./support/reference-docs.ts";
+import { readTree } from "./support/structure.ts";
 
 const DOCUMENTS = [
   "README.md",
   "CONTRIBUTING.md",
   "ARCHITECTURE.md",
-  ...readdirSync("docs")
-    .filter((name) => name.endsWith(".md"))
+  ...readdirSync("docs", { recursive: true, encoding: "utf8" })
+    .filter((name) => name.endsWith(".md") && name !== "reference/cli.md")
     .map((name) => `docs/${name}`),
 ];
-/** What is wrong with a command also if a sentence shows only a part of it. */
+/** Commander errors that also count for an incomplete command in inline code. */
 const UNKNOWN = ["unknownCommand", "unknownOption", "excessArguments"];
 
-/** Undefined if the command could be carried out, as far as its words can tell. */
-async function problemOf({ words, isWhole }: ShownCommand): Promise<string | undefined> {
+/** Parses a command without running it, and returns the usage error, if any. */
+async function findUsageError({
+  words,
+  isComplete: isWhole,
+}: DocumentedCommand): Promise<string | undefined> {
   const silent = { writeOut: () => {}, writeErr: () => {} };
-  const program = createProgram("1.2.3", silent).hook("preAction", () => {
-    throw new Error("it would begin now");
+  const program = (await createProgram("1.2.3", silent)).hook("preAction", () => {
+    throw new Error("parsed successfully");
   });
   const error = await program.parseAsync(words, { from: "user" }).catch((thrown) => thrown);
   if (!(error instanceof CommanderError) || error.exitCode === 0) return undefined;
@@ -36,52 +41,75 @@ async function problemOf({ words, isWhole }: ShownCommand): Promise<string | und
 }
 
 test.each(DOCUMENTS)("the commands in %s exist", async (path) => {
-  const problems = await Promise.all(shownCommands(readFileSync(path, "utf8")).map(problemOf));
+  const problems = await Promise.all(
+    extractCommands(readFileSync(path, "utf8")).map(findUsageError),
+  );
   expect(problems.filter((problem) => problem !== undefined)).toEqual([]);
 });
 
-describe("troubleshooting.md", () => {
-  const text = readFileSync("docs/troubleshooting.md", "utf8");
+test("the generated references are up to date (npm run docs)", async () => {
+  await expect(await renderCliReference()).toMatchFileSnapshot("../docs/reference/cli.md");
+  await expect(renderConfigReference()).toMatchFileSnapshot("../docs/reference/configuration.md");
+});
 
-  test("has a section for each health code, which begins with what the cluster says of it", () => {
+test("docs/invariants.md defines every invariant that the code cites", () => {
+  const tree = readTree();
+  const headings = assertDefined(tree.get("docs/invariants.md"), "invariants").matchAll(
+    /^### (\w+)\./gm,
+  );
+  const defined = new Set([...headings].map(([, id]) => id));
+  const cited = [...tree].flatMap(([path, text]) =>
+    path.endsWith(".ts") ? [...text.matchAll(/invariants?[\s*/]+([RMCOG]\d+)\b/g)] : [],
+  );
+  expect(cited).not.toEqual([]);
+  expect(cited.map(([, id]) => id).filter((id) => !defined.has(id))).toEqual([]);
+});
+
+describe("troubleshooting.md", () => {
+  const text = readFileSync("docs/how-to/troubleshooting.md", "utf8");
+
+  test("has a section for each health code that quotes its explanation", () => {
     const sections = [...text.matchAll(/^### ([A-Z_]+)\n\n> (.*)\n/gm)];
-    const told = Object.entries(HEALTH_CODES).map(([code, { explanation }]) => [code, explanation]);
+    const expected = Object.entries(HEALTH_CODES).map(([code, { explanation }]) => [
+      code,
+      explanation,
+    ]);
     expect(Object.fromEntries(sections.map(([, code, line]) => [code, line]))).toEqual(
-      Object.fromEntries(told),
+      Object.fromEntries(expected),
     );
   });
 
-  test("and the cluster sends people to commands that exist", async () => {
+  test("health checks suggest commands that exist", async () => {
     const shown = Object.values(HEALTH_CODES).flatMap(({ command }) =>
-      shownCommands(`\`${command}\``),
+      extractCommands(`\`${command}\``),
     );
     expect(shown).toHaveLength(Object.keys(HEALTH_CODES).length);
-    expect((await Promise.all(shown.map(problemOf))).filter(Boolean)).toEqual([]);
+    expect((await Promise.all(shown.map(findUsageError))).filter(Boolean)).toEqual([]);
   });
 });
 
 describe("s3-compatibility.md", () => {
-  const text = readFileSync("docs/s3-compatibility.md", "utf8");
+  const text = readFileSync("docs/reference/s3-compatibility.md", "utf8");
   const [, works = "", fails = "", suite = ""] = text.split(/^## .*$/m);
 
-  test("names each operation that works", () => {
+  test("lists every implemented operation", () => {
     const named = [...works.matchAll(/`([A-Z][A-Za-z0-9]+)`/g)].map(([, name]) => name);
     expect(named.sort()).toEqual([...Object.keys(HANDLERS), "Preflight"].sort());
   });
 
-  test("says what the gateway answers to all others", () => {
+  test("lists the response to every unimplemented operation", () => {
     const answers = new Map<string, string[]>();
     const tables = Object.values(OPERATIONS).flatMap((table) => Object.values(table));
     for (const operation of tables.flatMap((methods = {}) => Object.values(methods))) {
       if (operation === undefined || operation in HANDLERS) continue;
-      const answer = answerTo(operation);
+      const answer = describeResponse(operation);
       answers.set(answer, [...(answers.get(answer) ?? []), `\`${operation}\``]);
     }
     const rows = [...answers].sort().map(([answer, names]) => `| ${answer} | ${names.join(" ")} |`);
-    expect(rowsOf(fails)).toEqual(rows);
+    expect(parseTableRows(fails)).toEqual(rows);
   });
 
-  test("counts the tests of ceph/s3-tests as they were recorded", () => {
+  test("matches the recorded ceph/s3-tests results", () => {
     const outcomes = readTable("outcomes.tsv");
     const notRun = readTable("not-run.tsv");
     const skipped = [...outcomes.keys()].flatMap((name) => skipReason(notRun, name) ?? []);
@@ -97,13 +125,13 @@ describe("s3-compatibility.md", () => {
         .map(([count, reason]) => `| not run | ${count} | ${reason} |`),
       `| **total** | **${outcomes.size}** | |`,
     ];
-    expect(rowsOf(suite)).toEqual(rows);
+    expect(parseTableRows(suite)).toEqual(rows);
   });
 });
 
-function answerTo(operation: Operation): string {
+function describeResponse(operation: Operation): string {
   try {
-    const { status, ...rest } = present(fixedAnswer(operation, new Map()), operation);
+    const { status, ...rest } = assertDefined(stubResponse(operation, new Map()), operation);
     return "document" in rest ? `${status}, an empty configuration` : `${status}`;
   } catch (error) {
     if (!(error instanceof S3Error)) throw error;
@@ -111,7 +139,7 @@ function answerTo(operation: Operation): string {
   }
 }
 
-/** Those of a section's only table, without its head. */
-function rowsOf(section: string): string[] {
+/** Returns the body rows of a section's only table. */
+function parseTableRows(section: string): string[] {
   return (section.match(/^\|.*\|$/gm) ?? []).slice(2);
 }

@@ -37,7 +37,10 @@ test.each(PRODUCT_FOLDERS)("%s has no super-linear regular expression", (folder)
   const paths = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .map((name) => `${folder}/${name}`)
     // The two excluded folders contain AssemblyScript, which has no regular expressions.
-    .filter((path) => path.endsWith(".ts") && !/^(?:crush\/simd|cluster\/wire\/crc)\//.test(path));
+    .filter(
+      (path) =>
+        path.endsWith(".ts") && !/^(?:crush\/simd\/assembly|cluster\/wire\/crc)\//.test(path),
+    );
   expect(paths).not.toEqual([]);
   expect(paths.flatMap((path) => findUnsafePatterns(path, readFileSync(path, "utf8")))).toEqual([]);
 });

@@ -1,7 +1,8 @@
 /**
- * What grows with what a gateway is given: a bucket of a million keys, many large uploads at once, and one of many parts.
+ * Gateway scalability: a bucket with a million keys, many concurrent large uploads, and one large
+ * multipart upload.
  *
- * Less of it, from the environment: BENCH_PARTS=bucket,uploads,parts names parts, BENCH_KEYS=100000 says how many keys.
+ * BENCH_PARTS=bucket,uploads,parts selects the cases. BENCH_KEYS sets the number of keys.
  */
 import { createHash } from "node:crypto";
 import { performance } from "node:perf_hooks";
@@ -16,15 +17,15 @@ const BUCKET = "/bench";
 const VALUE_SIZE = 4 << 10;
 const PUTS_IN_FLIGHT = 32;
 const PARTS_IN_FLIGHT = 4;
-/** 100,000 common prefixes in a bucket of a million. */
+/** Gives 100,000 common prefixes in a bucket of a million keys. */
 const KEYS_PER_PREFIX = 10;
 const SAMPLE_MS = 100;
 
-const PAGE_P99_MS_MAX = 50;
-const PUT_MS_MAX = 500;
-const LAST_TENTH_MIN = 0.8;
-const MEMORY_MIB_MAX = 300;
-const GROWTH_MAX = 1.1;
+const MAX_PAGE_P99_MS = 50;
+const MAX_PUT_MS = 500;
+const MIN_FINAL_RATE_RATIO = 0.8;
+const MAX_MEMORY_MIB = 300;
+const MAX_MEMORY_GROWTH = 1.1;
 
 const { BENCH_KEYS = "1000000" } = process.env;
 
@@ -47,22 +48,26 @@ const SIZES: Readonly<Record<Scale, Sizes>> = {
 };
 
 type Progress = (step: string) => void;
-type Part = (cluster: S3Cluster, sizes: Sizes, progress: Progress) => Promise<Measurement[]>;
-const PARTS: Readonly<Record<string, Part>> = { bucket, uploads, parts };
+type BenchCase = (cluster: S3Cluster, sizes: Sizes, progress: Progress) => Promise<Measurement[]>;
+const CASES: Readonly<Record<string, BenchCase>> = {
+  bucket: measureLargeBucket,
+  uploads: measureConcurrentUploads,
+  parts: measureMultipartUpload,
+};
 
 export const bucketsBench: Bench = {
   name: "buckets",
-  about: "a bucket of many keys, and the gateway's memory under large uploads; one OSD",
+  about: "a large bucket, and gateway memory during large uploads, with one OSD",
   async run(scale, progress) {
-    const { BENCH_PARTS: names = Object.keys(PARTS).join() } = process.env;
+    const { BENCH_PARTS: names = Object.keys(CASES).join() } = process.env;
     const cluster = await startS3Cluster(1, 32);
     try {
-      const [connection] = await connections(cluster, 1);
+      const [connection] = await openConnections(cluster, 1);
       expectStatus(await connection.send("PUT", BUCKET), 200);
       const measured: Measurement[] = [];
       for (const name of names.split(",")) {
-        const part = PARTS[name];
-        if (part === undefined) throw new Error(`BENCH_PARTS: there is no ${name}`);
+        const part = CASES[name];
+        if (part === undefined) throw new Error(`unknown case "${name}" in BENCH_PARTS`);
         measured.push(...(await part(cluster, SIZES[scale], progress)));
       }
       return measured;
@@ -72,22 +77,22 @@ export const bucketsBench: Bench = {
   },
 };
 
-async function bucket(
+async function measureLargeBucket(
   cluster: S3Cluster,
   { keyCount, pageCount }: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
   const body = randomBytes(createPrng(1), VALUE_SIZE);
   const all = new Latencies();
-  /** Of each tenth of the keys, when it began. */
-  const begunMs: number[] = [];
+  /** Start time of each tenth of the keys. */
+  const tenthStartMs: number[] = [];
   let next = 0;
-  await eachOf(await connections(cluster, PUTS_IN_FLIGHT), async (connection) => {
+  await runOnEachConnection(await openConnections(cluster, PUTS_IN_FLIGHT), async (connection) => {
     while (next < keyCount) {
       const index = next;
       next += 1;
       if (index % (keyCount / 10) === 0) {
-        begunMs.push(performance.now());
+        tenthStartMs.push(performance.now());
         progress(`${index} of ${keyCount} keys`);
       }
       const startMs = performance.now();
@@ -95,27 +100,27 @@ async function bucket(
       all.add(performance.now() - startMs);
     }
   });
-  begunMs.push(performance.now());
-  const tookMs = begunMs.slice(1).map((endMs, tenth) => endMs - (begunMs[tenth] ?? 0));
+  tenthStartMs.push(performance.now());
+  const tookMs = tenthStartMs.slice(1).map((endMs, tenth) => endMs - (tenthStartMs[tenth] ?? 0));
   const [first = 0, last = 0] = [tookMs[0], tookMs.at(-1)];
   const perSecond = keyCount / (tookMs.reduce((sum, ms) => sum + ms) / 1_000);
   const what = `a bucket of ${keyCount} keys`;
   return [
     { what: `${what}: PUT of 4 KiB`, value: perSecond, unit: "/s" },
     {
-      what: `${what}: its last tenth, of the first one's rate`,
+      what: `${what}: rate of last tenth / first tenth`,
       value: first / last,
       unit: "x",
-      atLeast: LAST_TENTH_MIN,
+      atLeast: MIN_FINAL_RATE_RATIO,
     },
     {
-      what: `${what}: the longest PUT`,
+      what: `${what}: slowest PUT`,
       value: all.summary().maxMs,
       unit: "ms",
-      atMost: PUT_MS_MAX,
+      atMost: MAX_PUT_MS,
     },
-    await pages(cluster, { keyCount, pageCount, delimiter: "" }, progress),
-    await pages(cluster, { keyCount, pageCount, delimiter: "%2F" }, progress),
+    await measureListing(cluster, { keyCount, pageCount, delimiter: "" }, progress),
+    await measureListing(cluster, { keyCount, pageCount, delimiter: "%2F" }, progress),
   ];
 }
 
@@ -125,8 +130,8 @@ interface Listing {
   readonly delimiter: string;
 }
 
-/** From anywhere in the bucket. */
-async function pages(
+/** Measures listing pages that start at random keys. */
+async function measureListing(
   cluster: S3Cluster,
   { keyCount, pageCount, delimiter }: Listing,
   progress: Progress,
@@ -135,36 +140,36 @@ async function pages(
   progress(what);
   const prng = createPrng(2);
   const latencies = new Latencies();
-  const [connection] = await connections(cluster, 1);
-  const grouped = delimiter === "" ? "" : `delimiter=${delimiter}&`;
+  const [connection] = await openConnections(cluster, 1);
+  const delimiterParam = delimiter === "" ? "" : `delimiter=${delimiter}&`;
   for (let page = 0; page < pageCount; page++) {
     const after = encodeURIComponent(keyOf(randomInt(prng, keyCount)));
     const startMs = performance.now();
-    const query = `${grouped}list-type=2&start-after=${after}`;
+    const query = `${delimiterParam}list-type=2&start-after=${after}`;
     expectStatus(await connection.send("GET", `${BUCKET}?${query}`), 200);
     latencies.add(performance.now() - startMs);
   }
-  return { what, value: latencies.summary().p99Ms, unit: "ms", atMost: PAGE_P99_MS_MAX };
+  return { what, value: latencies.summary().p99Ms, unit: "ms", atMost: MAX_PAGE_P99_MS };
 }
 
-async function uploads(
+async function measureConcurrentUploads(
   cluster: S3Cluster,
   { uploadCount, uploadSize }: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
-  const what = `the gateway's memory under ${uploadCount} uploads of ${uploadSize >> 20} MiB`;
+  const what = `gateway memory during ${uploadCount} uploads of ${uploadSize >> 20} MiB`;
   progress(what);
   const body = randomBytes(createPrng(3), uploadSize);
-  const opened = await connections(cluster, uploadCount);
-  const samples = await memoryDuring(cluster, () =>
-    eachOf(opened, async (connection, index) => {
+  const opened = await openConnections(cluster, uploadCount);
+  const samples = await sampleMemory(cluster, () =>
+    runOnEachConnection(opened, async (connection, index) => {
       expectStatus(await connection.send("PUT", `${BUCKET}/upload-${index}`, body), 200);
     }),
   );
-  return [{ what, value: Math.max(...samples), unit: "MiB", atMost: MEMORY_MIB_MAX }];
+  return [{ what, value: Math.max(...samples), unit: "MiB", atMost: MAX_MEMORY_MIB }];
 }
 
-async function parts(
+async function measureMultipartUpload(
   cluster: S3Cluster,
   { partCount, uploadSize }: Sizes,
   progress: Progress,
@@ -174,13 +179,13 @@ async function parts(
   const body = randomBytes(createPrng(4), uploadSize);
   const etag = createHash("md5").update(body).digest("hex");
   const target = `${BUCKET}/parts`;
-  const [connection] = await connections(cluster, 1);
-  const begun = expectStatus(await connection.send("POST", `${target}?uploads=`), 200);
-  const id = encodeURIComponent(/<UploadId>([^<]+)/.exec(begun.text ?? "")?.[1] ?? "");
+  const [connection] = await openConnections(cluster, 1);
+  const initiated = expectStatus(await connection.send("POST", `${target}?uploads=`), 200);
+  const id = encodeURIComponent(/<UploadId>([^<]+)/.exec(initiated.text ?? "")?.[1] ?? "");
   let next = 1;
-  const opened = await connections(cluster, PARTS_IN_FLIGHT);
-  const samples = await memoryDuring(cluster, () =>
-    eachOf(opened, async (each) => {
+  const opened = await openConnections(cluster, PARTS_IN_FLIGHT);
+  const samples = await sampleMemory(cluster, () =>
+    runOnEachConnection(opened, async (each) => {
       while (next <= partCount) {
         const query = `partNumber=${next}&uploadId=${id}`;
         next += 1;
@@ -199,18 +204,18 @@ async function parts(
   const third = Math.ceil(samples.length / 3);
   const [early, late] = [samples.slice(third, 2 * third), samples.slice(-third)];
   return [
-    { what: `${what}, memory`, value: Math.max(...samples), unit: "MiB", atMost: MEMORY_MIB_MAX },
+    { what: `${what}, memory`, value: Math.max(...samples), unit: "MiB", atMost: MAX_MEMORY_MIB },
     {
-      what: `${what}, memory of its last third, of the second one's`,
+      what: `${what}, memory in last third / middle third`,
       value: Math.max(...late) / Math.max(...early),
       unit: "x",
-      atMost: GROWTH_MAX,
+      atMost: MAX_MEMORY_GROWTH,
     },
   ];
 }
 
-/** Of the gateway. */
-async function memoryDuring(
+/** Samples the gateway's resident memory while `work` runs. */
+async function sampleMemory(
   { gatewayPid }: S3Cluster,
   work: () => Promise<unknown>,
 ): Promise<readonly number[]> {
@@ -224,20 +229,20 @@ async function memoryDuring(
   return samples;
 }
 
-async function connections(
-  { place }: S3Cluster,
+async function openConnections(
+  { endpoint }: S3Cluster,
   count: number,
 ): Promise<[S3Connection, ...S3Connection[]]> {
-  const first = await S3Connection.open(place);
-  const others = Array.from({ length: count - 1 }, () => S3Connection.open(place));
+  const first = await S3Connection.open(endpoint);
+  const others = Array.from({ length: count - 1 }, () => S3Connection.open(endpoint));
   return [first, ...(await Promise.all(others))];
 }
 
-async function eachOf(
-  opened: readonly S3Connection[],
+async function runOnEachConnection(
+  connections: readonly S3Connection[],
   work: (connection: S3Connection, index: number) => Promise<void>,
 ): Promise<void> {
-  await Promise.all(opened.map(work));
+  await Promise.all(connections.map(work));
 }
 
 function keyOf(index: number): string {

@@ -1,34 +1,35 @@
 /**
- * Three OSDs, each object on all of them, through the client: against three bare stores that take and give the same bytes without
- * any protocol (load/floor.ts), by turns. All are processes of their own on this machine and sync to the disk that KELP_BENCH_DIR is
- * on.
+ * Throughput of three OSDs with three replicas, measured through the cluster client. Rounds
+ * alternate with the performance baseline of three bare LevelDB stores (load/floor.ts). Data goes
+ * to KELP_BENCH_DIR.
  */
+
 import { performance } from "node:perf_hooks";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { OsdCluster } from "../../test/osd/process/osd-cluster.ts";
-import { Floor } from "../load/floor.ts";
+import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import { PerformanceBaseline } from "../load/floor.ts";
 import { Latencies, type LatencySummary } from "../load/latencies.ts";
 import type { Bench, Measurement, Scale } from "../support/bench.ts";
 
 const SMALL = 4 << 10;
-const MIDDLE = 64 << 10;
+const MEDIUM = 64 << 10;
 const LARGE = 4 << 20;
 
 interface Sizes {
-  readonly turnCount: number;
+  readonly roundCount: number;
   readonly measuredMs: number;
   readonly warmUpMs: number;
-  /** Until the OSDs' code is compiled, which begins when they do. */
+  /** Initial load that lets V8 optimise the OSDs' code. */
   readonly compileMs: number;
   readonly pgNum: number;
   readonly smallReadCount: number;
 }
 const SIZES: Readonly<Record<Scale, Sizes>> = {
   full: {
-    turnCount: 3,
+    roundCount: 3,
     measuredMs: 4_000,
     warmUpMs: 1_000,
     compileMs: 10_000,
@@ -36,7 +37,7 @@ const SIZES: Readonly<Record<Scale, Sizes>> = {
     smallReadCount: 1_000,
   },
   tiny: {
-    turnCount: 1,
+    roundCount: 1,
     measuredMs: 50,
     warmUpMs: 0,
     compileMs: 0,
@@ -54,10 +55,10 @@ interface WriteCase {
 const WRITES: readonly WriteCase[] = [
   { what: "4 KiB writes, 16 in flight", size: SMALL, inFlight: 16, ratioMin: 0.5 },
   { what: "4 KiB writes, 32 in flight", size: SMALL, inFlight: 32, ratioMin: 0.5 },
-  { what: "64 KiB writes, 16 in flight", size: MIDDLE, inFlight: 16, ratioMin: 0.7 },
+  { what: "64 KiB writes, 16 in flight", size: MEDIUM, inFlight: 16, ratioMin: 0.7 },
   { what: "4 MiB writes, 4 in flight", size: LARGE, inFlight: 4, ratioMin: 0.7 },
 ];
-const SMALL_P99_MS_MAX = 40;
+const MAX_SMALL_P99_MS = 40;
 
 interface ReadCase {
   readonly what: string;
@@ -77,30 +78,31 @@ interface Rate extends LatencySummary {
   readonly perSecond: number;
 }
 
-interface Turn {
+interface Round {
+  /** The performance baseline. */
   readonly floor: Rate;
   readonly kelp: Rate;
 }
 
 export const clusterBench: Bench = {
   name: "cluster",
-  about: "three OSDs through the client, against three bare stores that take the same bytes",
+  about: "three OSDs through the cluster client, compared with three bare stores",
   async run(scale, progress) {
     const sizes = SIZES[scale];
-    const cluster = await OsdCluster.start({ osds: 3 });
+    const cluster = await TestCluster.start({ osds: 3 });
     try {
       const pool = await cluster.createPool({ name: "bench", size: 3, pgNum: sizes.pgNum });
       await cluster.activeAndClean();
-      const objects = new Objects(await cluster.client(), pool);
-      progress("warms up");
+      const objects = new PoolClient(await cluster.client(), pool);
+      progress("warming up");
       const data = randomBytes(createPrng(0), SMALL);
-      await busy(() => objects.write(data), WARM_UP_IN_FLIGHT, sizes.compileMs);
+      await runLoad(() => objects.write(data), WARM_UP_IN_FLIGHT, sizes.compileMs);
       const measured: Measurement[] = [];
       for (const each of WRITES) {
-        measured.push(...(await writes(objects, each, sizes, progress)));
+        measured.push(...(await measureWrites(objects, each, sizes, progress)));
       }
       for (const each of READS) {
-        measured.push(...(await reads(objects, each, sizes, progress)));
+        measured.push(...(await measureReads(objects, each, sizes, progress)));
       }
       return measured;
     } finally {
@@ -109,8 +111,8 @@ export const clusterBench: Bench = {
   },
 };
 
-/** Objects with contents that do not compress. */
-class Objects {
+/** Reads and writes objects of a pool. */
+class PoolClient {
   readonly #client: ClusterClient;
   readonly #pool: PoolId;
   #count = 0;
@@ -120,7 +122,7 @@ class Objects {
     this.#pool = pool;
   }
 
-  /** A new one each time. */
+  /** Writes a new object. */
   write(data: Uint8Array): Promise<void> {
     this.#count += 1;
     return this.put(`written-${this.#count}`, data);
@@ -140,51 +142,51 @@ class Objects {
   }
 }
 
-async function writes(
-  objects: Objects,
+async function measureWrites(
+  objects: PoolClient,
   { what, size, inFlight, ratioMin }: WriteCase,
   sizes: Sizes,
   progress: (step: string) => void,
 ): Promise<Measurement[]> {
   const data = randomBytes(createPrng(size), size);
-  const turns: Turn[] = [];
-  const floor = await Floor.start(size);
+  const rounds: Round[] = [];
+  const baseline = await PerformanceBaseline.start(size);
   try {
-    for (let turn = 1; turn <= sizes.turnCount; turn++) {
-      progress(`${what}, turn ${turn} of ${sizes.turnCount}`);
-      const bare = await rate(() => floor.write(data), inFlight, sizes);
-      const kelp = await rate(() => objects.write(data), inFlight, sizes);
-      turns.push({ floor: bare, kelp });
+    for (let round = 1; round <= sizes.roundCount; round++) {
+      progress(`${what}, round ${round} of ${sizes.roundCount}`);
+      const bare = await measureRate(() => baseline.write(data), inFlight, sizes);
+      const kelp = await measureRate(() => objects.write(data), inFlight, sizes);
+      rounds.push({ floor: bare, kelp });
     }
   } finally {
-    await floor.stop();
+    await baseline.stop();
   }
-  const ratios = turns.map(({ floor: bare, kelp }) => kelp.perSecond / bare.perSecond);
-  const p99 = turns.map(({ kelp }) => kelp.p99Ms);
+  const ratios = rounds.map(({ floor: bare, kelp }) => kelp.perSecond / bare.perSecond);
+  const p99 = rounds.map(({ kelp }) => kelp.p99Ms);
   return [
-    { what, ...figure(turns.map(({ kelp }) => kelp.perSecond)), unit: "/s" },
+    { what, ...summarize(rounds.map(({ kelp }) => kelp.perSecond)), unit: "/s" },
     {
       what: `${what}, bare stores`,
-      ...figure(turns.map((turn) => turn.floor.perSecond)),
+      ...summarize(rounds.map((round) => round.floor.perSecond)),
       unit: "/s",
     },
-    { what: `${what}, of bare stores`, ...figure(ratios), unit: "x", atLeast: ratioMin },
+    { what: `${what}, Kelp / bare stores`, ...summarize(ratios), unit: "x", atLeast: ratioMin },
     {
       what: `${what}, bare stores, p99`,
-      ...figure(turns.map((turn) => turn.floor.p99Ms)),
+      ...summarize(rounds.map((round) => round.floor.p99Ms)),
       unit: "ms",
     },
     {
       what: `${what}, p99`,
-      ...figure(p99),
+      ...summarize(p99),
       unit: "ms",
-      ...(size === SMALL && { atMost: SMALL_P99_MS_MAX }),
+      ...(size === SMALL && { atMost: MAX_SMALL_P99_MS }),
     },
   ];
 }
 
-async function reads(
-  objects: Objects,
+async function measureReads(
+  objects: PoolClient,
   { what, size, inFlight, unit, atLeast }: ReadCase,
   sizes: Sizes,
   progress: (step: string) => void,
@@ -200,49 +202,57 @@ async function reads(
     next = (next + 7) % count;
     return objects.get(names[next] as string, size);
   };
-  const turns: Turn[] = [];
-  const floor = await Floor.start(size);
+  const rounds: Round[] = [];
+  const baseline = await PerformanceBaseline.start(size);
   try {
-    for (let turn = 1; turn <= sizes.turnCount; turn++) {
-      progress(`${what}, turn ${turn} of ${sizes.turnCount}`);
-      const bare = await rate(() => floor.read(), inFlight, sizes);
-      turns.push({ floor: bare, kelp: await rate(read, inFlight, sizes) });
+    for (let round = 1; round <= sizes.roundCount; round++) {
+      progress(`${what}, round ${round} of ${sizes.roundCount}`);
+      const bare = await measureRate(() => baseline.read(), inFlight, sizes);
+      rounds.push({ floor: bare, kelp: await measureRate(read, inFlight, sizes) });
     }
   } finally {
-    await floor.stop();
+    await baseline.stop();
   }
   const amount = ({ perSecond }: Rate): number =>
     unit === "/s" ? perSecond : (perSecond * size) / 1e6;
-  const ratios = turns.map(({ floor: bare, kelp }) => kelp.perSecond / bare.perSecond);
+  const ratios = rounds.map(({ floor: bare, kelp }) => kelp.perSecond / bare.perSecond);
   return [
-    { what, ...figure(turns.map(({ kelp }) => amount(kelp))), unit, atLeast },
-    { what: `${what}, bare stores`, ...figure(turns.map((turn) => amount(turn.floor))), unit },
-    { what: `${what}, of bare stores`, ...figure(ratios), unit: "x" },
+    { what, ...summarize(rounds.map(({ kelp }) => amount(kelp))), unit, atLeast },
+    {
+      what: `${what}, bare stores`,
+      ...summarize(rounds.map((round) => amount(round.floor))),
+      unit,
+    },
+    { what: `${what}, Kelp / bare stores`, ...summarize(ratios), unit: "x" },
   ];
 }
 
-async function rate(act: () => Promise<void>, inFlight: number, sizes: Sizes): Promise<Rate> {
-  await busy(act, inFlight, sizes.warmUpMs);
-  const { latencies, seconds } = await busy(act, inFlight, sizes.measuredMs);
+async function measureRate(
+  operation: () => Promise<void>,
+  inFlight: number,
+  sizes: Sizes,
+): Promise<Rate> {
+  await runLoad(operation, inFlight, sizes.warmUpMs);
+  const { latencies, seconds } = await runLoad(operation, inFlight, sizes.measuredMs);
   const summary = latencies.summary();
   return { ...summary, perSecond: summary.count / seconds };
 }
 
-async function busy(act: () => Promise<void>, inFlight: number, durationMs: number) {
+async function runLoad(operation: () => Promise<void>, inFlight: number, durationMs: number) {
   const latencies = new Latencies();
   const startMs = performance.now();
   const endMs = startMs + durationMs;
   const work = async (): Promise<void> => {
     do {
-      const beganMs = performance.now();
-      await act();
-      latencies.add(performance.now() - beganMs);
+      const operationStartMs = performance.now();
+      await operation();
+      latencies.add(performance.now() - operationStartMs);
     } while (performance.now() < endMs);
   };
   await Promise.all(Array.from({ length: inFlight }, work));
   return { latencies, seconds: (performance.now() - startMs) / 1_000 };
 }
 
-function figure(values: readonly number[]): Pick<Measurement, "value" | "spread"> {
+function summarize(values: readonly number[]): Pick<Measurement, "value" | "spread"> {
   return { value: median(values), spread: spread(values) };
 }

@@ -1,8 +1,9 @@
 /**
- * The controller with processes on this machine: how long a change takes from the command to the last of many subscribers, how
- * soon another controller leads when one is killed, how soon an OSD that is killed is down, on Kelp's monitors and on Apache
- * ZooKeeper; and what a round of the balancer costs on a large map, and the thread that must not wait for it.
+ * Controller latencies on Kelp's monitors and on Apache ZooKeeper: map publication to many
+ * subscribers, controller failover, and detection of a killed OSD. Also the duration of a balancer
+ * round on a large map, and how long it blocks the event loop.
  */
+
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
@@ -12,17 +13,21 @@ import { MapSubscription } from "../../cluster/coordination/map-subscription.ts"
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { WorkerPool } from "../../cluster/runtime/worker-pool.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { balanceEdit } from "../../monitor/controller/commands/balance-edit.ts";
-import { type BalanceTask, balanceTask } from "../../monitor/controller/daemon/balancer-worker.ts";
-import { osdMapWorld } from "../../test/cluster/map/osd-map-world.ts";
-import { startEnsemble } from "../../test/interop/zookeeper/reference-ensemble.ts";
+import { applyBalancerPlan } from "../../monitor/controller/commands/balancer-plan.ts";
+import {
+  type BalanceTask,
+  buildBalanceTask,
+} from "../../monitor/controller/daemon/balancer-worker.ts";
+import { buildOsdMap } from "../../test/cluster/map/osd-map-fixture.ts";
+import { Ensemble } from "../../test/support/cluster/ensemble.ts";
 import {
   APACHE_AS_SHIPPED,
+  BENCH_SETTINGS,
+  checkApacheInstalled,
   KELP,
   type ServerKind,
-  whyNot,
-} from "../../test/interop/zookeeper/server-kind.ts";
-import { SESSION_TIMEOUT_MS, TestCluster } from "../../test/monitor/cluster/cluster.ts";
+} from "../../test/support/cluster/server-kind.ts";
+import { SESSION_TIMEOUT_MS, TestCluster } from "../../test/support/cluster/test-cluster.ts";
 import type { Bench, Measurement, Scale } from "../support/bench.ts";
 
 interface Size {
@@ -53,69 +58,75 @@ const SIZES: Readonly<Record<Scale, Size>> = {
   },
 };
 
-const PUBLISH_MS_MAX = 30;
-const DOWN_MS_MAX = 6_000;
-/** Apache ZooKeeper rounds expiry up to its tick. */
+const MAX_PUBLISH_MS = 30;
+const MAX_DOWN_MS = 6_000;
+/** Apache ZooKeeper rounds session expiry up to a tick. */
 const APACHE_TICK_MS = 2_000;
-const BALANCE_MS_MAX = 30_000;
-const STALL_MS_MAX = 50;
-const BALANCE_WORK = new URL("../../monitor/controller/daemon/balancer-worker.js", import.meta.url);
+const MAX_BALANCE_MS = 30_000;
+const MAX_STALL_MS = 50;
+const BALANCER_WORKER = new URL(
+  "../../monitor/controller/daemon/balancer-worker.js",
+  import.meta.url,
+);
 
 export const controllerBench: Bench = {
   name: "controller",
-  about: "publishing to many subscribers, failover, OSDs that are killed, rounds of the balancer",
-  unavailable: () => whyNot(KELP),
+  about: "map publication, controller failover, OSD failure detection and balancer rounds",
   async run(scale, progress) {
     const measurements: Measurement[] = [];
     for (const kind of scale === "tiny" ? [KELP] : [KELP, APACHE_AS_SHIPPED]) {
-      if (whyNot(kind) !== undefined) continue;
-      measurements.push(...(await onCoordinator(kind, SIZES[scale], progress)));
+      if (kind !== KELP && checkApacheInstalled() !== undefined) continue;
+      measurements.push(...(await measureCoordinator(kind, SIZES[scale], progress)));
     }
     progress("a round of the balancer");
-    // Threads run compiled files only, and the tiny scale runs from sources.
-    if (scale === "full") measurements.push(...(await balancerRound(SIZES[scale])));
+    // Worker threads need compiled files, and the tiny scale runs from source.
+    if (scale === "full") measurements.push(...(await measureBalancerRound(SIZES[scale])));
     return measurements;
   },
 };
 
-async function onCoordinator(
+async function measureCoordinator(
   kind: ServerKind,
   size: Size,
   progress: (step: string) => void,
 ): Promise<Measurement[]> {
   const { KELP_BENCH_DIR: parent } = process.env;
-  const place = parent === undefined ? {} : { parent };
-  const ensemble = await startEnsemble({ kind, size: size.monitorCount, fsync: true, ...place });
-  const cluster = await TestCluster.start(ensemble.addresses);
+  const ensemble = await Ensemble.start({
+    kind,
+    size: size.monitorCount,
+    settings: BENCH_SETTINGS,
+    parent,
+  });
+  const cluster = await TestCluster.start({ coordinator: ensemble.connectString });
   const slackMs = kind === KELP ? 0 : 2 * APACHE_TICK_MS;
   try {
     progress(`${kind.name}: publishing`);
     await cluster.addController("a");
-    const publish = await publishTimes(cluster, size);
-    progress(`${kind.name}: an OSD is killed`);
-    const downs = await downTimes(cluster, size);
-    progress(`${kind.name}: the controller is killed`);
-    const takeovers = await takeoverTimes(cluster, size);
+    const publish = await measurePublishTimes(cluster, size);
+    progress(`${kind.name}: killing an OSD`);
+    const markDownTimes = await measureMarkDownTimes(cluster, size);
+    progress(`${kind.name}: killing the controller`);
+    const failoverTimes = await measureFailoverTimes(cluster, size);
     return [
       {
         what: `${kind.name}: command to last of ${size.subscriberCount} subscribers, p50`,
         ...summary(publish),
-        atMost: PUBLISH_MS_MAX,
+        atMost: MAX_PUBLISH_MS,
       },
       {
         what: `${kind.name}: kill -9 of an OSD to down`,
-        ...summary(downs),
-        atMost: DOWN_MS_MAX + slackMs,
+        ...summary(markDownTimes),
+        atMost: MAX_DOWN_MS + slackMs,
       },
       {
         what: `${kind.name}: kill -9 of the controller to the next change`,
-        ...summary(takeovers),
+        ...summary(failoverTimes),
         atMost: SESSION_TIMEOUT_MS + slackMs + 1_000,
       },
     ];
   } finally {
     await cluster.close();
-    await ensemble.stop();
+    await ensemble.close();
   }
 }
 
@@ -123,19 +134,18 @@ function summary(values: readonly number[]): Pick<Measurement, "value" | "unit" 
   return { value: median(values), unit: "ms", spread: spread(values) };
 }
 
-async function publishTimes(cluster: TestCluster, size: Size): Promise<number[]> {
+async function measurePublishTimes(cluster: TestCluster, size: Size): Promise<number[]> {
   const subscribers = Array.from({ length: size.subscriberCount }, () => new Subscriber(cluster));
-  await cluster.until(({ epoch }) => epoch >= 1);
+  await cluster.until("a map exists", ({ epoch }) => epoch >= 1);
   const times: number[] = [];
   for (let change = 0; change < size.changeCount; change++) {
     const startMs = performance.now();
     const type = change % 2 === 0 ? "flagSet" : "flagUnset";
-    const answer = await cluster.give({ type, flags: ["noscrub"] });
-    if (answer.type !== "commandDone") throw new Error(JSON.stringify(answer));
-    const seen = await Promise.all(subscribers.map((one) => one.reached(answer.epoch)));
+    const { epoch } = await cluster.runCommand({ type, flags: ["noscrub"] });
+    const seen = await Promise.all(subscribers.map((subscriber) => subscriber.waitForEpoch(epoch)));
     times.push(Math.max(...seen) - startMs);
   }
-  await Promise.all(subscribers.map((one) => one.close()));
+  await Promise.all(subscribers.map((subscriber) => subscriber.close()));
   return times;
 }
 
@@ -146,7 +156,7 @@ class Subscriber {
   #wake: () => void = () => {};
 
   constructor(cluster: TestCluster) {
-    this.#client = cluster.openTree();
+    this.#client = cluster.openSession();
     this.#subscription = new MapSubscription({
       client: this.#client,
       log: SILENT_LOG,
@@ -158,8 +168,8 @@ class Subscriber {
     });
   }
 
-  /** When it was shown that epoch. */
-  async reached(epoch: number): Promise<number> {
+  /** Resolves with the time at which the subscriber received the epoch. */
+  async waitForEpoch(epoch: number): Promise<number> {
     for (;;) {
       const seenMs = this.#seen.get(epoch);
       if (seenMs !== undefined) return seenMs;
@@ -175,31 +185,36 @@ class Subscriber {
   }
 }
 
-async function downTimes(cluster: TestCluster, { killCount }: Size): Promise<number[]> {
+async function measureMarkDownTimes(cluster: TestCluster, { killCount }: Size): Promise<number[]> {
   let up = killCount + 3;
-  await Promise.all(Array.from({ length: up }, (_, host) => cluster.addOsd(`h${host}`)));
+  const osds = await Promise.all(
+    Array.from({ length: up }, (_, host) => cluster.addStubOsd(`h${host}`)),
+  );
   const times: number[] = [];
-  for (const victim of cluster.osds.slice(0, killCount)) {
-    await cluster.until((map) => upCount(map) === up);
+  for (const victim of osds.slice(0, killCount)) {
+    await cluster.until("the running OSDs are up", (map) => upCount(map) === up);
     const startMs = performance.now();
-    await victim.end("SIGKILL");
-    await cluster.until((map) => upCount(map) === up - 1);
+    await victim.kill("SIGKILL");
+    await cluster.until("the killed OSD is down", (map) => upCount(map) === up - 1);
     up -= 1;
     times.push(performance.now() - startMs);
   }
   return times;
 }
 
-async function takeoverTimes(cluster: TestCluster, { killCount }: Size): Promise<number[]> {
+async function measureFailoverTimes(cluster: TestCluster, { killCount }: Size): Promise<number[]> {
   const times: number[] = [];
   for (let round = 0; round < killCount; round++) {
     await cluster.addController(`next${round}`);
-    // It is a candidate some moments after it can be asked.
+    // A controller joins the election shortly after it starts listening.
     await delay(500);
-    const leader = await cluster.leader();
+    const leader = await cluster.activeController();
     const startMs = performance.now();
-    await leader.end("SIGKILL");
-    await cluster.give({ type: round % 2 === 0 ? "flagSet" : "flagUnset", flags: ["noout"] });
+    await leader.kill("SIGKILL");
+    await cluster.sendCommand({
+      type: round % 2 === 0 ? "flagSet" : "flagUnset",
+      flags: ["noout"],
+    });
     times.push(performance.now() - startMs);
   }
   return times;
@@ -209,34 +224,34 @@ function upCount({ osds }: OsdMap): number {
   return [...osds.values()].filter(({ up }) => up).length;
 }
 
-async function balancerRound({ osdCount, pgCount }: Size): Promise<Measurement[]> {
-  const map = osdMapWorld(
+async function measureBalancerRound({ osdCount, pgCount }: Size): Promise<Measurement[]> {
+  const map = buildOsdMap(
     { racks: Math.ceil(osdCount / 400), hosts: 20, osds: Math.min(20, osdCount) },
     { pools: [{ pgNum: pgCount, size: 3, minSize: 2 }] },
   );
   const pool = new WorkerPool<BalanceTask, UpmapChanges>({
-    module: BALANCE_WORK,
+    module: BALANCER_WORKER,
     threadCount: 1,
-    waitingMax: 1,
+    maxQueuedTasks: 1,
   });
   const loop = monitorEventLoopDelay({ resolution: 1 });
   try {
     loop.enable();
     const startMs = performance.now();
-    const changes = await pool.run(balanceTask(map, 1));
+    const changes = await pool.run(buildBalanceTask(map, 1));
     const tookMs = performance.now() - startMs;
-    balanceEdit(map, map, changes);
-    // So that what this turn took is counted, too.
+    applyBalancerPlan(map, map, changes);
+    // Let the delay monitor sample the current event-loop turn.
     await delay(10);
     loop.disable();
     const pgs = `${map.osds.size} OSDs, ${pgCount} PGs, ${changes.set.length} changes`;
     return [
-      { what: `balancer round: ${pgs}`, value: tookMs, unit: "ms", atMost: BALANCE_MS_MAX },
+      { what: `balancer round: ${pgs}`, value: tookMs, unit: "ms", atMost: MAX_BALANCE_MS },
       {
-        what: "longest the thread that asked for it was held up",
+        what: "longest event-loop stall during the round",
         value: loop.max / 1e6,
         unit: "ms",
-        atMost: STALL_MS_MAX,
+        atMost: MAX_STALL_MS,
       },
     ];
   } finally {

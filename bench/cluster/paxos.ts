@@ -1,34 +1,34 @@
 /**
- * Monitors against Apache ZooKeeper: three servers of each on this machine, both up all the time,
- * under the same load by turns. Every figure is a ratio of two sides measured within seconds of each
- * other; absolute ones drift with the machine and are there for orientation. Both sync to the disk
- * that KELP_BENCH_DIR is on.
+ * Compares three Kelp monitors with three Apache ZooKeeper servers. Both ensembles stay up and
+ * receive the same load in alternating rounds, so the ratios are robust against drift in machine
+ * speed. Both sync to KELP_BENCH_DIR.
  */
+
 import { execFile } from "node:child_process";
-import { existsSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { present } from "../../cluster/base/assert.ts";
-import { type Ensemble, startEnsemble } from "../../test/interop/zookeeper/reference-ensemble.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { Ensemble } from "../../test/support/cluster/ensemble.ts";
 import {
   APACHE,
   APACHE_AS_SHIPPED,
+  BENCH_SETTINGS,
+  checkApacheInstalled,
   KELP,
   type ServerKind,
-  whyNot,
-} from "../../test/interop/zookeeper/server-kind.ts";
+} from "../../test/support/cluster/server-kind.ts";
+import { compiledPath } from "../../test/support/kelp-script.ts";
 import { type FailoverResult, failoverLoad } from "../load/failover-load.ts";
 import type { Address } from "../load/load-session.ts";
 import type { LoadRequest } from "../load/main.ts";
 import type { SteadyMode, SteadyResult } from "../load/steady-load.ts";
 import type { WatchResult } from "../load/watch-load.ts";
 import type { Bench, Measurement, Scale } from "../support/bench.ts";
-import { type Comparison, compareTurns, timesOf } from "../support/comparison.ts";
+import { type Comparison, compareRounds, toRatioMeasurement } from "../support/comparison.ts";
 
 const run = promisify(execFile);
 
 interface Size {
-  readonly turnCount: number;
+  readonly roundCount: number;
   readonly measuredMs: number;
   readonly warmUpMs: number;
   readonly sessionCount: number;
@@ -41,7 +41,7 @@ interface Size {
 
 const SIZES: Readonly<Record<Scale, Size>> = {
   full: {
-    turnCount: 3,
+    roundCount: 3,
     measuredMs: 4_000,
     warmUpMs: 1_500,
     sessionCount: 8,
@@ -52,8 +52,8 @@ const SIZES: Readonly<Record<Scale, Size>> = {
     failoverMs: { before: 3_000, down: 4_000, after: 3_000 },
   },
   tiny: {
-    turnCount: 1,
-    // Long enough for one operation at least, on a machine that does much else.
+    roundCount: 1,
+    // Long enough for at least one operation on a busy machine.
     measuredMs: 600,
     warmUpMs: 20,
     sessionCount: 2,
@@ -66,77 +66,76 @@ const SIZES: Readonly<Record<Scale, Size>> = {
 };
 
 const VALUE_BYTES = 100;
-/** Targets, Kelp's side over or under the other's so that more is better. */
-const THROUGHPUT_MIN = 1.5;
-const LATENCY_MIN = 1;
-const MEMORY_MIN = 2;
-const GAP_MIN = 1;
-/** Larger than an ensemble's load generator ever says in one line. */
-const OUTPUT_BYTES_MAX = 1 << 20;
+/** Targets, as ratios of Kelp to ZooKeeper. Above 1 means that Kelp is better. */
+const MIN_THROUGHPUT_RATIO = 1.5;
+const MIN_LATENCY_RATIO = 1;
+const MIN_MEMORY_RATIO = 2;
+const MIN_OUTAGE_RATIO = 1;
+/** Upper bound on the load generator's output. */
+const MAX_OUTPUT_BYTES = 1 << 20;
 
-/** What one side did in one turn. */
-interface Turn {
+/** One ensemble's results in one round. */
+interface Round {
   readonly create: SteadyResult;
   readonly set: SteadyResult;
   readonly get: SteadyResult;
-  readonly createAlone: SteadyResult;
-  readonly getAlone: SteadyResult;
+  readonly createLatency: SteadyResult;
+  readonly getLatency: SteadyResult;
   readonly watch: WatchResult;
   readonly failover: FailoverResult;
 }
 
-/** What of a turn is compared. */
-const FIGURES: readonly {
+/** The compared metrics. */
+const METRICS: readonly {
   readonly what: string;
   readonly unit: string;
   readonly atLeast?: number;
-  readonly of: (turn: Turn) => number;
+  readonly of: (round: Round) => number;
 }[] = [
   {
     what: "creates of 100 B",
     unit: "/s",
-    atLeast: THROUGHPUT_MIN,
+    atLeast: MIN_THROUGHPUT_RATIO,
     of: ({ create }) => create.operationsPerSecond,
   },
   {
     what: "sets of 100 B",
     unit: "/s",
-    atLeast: THROUGHPUT_MIN,
+    atLeast: MIN_THROUGHPUT_RATIO,
     of: ({ set }) => set.operationsPerSecond,
   },
   {
     what: "gets of 100 B",
     unit: "/s",
-    atLeast: THROUGHPUT_MIN,
+    atLeast: MIN_THROUGHPUT_RATIO,
     of: ({ get }) => get.operationsPerSecond,
   },
   {
-    what: "a create alone, p50",
+    what: "create latency, p50",
     unit: "ms",
-    atLeast: LATENCY_MIN,
-    of: ({ createAlone }) => createAlone.p50Ms,
+    atLeast: MIN_LATENCY_RATIO,
+    of: ({ createLatency }) => createLatency.p50Ms,
   },
   {
-    what: "a get alone, p50",
+    what: "get latency, p50",
     unit: "ms",
-    atLeast: LATENCY_MIN,
-    of: ({ getAlone }) => getAlone.p50Ms,
+    atLeast: MIN_LATENCY_RATIO,
+    of: ({ getLatency }) => getLatency.p50Ms,
   },
-  { what: "last watcher told", unit: "ms", of: ({ watch }) => watch.lastToldMs },
-  { what: "memory of a server", unit: "MiB", atLeast: MEMORY_MIN, of: residentMiB },
+  { what: "last watcher notified", unit: "ms", of: ({ watch }) => watch.lastNotifiedMs },
+  { what: "memory per server", unit: "MiB", atLeast: MIN_MEMORY_RATIO, of: residentMiB },
   {
-    what: "gap after kill -9 of the leader",
+    what: "write outage after kill -9 of the leader",
     unit: "ms",
-    atLeast: GAP_MIN,
+    atLeast: MIN_OUTAGE_RATIO,
     of: ({ failover: { killGapMs } }) => killGapMs,
   },
 ];
 
 export const paxosBench: Bench = {
   name: "paxos",
-  about:
-    "three monitors against three of Apache ZooKeeper: writes, reads, latency, memory, failover",
-  unavailable: () => whyNot(APACHE_AS_SHIPPED),
+  about: "three monitors compared with Apache ZooKeeper: throughput, latency, memory, failover",
+  unavailable: checkApacheInstalled,
   async run(scale, progress) {
     const compared = await compareWithZooKeeper(scale, progress);
     const side = (name: "kelp" | "peer", title: string): Measurement[] =>
@@ -146,7 +145,7 @@ export const paxosBench: Bench = {
     return [
       ...side("peer", "Apache ZooKeeper"),
       ...side("kelp", "Kelp"),
-      ...compared.map((each) => timesOf(each, "Apache")),
+      ...compared.map((each) => toRatioMeasurement(each, "Apache")),
     ];
   },
 };
@@ -160,61 +159,65 @@ export async function compareWithZooKeeper(
   const ensembles = starts.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []));
   try {
     for (const each of starts) if (each.status === "rejected") throw each.reason;
-    const [ours = [], theirs = []] = await takeTurns(ensembles, SIZES[scale], progress);
-    return FIGURES.map(({ of, ...named }) => {
-      const turns = ours.map((turn, at) => [of(turn), of(present(theirs[at], "a turn"))] as const);
-      return compareTurns({ ...named, turns });
+    const [kelpRounds = [], apacheRounds = []] = await runRounds(ensembles, SIZES[scale], progress);
+    return METRICS.map(({ of, ...named }) => {
+      const rounds = kelpRounds.map(
+        (round, at) => [of(round), of(assertDefined(apacheRounds[at], "a turn"))] as const,
+      );
+      return compareRounds({ ...named, rounds });
     });
   } finally {
-    for (const ensemble of ensembles) await ensemble.stop();
+    for (const ensemble of ensembles) await ensemble.close();
   }
 }
 
 function start(kind: ServerKind): Promise<Ensemble> {
   const { KELP_BENCH_DIR: parent } = process.env;
-  return startEnsemble({ kind, size: 3, fsync: true, ...(parent !== undefined && { parent }) });
+  return Ensemble.start({ kind, size: 3, settings: BENCH_SETTINGS, parent });
 }
 
-/** For each ensemble its turns, of which those with the same index were taken together. */
-async function takeTurns(
+/** Returns the rounds of each ensemble. Rounds with the same index were measured back to back. */
+async function runRounds(
   ensembles: readonly Ensemble[],
   size: Size,
   progress: (step: string) => void,
-): Promise<Turn[][]> {
-  const turns: Turn[][] = ensembles.map(() => []);
-  for (let turn = 1; turn <= size.turnCount; turn++) {
-    const cells = ensembles.map(() => ({}) as Record<keyof Turn, unknown>);
-    for (const name of Object.keys(CELLS) as (keyof Turn)[]) {
+): Promise<Round[][]> {
+  const rounds: Round[][] = ensembles.map(() => []);
+  for (let round = 1; round <= size.roundCount; round++) {
+    const results = ensembles.map(() => ({}) as Record<keyof Round, unknown>);
+    for (const name of Object.keys(WORKLOADS) as (keyof Round)[]) {
       for (const [index, ensemble] of ensembles.entries()) {
-        progress(`turn ${turn} of ${size.turnCount}, ${name}, ${ensemble.kind.name}`);
-        const cell = cells[index];
-        if (cell !== undefined) cell[name] = await CELLS[name](ensemble, size);
+        progress(`round ${round} of ${size.roundCount}, ${name}, ${ensemble.kind.name}`);
+        const result = results[index];
+        if (result !== undefined) result[name] = await WORKLOADS[name](ensemble, size);
       }
     }
-    for (const [index, cell] of cells.entries()) turns[index]?.push(cell as unknown as Turn);
+    for (const [index, result] of results.entries())
+      rounds[index]?.push(result as unknown as Round);
   }
-  return turns;
+  return rounds;
 }
 
-const CELLS: { readonly [N in keyof Turn]: (ensemble: Ensemble, size: Size) => Promise<Turn[N]> } =
-  {
-    create: (ensemble, size) => steady(ensemble, size, "create", size.window),
-    set: (ensemble, size) => steady(ensemble, size, "set", size.window),
-    get: (ensemble, size) => steady(ensemble, size, "get", size.window),
-    createAlone: (ensemble, size) => steady(ensemble, size, "create", 1),
-    getAlone: (ensemble, size) => steady(ensemble, size, "get", 1),
-    watch: (ensemble, { watcherCount, watchRounds: roundCount }) =>
-      load({ load: "watch", servers: serversOf(ensemble), watcherCount, roundCount }),
-    failover,
-  };
+const WORKLOADS: {
+  readonly [N in keyof Round]: (ensemble: Ensemble, size: Size) => Promise<Round[N]>;
+} = {
+  create: (ensemble, size) => runSteadyLoad(ensemble, size, "create", size.window),
+  set: (ensemble, size) => runSteadyLoad(ensemble, size, "set", size.window),
+  get: (ensemble, size) => runSteadyLoad(ensemble, size, "get", size.window),
+  createLatency: (ensemble, size) => runSteadyLoad(ensemble, size, "create", 1),
+  getLatency: (ensemble, size) => runSteadyLoad(ensemble, size, "get", 1),
+  watch: (ensemble, { watcherCount, watchRounds: roundCount }) =>
+    runLoadGenerator({ load: "watch", servers: serversOf(ensemble), watcherCount, roundCount }),
+  failover,
+};
 
-function steady(
+function runSteadyLoad(
   ensemble: Ensemble,
   { sessionCount, keyCount, measuredMs, warmUpMs }: Size,
   mode: SteadyMode,
   window: number,
 ): Promise<SteadyResult> {
-  return load({
+  return runLoadGenerator({
     load: "steady",
     mode,
     window,
@@ -224,8 +227,8 @@ function steady(
     warmUpMs,
     servers: serversOf(ensemble),
     dataBytes: VALUE_BYTES,
-    readShare: 0,
-    pids: ensemble.members.map(({ pid }) => pid),
+    readRatio: 0,
+    pids: ensemble.members.map(({ daemon }) => daemon.pid),
   });
 }
 
@@ -239,30 +242,27 @@ async function failover(ensemble: Ensemble, size: Size): Promise<FailoverResult>
     downMs: size.failoverMs.down,
     afterMs: size.failoverMs.after,
     kill: () => leader.kill(),
-    start: () => {
+    async start() {
       leader.start();
-      return leader.untilServing();
+      await leader.untilServing();
     },
   });
 }
 
 function serversOf({ members }: Ensemble): Address[] {
-  return members.map(({ clientPort: port }) => ({ host: "127.0.0.1", port }));
+  return members.map(({ host, port }) => ({ host, port }));
 }
 
-/** In a process of its own, so that what it costs is the same for both sides and not ours. */
-async function load<T>(request: LoadRequest): Promise<T> {
-  const words = [LOAD_MAIN, JSON.stringify(request)];
-  const { stdout } = await run(process.execPath, words, { maxBuffer: OUTPUT_BYTES_MAX });
+/** Runs the load generator in a fresh process, so that it costs the same for both sides. */
+async function runLoadGenerator<T>(request: LoadRequest): Promise<T> {
+  const args = [LOAD_MAIN, JSON.stringify(request)];
+  const { stdout } = await run(process.execPath, args, { maxBuffer: MAX_OUTPUT_BYTES });
   return JSON.parse(stdout);
 }
 
-/** This file runs from the sources in a test, and compiled as a command. */
-const LOAD_MAIN = ["../load/main.js", "../../dist/bench/load/main.js"]
-  .map((path) => fileURLToPath(new URL(path, import.meta.url)))
-  .reduce((first, second) => (existsSync(first) ? first : second));
+const LOAD_MAIN = compiledPath("bench/load/main.js");
 
-/** The largest of the three, after the heaviest load. */
-function residentMiB({ get }: Turn): number {
+/** Resident memory of the largest server after the read load. */
+function residentMiB({ get }: Round): number {
   return Math.max(...get.residentMiBOfServers);
 }

@@ -1,13 +1,13 @@
-/** docs/benchmarks.md, made of what `npm run bench -- peers` measured. */
+/** Renders docs/reference/benchmarks.md from the results of `npm run bench -- peers`. */
 
 import { figure } from "../../cli/placement-bench/figure.ts";
 import type { Comparison } from "../support/comparison.ts";
 import { type Machine, machineLine } from "../support/report.ts";
 
 export interface PeersReport {
-  /** "2026-12-24" */
+  /** ISO date, such as "2026-12-24". */
   readonly date: string;
-  /** Kelp's own. */
+  /** Kelp's version. */
   readonly version: string;
   readonly machine: Machine;
   readonly sections: readonly PeerSection[];
@@ -16,11 +16,11 @@ export interface PeersReport {
 export interface PeerSection {
   readonly peer: string;
   readonly packages: readonly string[];
-  /** Of the first package, if it is installed. */
+  /** Version of the first package, if installed. */
   readonly version: string | undefined;
-  /** How the two were run, for the reader. */
+  /** Description of the test setup. */
   readonly setUp: string;
-  /** None if it is not installed. */
+  /** Empty if the peer is not installed. */
   readonly comparisons: readonly Comparison[];
 }
 
@@ -33,7 +33,7 @@ export function peersDocument({ date, version, machine, sections }: PeersReport)
   );
   return `# Benchmarks
 
-Kelp beside the programs that it can stand in for. One command measured all of this and wrote this page:
+Kelp compared with the systems whose protocols it implements. To reproduce the results and regenerate this page:
 
 \`\`\`sh
 apt-get install --no-install-recommends ${packages}
@@ -47,14 +47,14 @@ npm run bench -- peers
 | Kelp | ${version} |
 ${versions.join("\n")}
 
-Everything ran on this one machine, the client included, and the two sides took turns of some seconds. Their figures depend on the
-machine, and on what else it had to do; what compares them is the last column: **how many times as good Kelp was in the same turn. Where
-that is below 1, the other was better.** All are medians of the turns; brackets have the least and the greatest.
+Servers and clients shared one machine, and the two systems were measured in alternating rounds of a few seconds. Absolute figures
+depend on the machine, so compare the ratios. **A ratio above 1 means that Kelp did better, and below 1 that it did worse.**
+Figures are medians over the rounds, with the minimum and maximum in parentheses.
 
 ${sections.map(sectionText).join("\n")}
-## Other benches
+## Other benchmarks
 
-Kelp's parts have benches of their own, with targets: \`npm run bench -- --list\`, and [how to use them](../bench/README.md).
+\`npm run bench -- --list\` lists the component benchmarks. See [bench/README.md](../../bench/README.md).
 `;
 }
 
@@ -62,11 +62,11 @@ function sectionText({ peer, setUp, comparisons }: PeerSection): string {
   const title = `## ${peer}\n\n`;
   if (comparisons.length === 0) return `${title}Not measured: it was not installed.\n`;
   const rows = comparisons.map(({ what, unit, kelp, peer: other, times }) => {
-    const [least, most] = times.spread.map(figure);
+    const [min, max] = times.spread.map(figure);
     const sides = [kelp, other].map(({ median }) => withUnit(median, unit));
-    return `| ${what} | ${sides.join(" | ")} | **${figure(times.median)}** (${least}–${most}) |`;
+    return `| ${what} | ${sides.join(" | ")} | **${figure(times.median)}** (${min}–${max}) |`;
   });
-  const head = `| | Kelp | ${peer} | times as good |\n|---|--:|--:|--:|`;
+  const head = `| | Kelp | ${peer} | ratio |\n|---|--:|--:|--:|`;
   return `${title}${setUp}\n\n${head}\n${rows.join("\n")}\n`;
 }
 

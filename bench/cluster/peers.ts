@@ -1,42 +1,41 @@
 /**
- * Kelp beside what it can stand in for, each started here from its Debian package: Ceph's S3 gateway, Apache ZooKeeper, and crushtool.
- * What is not installed is left out. A whole run writes docs/benchmarks.md; one of some parts only, BENCH_PARTS=rgw,zookeeper,crushtool,
- * leaves it as it is.
+ * Compares Kelp with Ceph RGW, Apache ZooKeeper and crushtool (the "peers"), started from their
+ * Debian packages. Peers that are not installed are skipped. A full run rewrites
+ * docs/reference/benchmarks.md; a run limited by BENCH_PARTS=rgw,zookeeper,crushtool only prints.
  */
 import { spawnSync } from "node:child_process";
 import { readFile, writeFile } from "node:fs/promises";
 import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
-import { clusterOf } from "../../cli/placement-bench/cluster.ts";
-import type { OwnFigures, PeerFigure } from "../../cli/placement-bench/peer.ts";
+import { createCluster } from "../../cli/placement-bench/cluster.ts";
+import type { KelpTimings, TimingSummary } from "../../cli/placement-bench/report.ts";
 import { buildMap, RULE_ID } from "../../cli/placement-bench/topology.ts";
 import { CephCluster } from "../load/ceph-cluster.ts";
 import type { Bench, Scale } from "../support/bench.ts";
-import { type Comparison, timesOf } from "../support/comparison.ts";
+import { type Comparison, toRatioMeasurement } from "../support/comparison.ts";
 import { thisMachine } from "../support/machine.ts";
 import { compareWithZooKeeper } from "./paxos.ts";
 import { type PeerSection, peersDocument } from "./peers-document.ts";
 import { compareWithS3Server } from "./s3.ts";
 
 const { BENCH_PARTS, KELP_LONG } = process.env;
-const DOCUMENT = "docs/benchmarks.md";
+const DOCUMENT = "docs/reference/benchmarks.md";
 
-interface Part {
+interface PeerBench {
   readonly name: string;
   readonly peer: string;
-  /** The first one's version is the peer's. */
+  /** The first package determines the reported version. */
   readonly packages: readonly [string, ...string[]];
   readonly setUp: string;
   compare(scale: Scale, progress: (step: string) => void): Promise<Comparison[]>;
 }
 
-const PARTS: readonly Part[] = [
+const PEER_BENCHES: readonly PeerBench[] = [
   {
     name: "rgw",
     peer: "Ceph RGW",
     packages: ["radosgw", "ceph-mon", "ceph-mgr", "ceph-osd"],
-    setUp: `A gateway before three OSDs, each object on all of them and on the disk before it is acknowledged. 16 requests are under way at a
-time, 4 of those for 4 MiB, and one listing. "CPU each" is the processor time of all daemons for one request. Ceph is as shipped, but for
-what would slow it down here: no keys among its daemons, no log of requests, and \`tcp_nodelay\`.`,
+    setUp:
+      "One gateway and three OSDs with three replicas and synced writes. Concurrency is 16, except 4 for 4 MiB objects\nand 1 for listings. CPU per request is summed over all daemons. Ceph runs with its defaults, except that cephx\nand request logging are off and `tcp_nodelay` is on.",
     async compare(scale, progress) {
       progress("starts");
       const ceph = await CephCluster.start();
@@ -51,47 +50,54 @@ what would slow it down here: no keys among its daemons, no log of requests, and
     name: "zookeeper",
     peer: "Apache ZooKeeper",
     packages: ["zookeeper", "libslf4j-java"],
-    setUp: `Three servers, as shipped, on the disk before they acknowledge. 8 sessions have 64 requests under way each, or one where it says
-"alone". The gap is the longest time in which none of them had a create acknowledged.`,
+    setUp:
+      "Three servers with default settings and synced writes. Eight sessions each keep 64 requests in flight, or one\nin the latency rows. The write outage is the longest interval without an acknowledged create.",
     compare: compareWithZooKeeper,
   },
   {
     name: "crushtool",
     peer: "crushtool",
     packages: ["ceph-base"],
-    setUp: `The same CRUSH map: 1,000 OSDs in 10 racks of 10 hosts, 3 replicas in different hosts. Counted is the processor time of one thread,
-without the start of the program. The little that crushtool does besides mapping counts for it.`,
+    setUp:
+      "One CRUSH map with 1,000 OSDs in 10 racks of 10 hosts, and three replicas on different hosts. Rates use the CPU\ntime of one thread, excluding process startup. crushtool's time includes its own bookkeeping.",
     compare: compareMappings,
   },
 ];
 
-const SITE = { racks: 10, hosts: 10, osds: 10, weights: "equal", domain: "host", seed: 1 } as const;
+const TOPOLOGY = {
+  racks: 10,
+  hosts: 10,
+  osds: 10,
+  weights: "equal",
+  domain: "host",
+  seed: 1,
+} as const;
 const REPLICAS = 3;
 const MAPPINGS = {
-  full: { mappingCount: 200_000, turnCount: 7 },
-  // Fewer would be lost in the start of crushtool.
-  tiny: { mappingCount: 50_000, turnCount: 1 },
+  full: { mappingCount: 200_000, roundCount: 7 },
+  // With fewer mappings, crushtool's startup time would dominate.
+  tiny: { mappingCount: 50_000, roundCount: 1 },
 } as const;
 
 export const peersBench: Bench = {
   name: "peers",
-  about: `beside Ceph RGW, Apache ZooKeeper and crushtool; a whole run writes ${DOCUMENT}`,
+  about: `comparison with Ceph RGW, Apache ZooKeeper and crushtool; rewrites ${DOCUMENT}`,
   unavailable() {
-    const parts = wantedParts();
-    if (parts.some((part) => missingOf(part).length === 0)) return undefined;
-    return `no peer is installed; apt-get install ${parts.flatMap(missingOf).join(" ")}`;
+    const parts = selectedPeers();
+    if (parts.some((part) => findMissingPackages(part).length === 0)) return undefined;
+    return `no peer is installed; apt-get install ${parts.flatMap(findMissingPackages).join(" ")}`;
   },
-  leavesOut: () =>
-    wantedParts().flatMap((part) => {
-      const missing = missingOf(part);
+  skippedParts: () =>
+    selectedPeers().flatMap((part) => {
+      const missing = findMissingPackages(part);
       return missing.length === 0 ? [] : `${part.peer}; apt-get install ${missing.join(" ")}`;
     }),
   async run(scale, progress) {
-    const parts = wantedParts();
-    const installed = parts.filter((part) => missingOf(part).length === 0);
-    // One is enough for a test, and the last is the quickest.
+    const parts = selectedPeers();
+    const installed = parts.filter((part) => findMissingPackages(part).length === 0);
+    // The smoke test runs only the last peer, which is the quickest.
     const measured = scale === "full" || KELP_LONG ? installed : installed.slice(-1);
-    const sections: (Part & PeerSection)[] = [];
+    const sections: (PeerBench & PeerSection)[] = [];
     for (const part of parts) {
       const comparisons = measured.includes(part)
         ? await part.compare(scale, (step) => progress(`${part.peer}: ${step}`))
@@ -104,21 +110,23 @@ export const peersBench: Bench = {
       await writeFile(DOCUMENT, peersDocument({ date, version, machine: thisMachine(), sections }));
     }
     return sections.flatMap(({ name, comparisons }) =>
-      comparisons.map((comparison) => timesOf(comparison, name)),
+      comparisons.map((comparison) => toRatioMeasurement(comparison, name)),
     );
   },
 };
 
-function wantedParts(): readonly Part[] {
+function selectedPeers(): readonly PeerBench[] {
   const names = BENCH_PARTS?.split(",");
-  return names === undefined ? PARTS : PARTS.filter(({ name }) => names.includes(name));
+  return names === undefined
+    ? PEER_BENCHES
+    : PEER_BENCHES.filter(({ name }) => names.includes(name));
 }
 
-function missingOf({ packages }: Part): readonly string[] {
+function findMissingPackages({ packages }: PeerBench): readonly string[] {
   return packages.filter((name) => versionOf(name) === undefined);
 }
 
-/** Undefined for a package that is not installed, and where there are none of Debian's. */
+/** Returns undefined if the package is not installed or the system has no dpkg. */
 function versionOf(name: string): string | undefined {
   const { stdout } = spawnSync("dpkg-query", ["--status", name], { encoding: "utf8" });
   if (!/^Status: \w+ ok installed$/m.test(stdout ?? "")) return undefined;
@@ -129,12 +137,12 @@ async function compareMappings(
   scale: Scale,
   progress: (step: string) => void,
 ): Promise<Comparison[]> {
-  const cluster = clusterOf(buildMap(SITE), { ruleId: RULE_ID, replicas: REPLICAS });
+  const cluster = createCluster(buildMap(TOPOLOGY), { ruleId: RULE_ID, replicas: REPLICAS });
   const run = MAPPINGS[scale];
-  const { peerNs, scalar, simd } = compareWithCrushtool(cluster, run, (turn) =>
-    progress(`turn ${turn + 1} of ${run.turnCount}`),
+  const { peerNs, scalar, simd } = compareWithCrushtool(cluster, run, (round) =>
+    progress(`round ${round + 1} of ${run.roundCount}`),
   );
-  const comparison = (what: string, { ns, speedup }: OwnFigures): Comparison => {
+  const comparison = (what: string, { ns, speedup }: KelpTimings): Comparison => {
     return { what, unit: "/s", kelp: perSecond(ns), peer: perSecond(peerNs), times: speedup };
   };
   return [
@@ -143,6 +151,6 @@ async function compareMappings(
   ];
 }
 
-function perSecond({ median, spread: [least, most] }: PeerFigure): PeerFigure {
-  return { median: 1e9 / median, spread: [1e9 / most, 1e9 / least] };
+function perSecond({ median, spread: [min, max] }: TimingSummary): TimingSummary {
+  return { median: 1e9 / median, spread: [1e9 / max, 1e9 / min] };
 }

@@ -1,8 +1,8 @@
 /**
- * How soon deleted S3 data leaves the disks of a default `kelp up` cluster, judged by the sizes of
- * the files in the OSD directories, journals aside. Each case gets a new cluster.
+ * Measures how soon a default `kelp up` cluster frees the disk space of deleted S3 data, from the
+ * sizes of the files in the OSD directories, excluding journals. Each case gets a new cluster.
  *
- * BENCH_PARTS=now,overwrite,idle selects the cases. `idle` waits out the 10-minute grace period.
+ * BENCH_PARTS=now,overwrite,idle selects the cases. `idle` waits for the 10-minute grace period.
  */
 import { randomBytes } from "node:crypto";
 import { readdirSync } from "node:fs";
@@ -11,19 +11,19 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { directoryBytes } from "../../test/support/directory-bytes.ts";
-import { Kelp, placeOf } from "../load/local-kelp.ts";
+import { Kelp, toS3Endpoint } from "../load/local-kelp.ts";
 import { expectStatus, S3Connection } from "../load/s3-connection.ts";
 import type { Bench, Measurement } from "../support/bench.ts";
 
 const MIB = 1 << 20;
 const REPLICAS = 3;
 const POLL_MS = 250;
-/** Disk usage has settled when it has not fallen for this long. */
-const SETTLED_MS = 5_000;
+/** Disk usage counts as stable when it has not fallen for this long. */
+const STABLE_MS = 5_000;
 const GC_NOW_SECONDS = 120;
 const IDLE_SECONDS = 900;
 const MAX_PERCENT_OF_PEAK = 10;
-const MAX_TIMES_LIVE = 1.5;
+const MAX_SPACE_AMPLIFICATION = 1.5;
 
 const { BENCH_PARTS = "now,overwrite,idle" } = process.env;
 const SIZES = {
@@ -70,7 +70,7 @@ async function withCluster<T>(body: (kelp: Kelp, s3: S3Connection) => Promise<T>
   let s3: S3Connection | undefined;
   try {
     const ready = await kelp.run("up", "--detach", "--json", "--port", "0");
-    s3 = await S3Connection.open(placeOf(JSON.parse(ready)));
+    s3 = await S3Connection.open(toS3Endpoint(JSON.parse(ready)));
     expectStatus(await s3.send("PUT", "/bench"), 200);
     return await body(kelp, s3);
   } finally {
@@ -88,7 +88,7 @@ async function deleteAll(run: Run, runsGc: boolean): Promise<Measurement[]> {
   for (const path of paths) expectStatus(await s3.send("DELETE", path), 204);
   const atMost = runsGc ? GC_NOW_SECONDS : IDLE_SECONDS;
   const targetBytes = (peakBytes * MAX_PERCENT_OF_PEAK) / 100;
-  const { seconds, bytes } = await awaitShrinking(run, { runsGc, targetBytes, maxSeconds: atMost });
+  const { seconds, bytes } = await waitForReclaim(run, { runsGc, targetBytes, maxSeconds: atMost });
   const what = runsGc ? "delete, gc --now" : "delete, idle";
   return [
     { what: `${what}: until under 10 % of peak`, value: seconds, unit: "s", atMost },
@@ -105,8 +105,8 @@ async function overwriteKey(run: Run): Promise<Measurement[]> {
   const { overwrites, keyBytes } = run.sizes;
   await putAll(run, Array(1 + overwrites).fill("/bench/key"), keyBytes);
   const liveBytes = REPLICAS * keyBytes;
-  const targetBytes = MAX_TIMES_LIVE * liveBytes;
-  const { seconds, bytes } = await awaitShrinking(run, {
+  const targetBytes = MAX_SPACE_AMPLIFICATION * liveBytes;
+  const { seconds, bytes } = await waitForReclaim(run, {
     runsGc: true,
     targetBytes,
     maxSeconds: IDLE_SECONDS,
@@ -118,7 +118,7 @@ async function overwriteKey(run: Run): Promise<Measurement[]> {
       what: `${what}: used to live replicas`,
       value: bytes / liveBytes,
       unit: "x",
-      atMost: MAX_TIMES_LIVE,
+      atMost: MAX_SPACE_AMPLIFICATION,
     },
   ];
 }
@@ -135,8 +135,11 @@ async function putAll(
   }
 }
 
-/** Returns the time to reach the target (or time out), and the size at which usage settled. */
-async function awaitShrinking(
+/**
+ * Returns the time until disk usage reaches the target (or the wait times out), and the final
+ * usage.
+ */
+async function waitForReclaim(
   { kelp, progress }: Run,
   { runsGc, targetBytes, maxSeconds }: { runsGc: boolean; targetBytes: number; maxSeconds: number },
 ): Promise<{ seconds: number; bytes: number }> {
@@ -152,7 +155,7 @@ async function awaitShrinking(
   } while (bytes >= targetBytes && seconds <= maxSeconds);
   for (let before = Number.POSITIVE_INFINITY; bytes < before; bytes = osdBytes(kelp)) {
     before = bytes;
-    await delay(SETTLED_MS);
+    await delay(STABLE_MS);
   }
   return { seconds, bytes };
 }

@@ -1,34 +1,33 @@
 /**
- * What a cluster does about OSDs that leave and come back: how fast it makes new copies, what clients notice of it, and how long
- * one that starts again needs until its PGs can be used. All are processes of their own on this machine and sync to the disk that
- * temporary files are on (TMPDIR).
+ * Recovery throughput, its effect on clients, and OSD restart time. Data goes to TMPDIR.
  *
- * A full run takes many minutes. Less of it, from the environment: BENCH_PARTS=peering,busy,idle,objects names parts,
- * BENCH_MIB=512 and BENCH_OBJECTS=100000 say how much is written for them.
+ * A full run takes many minutes. BENCH_PARTS=peering,busy,idle,objects selects the cases; BENCH_MIB
+ * and BENCH_OBJECTS set the amount of data.
  */
+
 import { performance } from "node:perf_hooks";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import { osdId, type PoolId } from "../../cluster/base/ids.ts";
-import { OsdCluster } from "../../test/osd/process/osd-cluster.ts";
-import { anonymousMiB, MixedLoad, Objects, type Rate } from "../load/recovery-objects.ts";
-import { Probes, type Restart, restart } from "../load/recovery-restart.ts";
+import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import { anonymousMiB, MixedLoad, ObjectSet, type Rate } from "../load/recovery-objects.ts";
+import { PgProbes, type RestartTimes, restartOsd } from "../load/recovery-restart.ts";
 import type { Bench, Measurement, Scale } from "../support/bench.ts";
 
 const LARGE = 4 << 20;
 const LARGE_IN_FLIGHT = 8;
 const TINY = 100;
 const TINY_IN_FLIGHT = 256;
-const CLEAN_MS_MAX = 600_000;
+const CLEAN_TIMEOUT_MS = 600_000;
 const SAMPLE_MS = 100;
-/** The one that leaves and comes back. */
-const LEAVING = osdId(3);
+/** The OSD that is marked out and in. */
+const TARGET_OSD = osdId(3);
 
-const MEGABYTES_MIN = 60;
-const THROUGHPUT_MIN = 0.8;
-const P99_MAX = 2;
-const LARGE_STORE_SECONDS_MAX = 10;
-const MEMORY_MIB_MAX = 400;
-const PEERING_SECONDS_MAX = 3;
+const MIN_RECOVERY_MB_PER_SECOND = 60;
+const MIN_THROUGHPUT_RATIO = 0.8;
+const MAX_P99_RATIO = 2;
+const MAX_LARGE_STORE_SECONDS = 10;
+const MAX_MEMORY_MIB = 400;
+const MAX_PEERING_SECONDS = 3;
 
 const { BENCH_MIB = "2048", BENCH_OBJECTS = "1000000" } = process.env;
 
@@ -38,8 +37,8 @@ interface Sizes {
   readonly pgNum: number;
   readonly peeringPgNum: number;
   readonly loadMs: number;
-  readonly turnCount: number;
-  /** Of each size that clients read and write. */
+  readonly roundCount: number;
+  /** Number of objects of each size in the client load. */
   readonly mixedCount: number;
 }
 const SIZES: Readonly<Record<Scale, Sizes>> = {
@@ -49,42 +48,42 @@ const SIZES: Readonly<Record<Scale, Sizes>> = {
     pgNum: 64,
     peeringPgNum: 256,
     loadMs: 15_000,
-    turnCount: 3,
-    // Many enough that they seldom wait for each other.
+    roundCount: 3,
+    // Enough that clients rarely contend for an object.
     mixedCount: 500,
   },
   tiny: {
-    // Enough for each PG to have one, so that there is something to copy whichever OSDs they are on.
+    // Enough for every PG to hold an object, so that any remapping moves data.
     largeCount: 7,
     tinyCount: 100,
     pgNum: 4,
     peeringPgNum: 4,
     loadMs: 50,
-    turnCount: 1,
+    roundCount: 1,
     mixedCount: 10,
   },
 };
 
 type Progress = (step: string) => void;
-interface Part {
+interface BenchCase {
   readonly osds: number;
-  measure(cluster: OsdCluster, sizes: Sizes, progress: Progress): Promise<Measurement[]>;
+  measure(cluster: TestCluster, sizes: Sizes, progress: Progress): Promise<Measurement[]>;
 }
-const PARTS: Readonly<Record<string, Part>> = {
-  peering: { osds: 4, measure: manyPgs },
-  busy: { osds: 4, measure: recoveryBesideClients },
-  // After the others of its size, as it leaves an OSD stopped.
-  idle: { osds: 4, measure: recoveryAlone },
-  objects: { osds: 1, measure: manyObjects },
+const CASES: Readonly<Record<string, BenchCase>> = {
+  peering: { osds: 4, measure: measurePeering },
+  busy: { osds: 4, measure: measureRecoveryUnderLoad },
+  // Must be the last four-OSD case, because it leaves an OSD stopped.
+  idle: { osds: 4, measure: measureIdleRecovery },
+  objects: { osds: 1, measure: measureLargeStore },
 };
 
 export const recoveryBench: Bench = {
   name: "recovery",
-  about: "OSDs that leave and come back: new copies, what clients notice, restarts",
+  about: "recovery throughput, client impact and OSD restart time",
   async run(scale, progress) {
-    const { BENCH_PARTS: names = Object.keys(PARTS).join() } = process.env;
+    const { BENCH_PARTS: names = Object.keys(CASES).join() } = process.env;
     const measured: Measurement[] = [];
-    for (const parts of clusters(scale, names.split(",").map(partOf))) {
+    for (const parts of groupByCluster(scale, names.split(",").map(findCase))) {
       await withCluster(parts[0]?.osds ?? 0, async (cluster) => {
         for (const part of parts) {
           measured.push(...(await part.measure(cluster, SIZES[scale], progress)));
@@ -95,173 +94,179 @@ export const recoveryBench: Bench = {
   },
 };
 
-function partOf(name: string): Part {
-  const part = PARTS[name];
-  if (part === undefined) throw new Error(`BENCH_PARTS: there is no ${name}`);
+function findCase(name: string): BenchCase {
+  const part = CASES[name];
+  if (part === undefined) throw new Error(`unknown case "${name}" in BENCH_PARTS`);
   return part;
 }
 
-/** What is measured on each: figures need a fresh one, and to see that every part runs a few are enough. */
-function clusters(scale: Scale, parts: readonly Part[]): (readonly Part[])[] {
+/**
+ * Groups the cases by cluster. A full run uses a fresh cluster for each; the smoke test shares
+ * them.
+ */
+function groupByCluster(scale: Scale, parts: readonly BenchCase[]): (readonly BenchCase[])[] {
   if (scale === "full") return parts.map((part) => [part]);
   const sizes = new Set(parts.map(({ osds }) => osds));
   return [...sizes].map((size) => parts.filter(({ osds }) => osds === size));
 }
 
-async function recoveryAlone(
-  cluster: OsdCluster,
+async function measureIdleRecovery(
+  cluster: TestCluster,
   sizes: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
-  const { objects } = await filled(cluster, "idle", sizes, progress);
+  const { objects } = await createFilledPool(cluster, "idle", sizes, progress);
   const measured: Measurement[] = [];
   const measure = async (what: string, change: () => Promise<unknown>): Promise<void> => {
-    progress(`${what}, until all is clean`);
+    progress(`${what}, waiting for active+clean`);
     const before = cluster.map;
     const startMs = performance.now();
     await change();
-    await cluster.activeAndClean(CLEAN_MS_MAX);
+    await cluster.activeAndClean(CLEAN_TIMEOUT_MS);
     const seconds = (performance.now() - startMs) / 1_000;
     const value = objects.bytesMoved(before, cluster.map) / 1e6 / seconds;
-    measured.push({ what, value, unit: "MB/s", atLeast: MEGABYTES_MIN });
+    measured.push({ what, value, unit: "MB/s", atLeast: MIN_RECOVERY_MB_PER_SECOND });
   };
-  await measure("recovery, an OSD marked out", () => mark(cluster, "osdOut"));
-  await measure("recovery, marked in again", () => mark(cluster, "osdIn"));
+  await measure("recovery, an OSD marked out", () => markOsd(cluster, "osdOut"));
+  await measure("recovery, marked in again", () => markOsd(cluster, "osdIn"));
   await measure("recovery, stopped and marked out", async () => {
-    await cluster.osd(LEAVING).kill("SIGTERM");
-    await mark(cluster, "osdOut");
+    await cluster.osd(TARGET_OSD).kill("SIGTERM");
+    await markOsd(cluster, "osdOut");
   });
   return measured;
 }
 
-async function recoveryBesideClients(
-  cluster: OsdCluster,
+async function measureRecoveryUnderLoad(
+  cluster: TestCluster,
   sizes: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
-  const { pool } = await filled(cluster, "busy", sizes, progress);
+  const { pool } = await createFilledPool(cluster, "busy", sizes, progress);
   const load = await MixedLoad.prepare(await cluster.client(), pool, sizes.mixedCount);
-  const turns: { readonly healthy: Rate; readonly during: Rate }[] = [];
-  for (let turn = 1; turn <= sizes.turnCount; turn++) {
-    progress(`clients beside recovery, turn ${turn} of ${sizes.turnCount}`);
+  const rounds: { readonly healthy: Rate; readonly during: Rate }[] = [];
+  for (let round = 1; round <= sizes.roundCount; round++) {
+    progress(`client load during recovery, round ${round} of ${sizes.roundCount}`);
     const healthy = await load.run(sizes.loadMs);
-    await mark(cluster, turn % 2 === 1 ? "osdOut" : "osdIn");
+    await markOsd(cluster, round % 2 === 1 ? "osdOut" : "osdIn");
     let isClean = false;
-    const clean = cluster.activeAndClean(CLEAN_MS_MAX).then(() => {
+    const clean = cluster.activeAndClean(CLEAN_TIMEOUT_MS).then(() => {
       isClean = true;
     });
     const [during] = await Promise.all([load.run(sizes.loadMs, () => isClean), clean]);
-    turns.push({ healthy, during });
+    rounds.push({ healthy, during });
   }
-  // As it was, for what is measured next.
-  if (sizes.turnCount % 2 === 1) await mark(cluster, "osdIn");
+  // Restore the map for the next case.
+  if (sizes.roundCount % 2 === 1) await markOsd(cluster, "osdIn");
   const what = "4 and 64 KiB reads and writes, 16 in flight";
-  const throughput = turns.map(({ healthy, during }) => during.perSecond / healthy.perSecond);
-  const p99 = turns.map(({ healthy, during }) => during.p99Ms / healthy.p99Ms);
+  const throughput = rounds.map(({ healthy, during }) => during.perSecond / healthy.perSecond);
+  const p99 = rounds.map(({ healthy, during }) => during.p99Ms / healthy.p99Ms);
   return [
-    { what, ...figure(turns.map(({ healthy }) => healthy.perSecond)), unit: "/s" },
-    { what: `${what}, p99`, ...figure(turns.map(({ healthy }) => healthy.p99Ms)), unit: "ms" },
+    { what, ...summarize(rounds.map(({ healthy }) => healthy.perSecond)), unit: "/s" },
+    { what: `${what}, p99`, ...summarize(rounds.map(({ healthy }) => healthy.p99Ms)), unit: "ms" },
     {
-      what: "the same during recovery, of that",
-      ...figure(throughput),
+      what: "throughput during recovery / healthy",
+      ...summarize(throughput),
       unit: "x",
-      atLeast: THROUGHPUT_MIN,
+      atLeast: MIN_THROUGHPUT_RATIO,
     },
-    { what: "p99 during recovery, of that", ...figure(p99), unit: "x", atMost: P99_MAX },
+    { what: "p99 during recovery / healthy", ...summarize(p99), unit: "x", atMost: MAX_P99_RATIO },
   ];
 }
 
-async function manyObjects(
-  cluster: OsdCluster,
+async function measureLargeStore(
+  cluster: TestCluster,
   sizes: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
   const pool = await cluster.createPool({ name: "many", size: 1, minSize: 1, pgNum: 64 });
   const client = await cluster.client();
   const { tinyCount } = sizes;
-  const objects = new Objects(client, pool, "", TINY);
-  const filling = await memoryDuring(cluster, () =>
+  const objects = new ObjectSet(client, pool, "", TINY);
+  const filling = await measurePeakMemory(cluster, () =>
     objects.fill(tinyCount, TINY_IN_FLIGHT, (count) =>
       progress(`${count} of ${tinyCount} small objects`),
     ),
   );
-  const probes = new Probes(client, pool);
+  const probes = new PgProbes(client, pool);
   await probes.write();
   const memory: number[] = [];
-  const restarts = await restarted(cluster, { id: 0, probes, sizes, progress }, () => {
+  const restarts = await measureRestarts(cluster, { id: 0, probes, sizes, progress }, () => {
     memory.push(anonymousMiB(cluster.osd(0).pid));
   });
   progress("memory under load");
   const load = await MixedLoad.prepare(client, pool, sizes.mixedCount);
-  const loaded = await memoryDuring(cluster, () => load.run(sizes.loadMs));
+  const loaded = await measurePeakMemory(cluster, () => load.run(sizes.loadMs));
   const what = `an OSD with ${tinyCount} objects`;
-  const atMost = MEMORY_MIB_MAX;
+  const atMost = MAX_MEMORY_MIB;
   return [
     {
-      what: `${what}, from its start until its PGs are active`,
-      ...figure(restarts.map(({ activeMs }) => activeMs / 1_000)),
+      what: `${what}, start to all PGs active`,
+      ...summarize(restarts.map(({ activeMs }) => activeMs / 1_000)),
       unit: "s",
-      atMost: LARGE_STORE_SECONDS_MAX,
+      atMost: MAX_LARGE_STORE_SECONDS,
     },
-    { what: `${what}, memory then`, ...figure(memory), unit: "MiB", atMost },
+    { what: `${what}, memory after start`, ...summarize(memory), unit: "MiB", atMost },
     { what: `${what}, memory under load`, value: loaded, unit: "MiB", atMost },
-    { what: `${what}, memory while they are written`, value: filling, unit: "MiB", atMost },
+    { what: `${what}, memory while filling`, value: filling, unit: "MiB", atMost },
   ];
 }
 
-/** The most that the first OSD takes meanwhile. */
-async function memoryDuring(cluster: OsdCluster, work: () => Promise<unknown>): Promise<number> {
+/** Returns osd.0's peak anonymous memory while `work` runs. */
+async function measurePeakMemory(
+  cluster: TestCluster,
+  work: () => Promise<unknown>,
+): Promise<number> {
   const { pid } = cluster.osd(0);
-  let most = anonymousMiB(pid);
+  let peak = anonymousMiB(pid);
   const sampling = setInterval(() => {
-    most = Math.max(most, anonymousMiB(pid));
+    peak = Math.max(peak, anonymousMiB(pid));
   }, SAMPLE_MS);
   try {
     await work();
   } finally {
     clearInterval(sampling);
   }
-  return most;
+  return peak;
 }
 
-async function manyPgs(
-  cluster: OsdCluster,
+async function measurePeering(
+  cluster: TestCluster,
   sizes: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
   const { peeringPgNum: pgNum } = sizes;
   const pool = await cluster.createPool({ name: "pgs", size: 3, pgNum });
-  const probes = new Probes(await cluster.client(), pool);
+  const probes = new PgProbes(await cluster.client(), pool);
   await probes.write();
-  const restarts = await restarted(cluster, { id: 0, probes, sizes, progress });
+  const restarts = await measureRestarts(cluster, { id: 0, probes, sizes, progress });
   const what = `${pgNum} PGs, from an OSD's start`;
   return [
     { what: `${what} until it serves`, ...seconds(restarts, "servingMs") },
     {
       what: `${what} until all are active`,
       ...seconds(restarts, "activeMs"),
-      atMost: PEERING_SECONDS_MAX,
+      atMost: MAX_PEERING_SECONDS,
     },
     { what: `${what} until all are reported clean`, ...seconds(restarts, "cleanMs") },
   ];
 }
 
-interface Restarting {
+interface RestartOptions {
   readonly id: number;
-  readonly probes: Probes;
+  readonly probes: PgProbes;
   readonly sizes: Sizes;
   readonly progress: Progress;
 }
 
-async function restarted(
-  cluster: OsdCluster,
-  { id, probes, sizes: { turnCount }, progress }: Restarting,
+async function measureRestarts(
+  cluster: TestCluster,
+  { id, probes, sizes: { roundCount }, progress }: RestartOptions,
   after: () => void = () => {},
-): Promise<Restart[]> {
-  const restarts: Restart[] = [];
-  for (let turn = 1; turn <= turnCount; turn++) {
-    progress(`restart ${turn} of ${turnCount}`);
-    restarts.push(await restart(cluster, id, probes));
+): Promise<RestartTimes[]> {
+  const restarts: RestartTimes[] = [];
+  for (let round = 1; round <= roundCount; round++) {
+    progress(`restart ${round} of ${roundCount}`);
+    restarts.push(await restartOsd(cluster, id, probes));
     after();
   }
   return restarts;
@@ -269,9 +274,9 @@ async function restarted(
 
 async function withCluster(
   osds: number,
-  measure: (cluster: OsdCluster) => Promise<void>,
+  measure: (cluster: TestCluster) => Promise<void>,
 ): Promise<void> {
-  const cluster = await OsdCluster.start({ osds });
+  const cluster = await TestCluster.start({ osds });
   try {
     await measure(cluster);
   } finally {
@@ -279,33 +284,33 @@ async function withCluster(
   }
 }
 
-async function filled(
-  cluster: OsdCluster,
+async function createFilledPool(
+  cluster: TestCluster,
   name: string,
   { largeCount, pgNum }: Sizes,
   progress: Progress,
-): Promise<{ readonly pool: PoolId; readonly objects: Objects }> {
+): Promise<{ readonly pool: PoolId; readonly objects: ObjectSet }> {
   const pool = await cluster.createPool({ name, size: 3, pgNum });
-  const objects = new Objects(await cluster.client(), pool, "large-", LARGE);
+  const objects = new ObjectSet(await cluster.client(), pool, "large-", LARGE);
   await objects.fill(largeCount, LARGE_IN_FLIGHT, (count) =>
     progress(`${count} of ${largeCount} objects of 4 MiB`),
   );
   return { pool, objects };
 }
 
-/** Resolves when the map says so here, too: what is clean is judged by it. */
-async function mark(cluster: OsdCluster, type: "osdOut" | "osdIn"): Promise<void> {
-  await cluster.order({ type, osds: [LEAVING] });
+/** Also waits for this process to receive the new map, which `activeAndClean` relies on. */
+async function markOsd(cluster: TestCluster, type: "osdOut" | "osdIn"): Promise<void> {
+  await cluster.runCommand({ type, osds: [TARGET_OSD] });
   const isOut = type === "osdOut";
-  await cluster.until(`osd.${LEAVING} is ${isOut ? "out" : "in"}`, ({ shares }) => {
-    return (shares.get(LEAVING)?.weight === 0) === isOut;
+  await cluster.until(`osd.${TARGET_OSD} is ${isOut ? "out" : "in"}`, ({ reweights }) => {
+    return (reweights.get(TARGET_OSD)?.weight === 0) === isOut;
   });
 }
 
-function seconds(restarts: readonly Restart[], name: keyof Restart) {
-  return { ...figure(restarts.map((each) => each[name] / 1_000)), unit: "s" };
+function seconds(restarts: readonly RestartTimes[], name: keyof RestartTimes) {
+  return { ...summarize(restarts.map((each) => each[name] / 1_000)), unit: "s" };
 }
 
-function figure(values: readonly number[]): Pick<Measurement, "value" | "spread"> {
+function summarize(values: readonly number[]): Pick<Measurement, "value" | "spread"> {
   return { value: median(values), spread: spread(values) };
 }

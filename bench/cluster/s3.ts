@@ -1,70 +1,72 @@
 /**
- * A gateway before three OSDs, each object on all of them. KELP_BENCH_PEER names another S3 server, which is then measured by turns with
- * it: "http://ACCESSKEY:SECRETKEY@127.0.0.1:7480", the keys as a URL spells them. KELP_BENCH_PEER_RUN is the folder of its processes'
- * *.pid files, for what both cost.
+ * S3 throughput of one gateway and three OSDs with three replicas.
+ *
+ * To compare with another S3 server, set KELP_BENCH_PEER=http://ACCESSKEY:SECRETKEY@127.0.0.1:7480
+ * (keys URL-encoded). To compare CPU cost too, set KELP_BENCH_PEER_RUN to the directory of its pid
+ * files.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import { Latencies } from "../load/latencies.ts";
 import { cpuSeconds } from "../load/processes.ts";
 import { type S3Server, startS3Cluster } from "../load/s3-cluster.ts";
 import { expectStatus, S3Connection } from "../load/s3-connection.ts";
 import type { Bench, Measurement, Scale } from "../support/bench.ts";
-import { type Comparison, compareTurns, timesOf } from "../support/comparison.ts";
+import { type Comparison, compareRounds, toRatioMeasurement } from "../support/comparison.ts";
 
 const BUCKET = "/bench";
 const PAGE = 1_000;
-const FILLED_BYTES = 64 << 20;
+const PREFILL_BYTES = 64 << 20;
 
 interface Sizes {
-  readonly turnCount: number;
-  readonly turnMs: number;
+  readonly roundCount: number;
+  readonly roundMs: number;
   readonly warmUpMs: number;
-  /** Until our daemons' code is compiled, which begins when they do: a server that has served for a day has that behind it. */
+  /** Initial load that lets V8 optimise the daemons' code, as on a long-running server. */
   readonly compileMs: number;
   readonly pgNum: number;
-  /** Objects, unless they are large, before any is read or deleted. */
+  /** Maximum number of objects written before a read, list or delete workload. */
   readonly filledCount: number;
 }
 const SIZES: Readonly<Record<Scale, Sizes>> = {
   full: {
-    turnCount: 3,
-    turnMs: 4_000,
+    roundCount: 3,
+    roundMs: 4_000,
     warmUpMs: 6_000,
     compileMs: 25_000,
     pgNum: 32,
     filledCount: 3_000,
   },
-  tiny: { turnCount: 1, turnMs: 50, warmUpMs: 0, compileMs: 0, pgNum: 2, filledCount: 100 },
+  tiny: { roundCount: 1, roundMs: 50, warmUpMs: 0, compileMs: 0, pgNum: 2, filledCount: 100 },
 };
 
-interface Step {
+interface Workload {
   readonly what: string;
   readonly method: "PUT" | "GET" | "LIST" | "DELETE";
   readonly size: number;
   readonly inFlight: number;
-  /** To the peer's rate, and to its CPU per operation. */
+  /** Minimum throughput relative to the peer. `cpuMax` bounds CPU per request in the same way. */
   readonly rateMin: number;
   readonly cpuMax?: number;
 }
 
-const [SMALL, MIDDLE, LARGE] = [4 << 10, 64 << 10, 4 << 20];
-const STEPS: readonly Step[] = [
+const [SMALL, MEDIUM, LARGE] = [4 << 10, 64 << 10, 4 << 20];
+const WORKLOADS: readonly Workload[] = [
   { what: "PUT 4 KiB", method: "PUT", size: SMALL, inFlight: 16, rateMin: 6, cpuMax: 0.15 },
   { what: "GET 4 KiB", method: "GET", size: SMALL, inFlight: 16, rateMin: 3, cpuMax: 0.3 },
   { what: "LIST 1000 keys", method: "LIST", size: SMALL, inFlight: 1, rateMin: 3 },
   { what: "DELETE 4 KiB", method: "DELETE", size: SMALL, inFlight: 16, rateMin: 6, cpuMax: 0.15 },
-  { what: "PUT 64 KiB", method: "PUT", size: MIDDLE, inFlight: 16, rateMin: 2 },
-  { what: "GET 64 KiB", method: "GET", size: MIDDLE, inFlight: 16, rateMin: 2 },
+  { what: "PUT 64 KiB", method: "PUT", size: MEDIUM, inFlight: 16, rateMin: 2 },
+  { what: "GET 64 KiB", method: "GET", size: MEDIUM, inFlight: 16, rateMin: 2 },
   { what: "PUT 4 MiB", method: "PUT", size: LARGE, inFlight: 4, rateMin: 0.4 },
   { what: "GET 4 MiB", method: "GET", size: LARGE, inFlight: 4, rateMin: 1, cpuMax: 1.3 },
 ];
 
-interface Turn {
+interface Round {
   readonly perSecond: number;
   readonly p99Ms: number;
   readonly cpuMs: number;
@@ -72,58 +74,61 @@ interface Turn {
 
 export const s3Bench: Bench = {
   name: "s3",
-  about: "a gateway before three OSDs, beside another S3 server if there is one",
+  about: "S3 throughput with three OSDs, optionally compared with another server",
   async run(scale, progress) {
-    const peer = peerOf(process.env);
-    const measured = await measure({ steps: stepsOf(process.env), peer, scale, progress });
-    return measured.flatMap(([step, turns]) => {
-      const compared = peer === undefined ? [] : comparisonsOf(step, turns);
-      return [...measurementsOf(step, turns), ...compared.map((each) => timesOf(each, "peer"))];
+    const peer = parsePeer(process.env);
+    const measured = await measure({ steps: selectWorkloads(process.env), peer, scale, progress });
+    return measured.flatMap(([step, rounds]) => {
+      const compared = peer === undefined ? [] : comparisonsOf(step, rounds);
+      return [
+        ...measurementsOf(step, rounds),
+        ...compared.map((each) => toRatioMeasurement(each, "peer")),
+      ];
     });
   },
 };
 
-/** All steps, by turns with a server that runs. */
+/** Runs every workload against Kelp and a running server, in alternating rounds. */
 export async function compareWithS3Server(
   peer: S3Server,
   scale: Scale,
   progress: (step: string) => void,
 ): Promise<Comparison[]> {
-  const measured = await measure({ steps: STEPS, peer, scale, progress });
-  return measured.flatMap(([step, turns]) => comparisonsOf(step, turns));
+  const measured = await measure({ steps: WORKLOADS, peer, scale, progress });
+  return measured.flatMap(([step, rounds]) => comparisonsOf(step, rounds));
 }
 
-/** Of the gateway, and of the peer if there is one. */
-type Turns = readonly (readonly [Turn, Turn | undefined])[];
+/** Per round: Kelp's result and the peer's, if any. */
+type Rounds = readonly (readonly [Round, Round | undefined])[];
 
 interface Request {
-  readonly steps: readonly Step[];
+  readonly steps: readonly Workload[];
   readonly peer: S3Server | undefined;
   readonly scale: Scale;
   readonly progress: (step: string) => void;
 }
 
-async function measure({ steps, peer, scale, progress }: Request): Promise<[Step, Turns][]> {
-  const { pgNum, warmUpMs, compileMs, turnCount, turnMs, filledCount } = SIZES[scale];
+async function measure({ steps, peer, scale, progress }: Request): Promise<[Workload, Rounds][]> {
+  const { pgNum, warmUpMs, compileMs, roundCount, roundMs, filledCount } = SIZES[scale];
   const kelp = await startS3Cluster(3, pgNum);
   try {
-    const ours = await Load.start(kelp, filledCount);
+    const kelpLoad = await LoadGenerator.start(kelp, filledCount);
     const [first] = steps;
-    progress("warms up");
-    if (first !== undefined) await ours.run(first, compileMs);
-    // Not before: a server may close connections on which nothing comes for so long.
-    const theirs = peer && (await Load.start(peer, filledCount));
-    const measured: [Step, Turns][] = [];
+    progress("warming up");
+    if (first !== undefined) await kelpLoad.run(first, compileMs);
+    // Connect only now: the peer may close connections that idle through the warm-up.
+    const peerLoad = peer && (await LoadGenerator.start(peer, filledCount));
+    const measured: [Workload, Rounds][] = [];
     for (const step of steps) {
-      progress(`${step.what}, warms up`);
-      await ours.run(step, warmUpMs);
-      await theirs?.run(step, warmUpMs);
-      const turns: [Turn, Turn | undefined][] = [];
-      for (let turn = 1; turn <= turnCount; turn++) {
-        progress(`${step.what}, turn ${turn} of ${turnCount}`);
-        turns.push([await ours.run(step, turnMs), await theirs?.run(step, turnMs)]);
+      progress(`${step.what}, warming up`);
+      await kelpLoad.run(step, warmUpMs);
+      await peerLoad?.run(step, warmUpMs);
+      const rounds: [Round, Round | undefined][] = [];
+      for (let round = 1; round <= roundCount; round++) {
+        progress(`${step.what}, round ${round} of ${roundCount}`);
+        rounds.push([await kelpLoad.run(step, roundMs), await peerLoad?.run(step, roundMs)]);
       }
-      measured.push([step, turns]);
+      measured.push([step, rounds]);
     }
     return measured;
   } finally {
@@ -131,41 +136,41 @@ async function measure({ steps, peer, scale, progress }: Request): Promise<[Step
   }
 }
 
-function measurementsOf({ what }: Step, turns: Turns): Measurement[] {
-  const own = (name: string, unit: string, field: keyof Turn): Measurement => {
-    const values = turns.map(([kelp]) => kelp[field]);
+function measurementsOf({ what }: Workload, rounds: Rounds): Measurement[] {
+  const summarize = (name: string, unit: string, field: keyof Round): Measurement => {
+    const values = rounds.map(([kelp]) => kelp[field]);
     return { what: name, value: median(values), unit, spread: spread(values) };
   };
   return [
-    own(what, "/s", "perSecond"),
-    own(`${what}, p99`, "ms", "p99Ms"),
-    own(`${what}, CPU each`, "ms", "cpuMs"),
+    summarize(what, "/s", "perSecond"),
+    summarize(`${what}, p99`, "ms", "p99Ms"),
+    summarize(`${what}, CPU per request`, "ms", "cpuMs"),
   ];
 }
 
-function comparisonsOf({ what, rateMin, cpuMax }: Step, turns: Turns): Comparison[] {
-  const both = (field: keyof Turn) =>
-    turns.map(([kelp, peer]) => [kelp[field], peer?.[field] ?? Number.NaN] as const);
+function comparisonsOf({ what, rateMin, cpuMax }: Workload, rounds: Rounds): Comparison[] {
+  const both = (field: keyof Round) =>
+    rounds.map(([kelp, peer]) => [kelp[field], peer?.[field] ?? Number.NaN] as const);
   return [
-    compareTurns({ what, unit: "/s", turns: both("perSecond"), atLeast: rateMin }),
-    compareTurns({
-      what: `${what}, CPU each`,
+    compareRounds({ what, unit: "/s", rounds: both("perSecond"), atLeast: rateMin }),
+    compareRounds({
+      what: `${what}, CPU per request`,
       unit: "ms",
-      turns: both("cpuMs"),
+      rounds: both("cpuMs"),
       atLeast: cpuMax && 1 / cpuMax,
     }),
   ];
 }
 
-/** Requests of one kind after the other to a server, and what they cost it. */
-class Load {
+/** Runs workloads against one server and measures its CPU use. */
+class LoadGenerator {
   readonly #connections: readonly S3Connection[];
   readonly #pids: readonly number[];
   readonly #filledCount: number;
-  /** By size: how many objects there are to be read. */
+  /** Number of objects written, by object size. */
   readonly #written = new Map<number, number>();
   #deleted = 0;
-  #page = "";
+  #startAfter = "";
   #next = 0;
 
   private constructor(
@@ -178,17 +183,21 @@ class Load {
     this.#filledCount = filledCount;
   }
 
-  static async start({ place, pids }: S3Server, filledCount: number): Promise<Load> {
-    const count = Math.max(...STEPS.map(({ inFlight }) => inFlight));
-    const opening = Array.from({ length: count }, () => S3Connection.open(place));
-    const load = new Load(await Promise.all(opening), pids, filledCount);
-    const { status } = await present(load.#connections[0], "a connection").send("PUT", BUCKET);
-    // A peer may have it of the run before.
-    if (status !== 200 && status !== 409) throw new Error(`no bucket can be made: ${status}`);
+  static async start({ endpoint, pids }: S3Server, filledCount: number): Promise<LoadGenerator> {
+    const count = Math.max(...WORKLOADS.map(({ inFlight }) => inFlight));
+    const opening = Array.from({ length: count }, () => S3Connection.open(endpoint));
+    const load = new LoadGenerator(await Promise.all(opening), pids, filledCount);
+    const { status } = await assertDefined(load.#connections[0], "a connection").send(
+      "PUT",
+      BUCKET,
+    );
+    // The peer may still have the bucket from an earlier run.
+    if (status !== 200 && status !== 409)
+      throw new Error(`CreateBucket failed with status ${status}`);
     return load;
   }
 
-  async run(step: Step, durationMs: number): Promise<Turn> {
+  async run(step: Workload, durationMs: number): Promise<Round> {
     if (step.method !== "PUT") await this.#fill(step);
     const latencies = new Latencies();
     const body = randomBytes(createPrng(step.size), step.size);
@@ -196,9 +205,9 @@ class Load {
     const startMs = performance.now();
     const work = async (connection: S3Connection): Promise<void> => {
       do {
-        const beganMs = performance.now();
-        if (!(await this.#ask(connection, step, body))) return;
-        latencies.add(performance.now() - beganMs);
+        const requestStartMs = performance.now();
+        if (!(await this.#sendRequest(connection, step, body))) return;
+        latencies.add(performance.now() - requestStartMs);
       } while (performance.now() < startMs + durationMs);
     };
     await Promise.all(this.#connections.slice(0, step.inFlight).map(work));
@@ -208,11 +217,11 @@ class Load {
     return { perSecond: count / seconds, p99Ms, cpuMs };
   }
 
-  /** Until there is enough to read, or to delete. */
-  async #fill({ method, size }: Step): Promise<void> {
+  /** Writes enough objects to read or delete. */
+  async #fill({ method, size }: Workload): Promise<void> {
     const body = randomBytes(createPrng(size), size);
     const deleted = method === "DELETE" ? this.#deleted : 0;
-    const count = deleted + Math.min(this.#filledCount, Math.ceil(FILLED_BYTES / size));
+    const count = deleted + Math.min(this.#filledCount, Math.ceil(PREFILL_BYTES / size));
     const work = async (connection: S3Connection): Promise<void> => {
       while ((this.#written.get(size) ?? 0) < count) await this.#put(connection, body);
     };
@@ -223,11 +232,15 @@ class Load {
     const size = body.byteLength;
     const index = this.#written.get(size) ?? 0;
     this.#written.set(size, index + 1);
-    expectStatus(await connection.send("PUT", nameOf(size, index), body), 200);
+    expectStatus(await connection.send("PUT", objectPath(size, index), body), 200);
   }
 
-  /** False if nothing is left to be asked for. */
-  async #ask(connection: S3Connection, { method, size }: Step, body: Uint8Array): Promise<boolean> {
+  /** Sends one request. Returns false if no object is left to delete. */
+  async #sendRequest(
+    connection: S3Connection,
+    { method, size }: Workload,
+    body: Uint8Array,
+  ): Promise<boolean> {
     const written = this.#written.get(size) ?? 0;
     if (method === "LIST") {
       await this.#list(connection);
@@ -236,24 +249,24 @@ class Load {
     } else if (method === "DELETE") {
       if (this.#deleted >= written) return false;
       this.#deleted += 1;
-      expectStatus(await connection.send("DELETE", nameOf(size, this.#deleted - 1)), 204);
+      expectStatus(await connection.send("DELETE", objectPath(size, this.#deleted - 1)), 204);
     } else {
       this.#next = (this.#next + 7) % written;
-      const reply = await connection.send("GET", nameOf(size, this.#next));
+      const reply = await connection.send("GET", objectPath(size, this.#next));
       expectStatus(reply, 200);
-      if (reply.length !== size) throw new Error(`an object of ${size} bytes has ${reply.length}`);
+      if (reply.length !== size) throw new Error(`expected ${size} bytes, got ${reply.length}`);
     }
     return true;
   }
 
   async #list(connection: S3Connection): Promise<void> {
-    const from = this.#page === "" ? "" : `&start-after=${this.#page}`;
+    const from = this.#startAfter === "" ? "" : `&start-after=${this.#startAfter}`;
     const reply = await connection.send("GET", `${BUCKET}?list-type=2&max-keys=${PAGE}${from}`);
     expectStatus(reply, 200);
     const { text = "" } = reply;
     const keys = text.match(/<Key>[^<]*/g) ?? [];
     const isLast = text.includes("<IsTruncated>false");
-    this.#page = isLast ? "" : encodeURIComponent(keys.at(-1)?.slice("<Key>".length) ?? "");
+    this.#startAfter = isLast ? "" : encodeURIComponent(keys.at(-1)?.slice("<Key>".length) ?? "");
   }
 
   #cpuSeconds(): number {
@@ -261,20 +274,24 @@ class Load {
   }
 }
 
-function stepsOf({ BENCH_PARTS: parts }: NodeJS.ProcessEnv): readonly Step[] {
-  return parts === undefined ? STEPS : STEPS.filter(({ what }) => parts.split(",").includes(what));
+function selectWorkloads({ BENCH_PARTS: parts }: NodeJS.ProcessEnv): readonly Workload[] {
+  return parts === undefined
+    ? WORKLOADS
+    : WORKLOADS.filter(({ what }) => parts.split(",").includes(what));
 }
 
-function nameOf(size: number, index: number): string {
+function objectPath(size: number, index: number): string {
   return `${BUCKET}/${size}-${String(index).padStart(8, "0")}`;
 }
 
-function peerOf(environment: NodeJS.ProcessEnv): S3Server | undefined {
+function parsePeer(environment: NodeJS.ProcessEnv): S3Server | undefined {
   const { KELP_BENCH_PEER: text, KELP_BENCH_PEER_RUN: run } = environment;
   if (text === undefined) return undefined;
   const { hostname: host, port, username, password } = new URL(text);
   const [accessKey, secretKey] = [decodeURIComponent(username), decodeURIComponent(password)];
   const files = run === undefined ? [] : readdirSync(run).filter((name) => name.endsWith(".pid"));
-  const pids = files.map((name) => Number(readFileSync(join(present(run, "a folder"), name))));
-  return { place: { host, port: Number(port), accessKey, secretKey }, pids };
+  const pids = files.map((name) =>
+    Number(readFileSync(join(assertDefined(run, "a folder"), name))),
+  );
+  return { endpoint: { host, port: Number(port), accessKey, secretKey }, pids };
 }

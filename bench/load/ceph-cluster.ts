@@ -1,7 +1,7 @@
 /**
- * Ceph's S3 gateway before a monitor, a manager and three OSDs, each object on all of them; on loopback, from Debian's packages and
- * without their services. All of it is as shipped, but for what would cost Ceph time here that Kelp does not spend: it does not check who
- * its daemons are, the gateway writes no log of requests, and its answers do not wait for the client's acknowledgement (`tcp_nodelay`).
+ * Runs Ceph from Debian's packages on loopback: RGW, a monitor, a manager and three OSDs with three
+ * replicas. Settings are the defaults, except that cephx and request logging are off and
+ * `tcp_nodelay` is on, to match Kelp.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -11,16 +11,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { freePorts } from "../../test/support/free-ports.ts";
 import type { S3Server } from "./s3-cluster.ts";
-import { S3Connection, type S3Place } from "./s3-connection.ts";
+import { S3Connection, type S3Endpoint } from "./s3-connection.ts";
 
 const execute = promisify(execFile);
 
 const OSDS = ["0", "1", "2"];
-/** Each command waits for the daemons that it needs, so a long one means that one of them is gone. */
-const COMMAND_MS_MAX = 120_000;
+/** Ceph commands block until their daemons respond, so a timeout means that one has died. */
+const COMMAND_TIMEOUT_MS = 120_000;
 const POLL_MS = 50;
 
 interface Ports {
@@ -31,7 +31,7 @@ interface Ports {
 export class CephCluster implements S3Server {
   readonly #directory: string;
   readonly #daemons: ChildProcess[] = [];
-  #place: S3Place | undefined;
+  #endpoint: S3Endpoint | undefined;
 
   readonly #killAll = (): void => {
     for (const daemon of this.#daemons) daemon.kill("SIGKILL");
@@ -42,7 +42,7 @@ export class CephCluster implements S3Server {
     process.once("exit", this.#killAll);
   }
 
-  /** Resolves when the gateway serves. */
+  /** Resolves when RGW is serving. */
   static async start(): Promise<CephCluster> {
     const cluster = new CephCluster(await mkdtemp(join(tmpdir(), "kelp-ceph-")));
     try {
@@ -54,24 +54,24 @@ export class CephCluster implements S3Server {
     }
   }
 
-  get place(): S3Place {
-    return present(this.#place, "the gateway's address");
+  get endpoint(): S3Endpoint {
+    return assertDefined(this.#endpoint, "the gateway's address");
   }
 
   get pids(): readonly number[] {
-    return this.#daemons.map(({ pid }) => present(pid, "a daemon's process"));
+    return this.#daemons.map(({ pid }) => assertDefined(pid, "a daemon's process"));
   }
 
   async close(): Promise<void> {
     process.off("exit", this.#killAll);
-    await Promise.all(this.#daemons.map(end));
+    await Promise.all(this.#daemons.map(killDaemon));
     await rm(this.#directory, { recursive: true });
   }
 
   async #start(): Promise<void> {
     const [monitor = 0, gateway = 0] = await freePorts(2);
     const fsid = randomUUID();
-    const config = configuration(this.#directory, fsid, { monitor, gateway });
+    const config = renderCephConf(this.#directory, fsid, { monitor, gateway });
     await writeFile(join(this.#directory, "ceph.conf"), config);
 
     const map = join(this.#directory, "monmap");
@@ -81,14 +81,14 @@ export class CephCluster implements S3Server {
     await this.#startDaemon("ceph-mgr", "a");
     await Promise.all(OSDS.map((id) => this.#addOsd(id)));
 
-    // It writes objects, and so returns only when OSDs serve.
+    // radosgw-admin writes objects, so this also waits for the OSDs.
     const create = ["user", "create", "--uid", "bench", "--display-name", "bench"];
     const { keys } = JSON.parse(await this.#run("radosgw-admin", ...create));
     const { access_key: accessKey, secret_key: secretKey } = keys[0];
     const daemon = this.#spawn("radosgw", "-n", "client.rgw");
-    const place = { host: "127.0.0.1", port: gateway, accessKey, secretKey };
-    await untilServing(place, daemon);
-    this.#place = place;
+    const endpoint = { host: "127.0.0.1", port: gateway, accessKey, secretKey };
+    await waitUntilServing(endpoint, daemon);
+    this.#endpoint = endpoint;
   }
 
   async #addOsd(id: string): Promise<void> {
@@ -97,26 +97,26 @@ export class CephCluster implements S3Server {
     await this.#startDaemon("ceph-osd", id, "--osd-uuid", uuid);
   }
 
-  /** The further words are for making its data. */
-  async #startDaemon(program: string, id: string, ...words: readonly string[]): Promise<void> {
+  /** With `mkfsArgs`, initialises the daemon's data directory first. */
+  async #startDaemon(program: string, id: string, ...mkfsArgs: readonly string[]): Promise<void> {
     await mkdir(join(this.#directory, `${program.replace("ceph-", "")}.${id}`));
-    if (words.length > 0) await this.#run(program, "--mkfs", "-i", id, ...words);
+    if (mkfsArgs.length > 0) await this.#run(program, "--mkfs", "-i", id, ...mkfsArgs);
     this.#spawn(program, "-i", id);
   }
 
   /**
-   * In the foreground, as Kelp's daemons are: Linux shares processors out by sessions first, and daemons that each began one would get more
-   * than their part.
+   * Runs the daemon in the foreground, like Kelp's. Linux schedules by session first (autogroup),
+   * so a daemon in its own session would get more CPU.
    */
-  #spawn(program: string, ...words: readonly string[]): ChildProcess {
-    const daemon = spawn(program, ["-f", ...words], { env: this.#environment, stdio: "ignore" });
+  #spawn(program: string, ...args: readonly string[]): ChildProcess {
+    const daemon = spawn(program, ["-f", ...args], { env: this.#environment, stdio: "ignore" });
     this.#daemons.push(daemon);
     return daemon;
   }
 
-  async #run(program: string, ...words: readonly string[]): Promise<string> {
-    const options = { env: this.#environment, timeout: COMMAND_MS_MAX };
-    return (await execute(program, words, options)).stdout;
+  async #run(program: string, ...args: readonly string[]): Promise<string> {
+    const options = { env: this.#environment, timeout: COMMAND_TIMEOUT_MS };
+    return (await execute(program, args, options)).stdout;
   }
 
   get #environment(): NodeJS.ProcessEnv {
@@ -124,13 +124,13 @@ export class CephCluster implements S3Server {
   }
 }
 
-function configuration(directory: string, fsid: string, ports: Ports): string {
+function renderCephConf(directory: string, fsid: string, ports: Ports): string {
   const settings = {
     fsid,
     "mon host": `v2:127.0.0.1:${ports.monitor}`,
     "public addr": "127.0.0.1",
     "ms bind msgr1": false,
-    // Without keys there is no encryption, which the gateway would insist on towards the monitor.
+    // RGW defaults to secure mode towards the monitor, which requires cephx.
     "auth cluster required": "none",
     "auth service required": "none",
     "auth client required": "none",
@@ -141,9 +141,9 @@ function configuration(directory: string, fsid: string, ports: Ports): string {
     "mon data": `${directory}/$name`,
     "mgr data": `${directory}/$name`,
     "osd data": `${directory}/$name`,
-    // All three are on one host.
+    // All OSDs are on one host.
     "osd crush chooseleaf type": 0,
-    // As many as Kelp's pools have in the bench. Moving data to more would take its time from the measured.
+    // The same PG count as Kelp's pools. Autoscaling would move data during the measurement.
     "osd pool default pg num": 32,
     "osd pool default pg autoscale mode": "off",
     "rgw frontends": `beast endpoint=127.0.0.1:${ports.gateway} tcp_nodelay=1`,
@@ -153,15 +153,15 @@ function configuration(directory: string, fsid: string, ports: Ports): string {
   return ["[global]", ...lines, ""].join("\n");
 }
 
-async function untilServing(place: S3Place, daemon: ChildProcess): Promise<void> {
-  const endMs = performance.now() + COMMAND_MS_MAX;
+async function waitUntilServing(endpoint: S3Endpoint, daemon: ChildProcess): Promise<void> {
+  const endMs = performance.now() + COMMAND_TIMEOUT_MS;
   for (;;) {
     try {
-      (await S3Connection.open(place)).close();
+      (await S3Connection.open(endpoint)).close();
       return;
     } catch (cause) {
       if (isRunning(daemon) && performance.now() < endMs) await delay(POLL_MS);
-      else throw new Error("radosgw does not serve", { cause });
+      else throw new Error("radosgw did not start serving", { cause });
     }
   }
 }
@@ -170,7 +170,7 @@ function isRunning({ exitCode, signalCode }: ChildProcess): boolean {
   return exitCode === null && signalCode === null;
 }
 
-async function end(daemon: ChildProcess): Promise<void> {
+async function killDaemon(daemon: ChildProcess): Promise<void> {
   if (!isRunning(daemon)) return;
   const ended = once(daemon, "exit");
   daemon.kill("SIGKILL");

@@ -1,11 +1,17 @@
 /**
- * Creates go on all the time while one server is killed and started again: the longest times without
- * an acknowledged one, and whether all that were acknowledged are there at the end.
+ * Creates znodes continuously while one server is killed and restarted. Reports the longest write
+ * outages, and checks that every acknowledged znode exists.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { ERRORS } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
 import { createFrame, deleteFrame, existsFrame, syncFrame } from "./frames.ts";
-import { type Address, LOST, LoadSession, openSessions, sendMany } from "./load-session.ts";
+import {
+  type Address,
+  CONNECTION_LOSS,
+  LoadSession,
+  openSessions,
+  sendMany,
+} from "./load-session.ts";
 
 export interface FailoverOptions {
   readonly servers: readonly Address[];
@@ -15,25 +21,25 @@ export interface FailoverOptions {
   readonly downMs: number;
   readonly afterMs: number;
   readonly kill: () => Promise<void>;
-  /** Resolves when the server serves again. */
+  /** Resolves when the server is serving again. */
   readonly start: () => Promise<void>;
 }
 
 export interface FailoverResult {
-  /** The longest times without an acknowledged create. */
+  /** Each gap is the longest interval without an acknowledged create in its phase. */
   readonly steadyGapMs: number;
   readonly killGapMs: number;
   readonly restartGapMs: number;
   readonly servingAgainMs: number;
   readonly acknowledgedCount: number;
-  /** Creates that were acknowledged and are not there. */
+  /** Acknowledged creates that were lost. */
   readonly missingCount: number;
   readonly expiredCount: number;
 }
 
 const SESSION_TIMEOUT_MS = 10_000;
-const DRAIN_MS_MAX = 5_000;
-const CHECKS_AT_ONCE = 256;
+const DRAIN_TIMEOUT_MS = 5_000;
+const MAX_CONCURRENT_CHECKS = 256;
 const DATA = new Uint8Array(100).fill(0x61);
 
 export async function failoverLoad(options: FailoverOptions): Promise<FailoverResult> {
@@ -43,7 +49,7 @@ export async function failoverLoad(options: FailoverOptions): Promise<FailoverRe
   const root = `/load-failover-${process.pid}-${Date.now().toString(36)}`;
   await sessions[0]?.call(createFrame(root, DATA));
   await Promise.all(sessions.map((session) => session.call(syncFrame(root))));
-  const creates = new Creates(root, sessions, options.window);
+  const creates = new CreateWorkload(root, sessions, options.window);
   creates.start();
   const beginMs = performance.now();
   await delay(beforeMs);
@@ -56,11 +62,11 @@ export async function failoverLoad(options: FailoverOptions): Promise<FailoverRe
   await delay(afterMs);
   await creates.stop();
   const endMs = performance.now();
-  const keeper = new LoadSession({ ...common, first: 0 });
-  await keeper.open();
-  const missingCount = await creates.countMissing(keeper);
-  await creates.clear(keeper);
-  await Promise.all([...sessions, keeper].map((session) => session.close()));
+  const control = new LoadSession({ ...common, first: 0 });
+  await control.open();
+  const missingCount = await creates.countMissing(control);
+  await creates.clear(control);
+  await Promise.all([...sessions, control].map((session) => session.close()));
   return {
     steadyGapMs: creates.longestGapMs(beginMs, killMs),
     killGapMs: creates.longestGapMs(killMs, startMs),
@@ -72,15 +78,15 @@ export async function failoverLoad(options: FailoverOptions): Promise<FailoverRe
   };
 }
 
-class Creates {
+class CreateWorkload {
   readonly acknowledged: string[] = [];
   readonly #root: string;
   readonly #sessions: readonly LoadSession[];
   readonly #window: number;
   readonly #timesMs: number[] = [];
   #count = 0;
-  #onItsWay = 0;
-  #isOver = false;
+  #inFlight = 0;
+  #isStopped = false;
   #drained: () => void = () => {};
 
   constructor(root: string, sessions: readonly LoadSession[], window: number) {
@@ -102,12 +108,12 @@ class Creates {
     const drained = new Promise<void>((resolve) => {
       this.#drained = resolve;
     });
-    this.#isOver = true;
-    if (this.#onItsWay === 0) return;
-    await Promise.race([drained, delay(DRAIN_MS_MAX, undefined, { ref: false })]);
+    this.#isStopped = true;
+    if (this.#inFlight === 0) return;
+    await Promise.race([drained, delay(DRAIN_TIMEOUT_MS, undefined, { ref: false })]);
   }
 
-  /** The longest time without an acknowledgement that begins in this span. */
+  /** Returns the longest interval without an acknowledgement that begins in the given range. */
   longestGapMs(fromMs: number, toMs: number): number {
     let longestMs = 0;
     let lastMs = fromMs;
@@ -120,35 +126,35 @@ class Creates {
     return Math.max(longestMs, toMs - lastMs);
   }
 
-  async countMissing(keeper: LoadSession): Promise<number> {
-    await keeper.call(syncFrame(this.#root));
+  async countMissing(control: LoadSession): Promise<number> {
+    await control.call(syncFrame(this.#root));
     let missingCount = 0;
-    for (let from = 0; from < this.acknowledged.length; from += CHECKS_AT_ONCE) {
-      const paths = this.acknowledged.slice(from, from + CHECKS_AT_ONCE);
-      const found = await Promise.all(paths.map((path) => exists(keeper, path)));
-      missingCount += found.filter((isThere) => !isThere).length;
+    for (let from = 0; from < this.acknowledged.length; from += MAX_CONCURRENT_CHECKS) {
+      const paths = this.acknowledged.slice(from, from + MAX_CONCURRENT_CHECKS);
+      const found = await Promise.all(paths.map((path) => exists(control, path)));
+      missingCount += found.filter((isPresent) => !isPresent).length;
     }
     return missingCount;
   }
 
-  /** All that may be there: some were created although nobody was told. */
-  async clear(keeper: LoadSession): Promise<void> {
-    await sendMany(keeper, this.#count, (number) => deleteFrame(this.#path(number)));
-    await keeper.call(deleteFrame(this.#root));
+  /** Deletes every attempted znode, because unacknowledged creates may have committed. */
+  async clear(control: LoadSession): Promise<void> {
+    await sendMany(control, this.#count, (number) => deleteFrame(this.#path(number)));
+    await control.call(deleteFrame(this.#root));
   }
 
   #send(session: LoadSession): void {
-    if (this.#isOver || !session.isUp) return;
+    if (this.#isStopped || !session.isUp) return;
     const path = this.#path(this.#count++);
-    this.#onItsWay += 1;
+    this.#inFlight += 1;
     session.send(createFrame(path, DATA), (err) => {
-      this.#onItsWay -= 1;
+      this.#inFlight -= 1;
       if (err === 0) {
         this.#timesMs.push(performance.now());
         this.acknowledged.push(path);
       }
-      if (this.#isOver && this.#onItsWay === 0) this.#drained();
-      else if (err !== LOST) this.#send(session);
+      if (this.#isStopped && this.#inFlight === 0) this.#drained();
+      else if (err !== CONNECTION_LOSS) this.#send(session);
     });
   }
 
@@ -161,7 +167,7 @@ function exists(session: LoadSession, path: string): Promise<boolean> {
   return new Promise((resolve, reject) => {
     session.send(existsFrame(path), (err) => {
       if (err === 0 || err === ERRORS.NONODE) resolve(err === 0);
-      else reject(new Error(`the server answered ${err}`));
+      else reject(new Error(`request failed with error ${err}`));
     });
   });
 }

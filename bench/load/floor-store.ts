@@ -1,10 +1,10 @@
 /**
- * node dist/bench/load/floor-store.js DIRECTORY SIZE: one of the three bare stores that a cluster is measured against. Prints two
- * ports.
+ * node dist/bench/load/floor-store.js DIRECTORY SIZE: one of the three bare LevelDB stores of the
+ * performance baseline (floor.ts). Prints its two port numbers.
  *
- * - On the first it takes values of that size, each behind a number of four bytes, makes them durable in LevelDB together with a
- *   row of a log, and answers with the number. Large values stand in a database of their own, as extents do.
- * - On the second, each byte that arrives is answered with a value of that size, out of memory.
+ * - The write port receives a 4-byte id and a value of SIZE bytes, syncs the value and a log entry
+ *   to LevelDB, and responds with the id. Large values go to a separate database, like extents.
+ * - The read port responds to each received byte with a value from memory.
  */
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
@@ -18,7 +18,7 @@ const isLarge = size > EXTENT_BYTES;
 
 type Database = Level<Uint8Array, Uint8Array>;
 
-interface Waiting {
+interface PendingWrite {
   readonly id: number;
   readonly value: Uint8Array;
   readonly socket: Socket;
@@ -32,7 +32,7 @@ async function open(name: string): Promise<Database> {
   return database;
 }
 
-function numbered(tag: number, number: number, length = 9): Uint8Array {
+function encodeKey(tag: number, number: number, length = 9): Uint8Array {
   const key = Buffer.alloc(length);
   key[0] = tag;
   key.writeBigUInt64BE(BigInt(number), 1);
@@ -43,28 +43,32 @@ const meta = await open("meta");
 const extents = isLarge ? await open("extent") : meta;
 const SYNCED = { sync: true } as object;
 let count = 0;
-let queue: Waiting[] = [];
+let queue: PendingWrite[] = [];
 let isRunning = false;
 
-async function commit(group: readonly Waiting[]): Promise<void> {
-  const rows = [];
+async function commit(group: readonly PendingWrite[]): Promise<void> {
+  const logEntries = [];
   const values = [];
   for (const { value } of group) {
     for (let from = 0; from < value.byteLength; from += EXTENT_BYTES) {
       const part = value.subarray(from, from + EXTENT_BYTES);
-      values.push({ type: "put", key: numbered(2, count), value: part } as const);
+      values.push({ type: "put", key: encodeKey(2, count), value: part } as const);
       count += 1;
     }
-    rows.push({ type: "put", key: numbered(1, count, 17), value: numbered(0, count) } as const);
+    logEntries.push({
+      type: "put",
+      key: encodeKey(1, count, 17),
+      value: encodeKey(0, count),
+    } as const);
   }
-  if (!isLarge) await meta.batch([...values, ...rows], SYNCED);
+  if (!isLarge) await meta.batch([...values, ...logEntries], SYNCED);
   else {
     await extents.batch(values, SYNCED);
-    await meta.batch(rows, SYNCED);
+    await meta.batch(logEntries, SYNCED);
   }
 }
 
-async function run(): Promise<void> {
+async function commitQueued(): Promise<void> {
   if (isRunning) return;
   isRunning = true;
   while (queue.length > 0) {
@@ -72,38 +76,38 @@ async function run(): Promise<void> {
     queue = [];
     await commit(group);
     for (const { id, socket } of group) {
-      const answer = Buffer.alloc(4);
-      answer.writeUInt32BE(id);
-      socket.write(answer);
+      const response = Buffer.alloc(4);
+      response.writeUInt32BE(id);
+      socket.write(response);
     }
   }
   isRunning = false;
 }
 
-const writes = createServer((socket) => {
+const writeServer = createServer((socket) => {
   socket.setNoDelay();
   let rest: Buffer = Buffer.alloc(0);
-  let gathered: Buffer[] = [];
+  let chunks: Buffer[] = [];
   let bytes = 0;
   socket.on("data", (chunk: Buffer) => {
-    gathered.push(chunk);
+    chunks.push(chunk);
     bytes += chunk.byteLength;
     if (bytes < 4 + size) return;
-    rest = Buffer.concat(gathered);
+    rest = Buffer.concat(chunks);
     let from = 0;
     for (; from + 4 + size <= rest.byteLength; from += 4 + size) {
       const value = rest.subarray(from + 4, from + 4 + size);
       queue.push({ id: rest.readUInt32BE(from), value, socket });
     }
     rest = rest.subarray(from);
-    gathered = [rest];
+    chunks = [rest];
     bytes = rest.byteLength;
-    setImmediate(() => void run());
+    setImmediate(() => void commitQueued());
   });
 });
 
 const value = Buffer.alloc(size, 1);
-const reads = createServer((socket) => {
+const readServer = createServer((socket) => {
   socket.setNoDelay();
   socket.on("data", ({ byteLength: count }) => {
     socket.cork();
@@ -118,4 +122,4 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-process.stdout.write(`${await listen(writes)} ${await listen(reads)}\n`);
+process.stdout.write(`${await listen(writeServer)} ${await listen(readServer)}\n`);

@@ -1,8 +1,9 @@
 /**
- * What a machine allows: three bare stores in processes of their own. A value that is written is durable in all of them before it
- * counts; one that is read comes out of the memory of one. No protocol, no log to agree on, nothing that could be recovered. What a
- * cluster reaches of this is what its safety costs.
+ * The performance baseline of this machine: three bare LevelDB stores in separate processes. A
+ * write completes when all three have synced it; a read is served from one store's memory. The gap
+ * between this baseline and a cluster is the cost of Kelp's protocol and recovery metadata.
  */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -10,68 +11,68 @@ import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { compiledPath } from "../../test/support/kelp-script.ts";
 
-const STORES = 3;
-/** What a socket reads into: nobody looks at the values. */
+const STORE_COUNT = 3;
+/** Size of the reused receive buffer. Values are discarded. */
 const CHUNK_BYTES = 64 << 10;
-/** Tests run this file as it is written, and Node needs the compiled one. */
-const PATH = import.meta.url.endsWith(".ts")
-  ? "../../dist/bench/load/floor-store.js"
-  : "floor-store.js";
-const SCRIPT = fileURLToPath(new URL(PATH, import.meta.url));
+const SCRIPT = compiledPath("bench/load/floor-store.js");
 
-export class Floor {
+export class PerformanceBaseline {
   readonly #directory: string;
   readonly #stores: readonly ChildProcess[];
   readonly #sockets: readonly Socket[];
   readonly #readers: readonly Reader[];
-  readonly #waiting = new Map<number, { left: number; readonly resolve: () => void }>();
+  readonly #pending = new Map<number, { left: number; readonly resolve: () => void }>();
   #count = 0;
 
-  private constructor(directory: string, stores: readonly ChildProcess[], places: Place[]) {
+  private constructor(
+    directory: string,
+    stores: readonly ChildProcess[],
+    connections: StoreConnection[],
+  ) {
     this.#directory = directory;
     this.#stores = stores;
-    this.#sockets = places.map(({ socket }) => socket);
-    this.#readers = places.map(({ reader }) => reader);
+    this.#sockets = connections.map(({ socket }) => socket);
+    this.#readers = connections.map(({ reader }) => reader);
     for (const socket of this.#sockets) this.#listen(socket);
   }
 
-  /** For values of one size. */
-  static async start(size: number): Promise<Floor> {
+  /** Starts the stores for values of a fixed size. */
+  static async start(size: number): Promise<PerformanceBaseline> {
     const { KELP_BENCH_DIR: parent = tmpdir() } = process.env;
     const directory = await mkdtemp(join(parent, "kelp-floor-"));
-    const stores = Array.from({ length: STORES }, (_, index) =>
+    const stores = Array.from({ length: STORE_COUNT }, (_, index) =>
       spawn(process.execPath, [SCRIPT, join(directory, `${index}`), `${size}`], {
         stdio: ["ignore", "pipe", "inherit"],
       }),
     );
-    const places = await Promise.all(stores.map((store) => reach(store, size)));
-    return new Floor(directory, stores, places);
+    const connections = await Promise.all(stores.map((store) => connectToStore(store, size)));
+    return new PerformanceBaseline(directory, stores, connections);
   }
 
-  /** Resolves when all stores have it. */
+  /** Resolves when all stores have synced the value. */
   write(value: Uint8Array): Promise<void> {
     this.#count += 1;
     const id = this.#count;
-    const head = Buffer.alloc(4);
-    head.writeUInt32BE(id);
+    const header = Buffer.alloc(4);
+    header.writeUInt32BE(id);
     return new Promise((resolve) => {
-      this.#waiting.set(id, { left: STORES, resolve });
+      this.#pending.set(id, { left: STORE_COUNT, resolve });
       for (const socket of this.#sockets) {
         socket.cork();
-        socket.write(head);
+        socket.write(header);
         socket.write(value);
         socket.uncork();
       }
     });
   }
 
-  /** Resolves when a whole value has come. The stores take turns. */
+  /** Reads one value, from the stores in rotation. */
   read(): Promise<void> {
     this.#count += 1;
-    return present(this.#readers[this.#count % STORES], "one for each store").read();
+    return assertDefined(this.#readers[this.#count % STORE_COUNT], "one for each store").read();
   }
 
   async stop(): Promise<void> {
@@ -93,38 +94,38 @@ export class Floor {
     let rest = Buffer.alloc(0);
     socket.on("data", (chunk: Buffer) => {
       rest = Buffer.concat([rest, chunk]);
-      const whole = rest.byteLength - (rest.byteLength % 4);
-      for (let from = 0; from < whole; from += 4) this.#answered(rest.readUInt32BE(from));
-      rest = rest.subarray(whole);
+      const completeBytes = rest.byteLength - (rest.byteLength % 4);
+      for (let from = 0; from < completeBytes; from += 4) this.#onReply(rest.readUInt32BE(from));
+      rest = rest.subarray(completeBytes);
     });
   }
 
-  #answered(id: number): void {
-    const waiting = this.#waiting.get(id);
-    if (waiting === undefined) return;
-    waiting.left -= 1;
-    if (waiting.left > 0) return;
-    this.#waiting.delete(id);
-    waiting.resolve();
+  #onReply(id: number): void {
+    const pending = this.#pending.get(id);
+    if (pending === undefined) return;
+    pending.left -= 1;
+    if (pending.left > 0) return;
+    this.#pending.delete(id);
+    pending.resolve();
   }
 }
 
 class Reader {
   readonly #size: number;
   readonly #socket: Socket;
-  readonly #waiting: (() => void)[] = [];
+  readonly #pending: (() => void)[] = [];
   #bytes = 0;
 
   constructor(port: number, size: number) {
     this.#size = size;
-    const callback = (count: number): boolean => this.#received(count);
+    const callback = (count: number): boolean => this.#onData(count);
     const onread = { buffer: Buffer.alloc(CHUNK_BYTES), callback };
     this.#socket = connect({ port, host: "127.0.0.1", noDelay: true, onread });
   }
 
   read(): Promise<void> {
     return new Promise((resolve) => {
-      this.#waiting.push(resolve);
+      this.#pending.push(resolve);
       this.#socket.write("r");
     });
   }
@@ -133,27 +134,27 @@ class Reader {
     this.#socket.destroy();
   }
 
-  #received(count: number): boolean {
+  #onData(count: number): boolean {
     this.#bytes += count;
-    for (; this.#bytes >= this.#size; this.#bytes -= this.#size) this.#waiting.shift()?.();
+    for (; this.#bytes >= this.#size; this.#bytes -= this.#size) this.#pending.shift()?.();
     return true;
   }
 }
 
-interface Place {
+interface StoreConnection {
   readonly socket: Socket;
   readonly reader: Reader;
 }
 
-async function reach({ stdout }: ChildProcess, size: number): Promise<Place> {
-  if (stdout === null) throw new Error("a bare store has an output");
+async function connectToStore({ stdout }: ChildProcess, size: number): Promise<StoreConnection> {
+  if (stdout === null) throw new Error("bare store has no stdout");
   const ports = await new Promise<string>((resolve, reject) => {
     const lines = createInterface(stdout);
     lines.once("line", resolve);
-    lines.once("close", () => reject(new Error("a bare store ended before it was ready")));
+    lines.once("close", () => reject(new Error("bare store exited before it was ready")));
   });
-  const [writes = 0, reads = 0] = ports.split(" ").map(Number);
-  const socket = connect({ port: writes, host: "127.0.0.1", noDelay: true });
+  const [writePort = 0, readPort = 0] = ports.split(" ").map(Number);
+  const socket = connect({ port: writePort, host: "127.0.0.1", noDelay: true });
   await once(socket, "connect");
-  return { socket, reader: new Reader(reads, size) };
+  return { socket, reader: new Reader(readPort, size) };
 }

@@ -1,6 +1,6 @@
 /**
- * Requests as finished packets, of which only the xid is filled in when they leave. A load
- * generator shares its machine with what it measures, so it encodes by hand what it sends often.
+ * Pre-encoded ZooKeeper request packets; only the xid is set when one is sent. The load generator
+ * shares the machine with the servers, so it must be cheap.
  */
 import { encode } from "../../cluster/wire/codec.ts";
 import {
@@ -14,10 +14,10 @@ const HEADER_SIZE = 12;
 const XID_OFFSET = 4;
 const TYPE_OFFSET = 8;
 
-/** int size, int xid, int type, body. */
+/** Layout: int size, int xid, int type, body. */
 export type Frame = Buffer;
 
-export function frame(type: number, body: Uint8Array): Frame {
+function frame(type: number, body: Uint8Array): Frame {
   const packet = Buffer.allocUnsafe(HEADER_SIZE + body.byteLength);
   packet.writeInt32BE(packet.byteLength - 4, 0);
   packet.writeInt32BE(0, XID_OFFSET);

@@ -1,15 +1,18 @@
-/** What a change of the map moves, if every copy goes straight to where it belongs. */
+/** The minimum data movement that a map change requires. */
 
-/** As `kelp pg ls --json` has it. */
-export interface PgCopies {
+/** One entry of the output of `kelp pg ls --json`. */
+export interface PgReplicas {
   readonly pg: string;
-  /** Where the map wants its copies. */
+  /** The PG's up set. */
   readonly up: readonly number[];
   readonly bytes: number;
 }
 
-/** Of the copies that are on other OSDs afterwards. */
-export function givenBytes(before: readonly PgCopies[], after: readonly PgCopies[]): number {
+/** Returns the total size of the replicas that map to a new OSD. */
+export function countRemappedBytes(
+  before: readonly PgReplicas[],
+  after: readonly PgReplicas[],
+): number {
   const upBefore = new Map(before.map(({ pg, up }) => [pg, up]));
   return after.reduce((sum, { pg, up, bytes }) => {
     const known = upBefore.get(pg) ?? [];

@@ -1,4 +1,4 @@
-/** Times of many operations, kept whole: a percentile is not worth an approximation here. */
+/** Exact latency percentiles: every sample is kept. */
 export interface LatencySummary {
   readonly count: number;
   readonly p50Ms: number;
@@ -25,7 +25,7 @@ export class Latencies {
     this.#count += 1;
   }
 
-  /** 0 for times that were never taken. */
+  /** All figures are 0 if there are no samples. */
   summary(): LatencySummary {
     const sorted = this.#values.subarray(0, this.#count).toSorted();
     const at = (share: number): number =>

@@ -1,20 +1,20 @@
 /**
- * A session that does as little as a client can: it keeps a window of requests on their way, sends
- * all of one turn in one write, and reads of a reply no more than its header. If it may reconnect,
- * it goes on at the next server with the same session; what was on its way then ends as lost.
+ * A minimal ZooKeeper client for load generation. It pipelines requests, sends each event-loop
+ * turn's requests in one write, and decodes only reply headers. On reconnect it resumes its session
+ * on the next server, and requests in flight fail with CONNECTION_LOSS.
  */
 import { connect, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { assert } from "../../cluster/base/assert.ts";
 import { encode } from "../../cluster/wire/codec.ts";
-import { ERRORS } from "../../cluster/zookeeper/protocol/error-codes.ts";
-import { XIDS } from "../../cluster/zookeeper/protocol/header-records.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
 import {
   connectRequest,
   NO_SESSION,
   PASSWORD_SIZE,
   PROTOCOL_VERSION,
-} from "../../cluster/zookeeper/protocol/session-records.ts";
+  XIDS,
+} from "../../cluster/zookeeper/protocol/records.ts";
 import { closeFrame, type Frame, pingFrame, setXid } from "./frames.ts";
 
 export interface Address {
@@ -24,31 +24,31 @@ export interface Address {
 
 export interface LoadSessionOptions {
   readonly servers: readonly Address[];
-  /** Which of them comes first. */
+  /** Index of the first server to try. */
   readonly first: number;
   readonly timeoutMs: number;
-  /** Off by default. */
+  /** Reconnect after a connection loss. Defaults to false. */
   readonly reconnects?: boolean;
 }
 
-/** The error code, and the reply if there was one: xid, zxid and err come before its body. */
-export type Answered = (err: number, reply: Buffer | undefined) => void;
+/** Receives the error code and the reply, if any, including its header. */
+export type ReplyCallback = (err: number, reply: Buffer | undefined) => void;
 
 export const REPLY_BODY_OFFSET = 16;
-export const LOST = ERRORS.CONNECTIONLOSS;
+export const CONNECTION_LOSS = ERRORS.CONNECTIONLOSS;
 const RECONNECT_MS = 20;
-const CLOSE_MS_MAX = 2_000;
+const CLOSE_TIMEOUT_MS = 2_000;
 
 export class LoadSession {
   readonly #options: LoadSessionOptions;
   readonly #ping = pingFrame();
-  /** Called with the type of each event. */
+  /** Called with the type of each watch event. */
   onEvent: (type: number) => void = () => {};
-  /** Called when it can send, first and after each reconnect. */
+  /** Called after each successful connect. */
   onUp: () => void = () => {};
   reconnectCount = 0;
   expiredCount = 0;
-  #at: number;
+  #serverIndex: number;
   #socket: Socket | undefined;
   #isUp = false;
   #isClosed = false;
@@ -56,32 +56,35 @@ export class LoadSession {
   #password: Uint8Array = new Uint8Array(PASSWORD_SIZE);
   #lastZxid = 0n;
   #lastXid = 0;
-  /** Before `#answeredCount` they are answered: shifting each off would cost more than all else. */
-  #pending: { readonly xid: number; readonly answered: Answered }[] = [];
-  #answeredCount = 0;
+  /**
+   * Requests before index `#completedCount` have completed. They are removed in bulk, because
+   * calling `shift` for each would dominate the client's CPU time.
+   */
+  #pending: { readonly xid: number; readonly onReply: ReplyCallback }[] = [];
+  #completedCount = 0;
   #unsent: Frame[] = [];
-  #rest: Buffer | undefined;
+  #partialPacket: Buffer | undefined;
   #sentMs = 0;
-  #heardMs = 0;
+  #receivedMs = 0;
   #keepAlive: NodeJS.Timeout | undefined;
 
   constructor(options: LoadSessionOptions) {
     this.#options = options;
-    this.#at = options.first;
+    this.#serverIndex = options.first;
   }
 
   get isUp(): boolean {
     return this.#isUp;
   }
 
-  /** Resolves with the session there; rejects if this server gives none. */
+  /** Resolves when the session is established, and rejects if the current server fails. */
   open(): Promise<void> {
     const { servers } = this.#options;
-    const server = servers[this.#at % servers.length];
-    assert(server !== undefined, "a session needs a server");
+    const server = servers[this.#serverIndex % servers.length];
+    assert(server !== undefined, "server list must not be empty");
     const socket = connect({ ...server, noDelay: true });
     this.#socket = socket;
-    this.#rest = undefined;
+    this.#partialPacket = undefined;
     return new Promise((resolve, reject) => {
       let reason = new Error(`no session from ${server.host}:${server.port}`);
       socket.on("error", (error) => {
@@ -98,21 +101,21 @@ export class LoadSession {
       });
       socket.on("close", () => {
         const wasUp = this.#isUp;
-        this.#lose();
+        this.#failPending();
         if (!wasUp) reject(reason);
-        else if (this.#options.reconnects === true && !this.#isClosed) void this.#comeBack();
+        else if (this.#options.reconnects === true && !this.#isClosed) void this.#reconnect();
       });
     });
   }
 
-  send(packet: Frame, answered: Answered): void {
+  send(packet: Frame, onReply: ReplyCallback): void {
     if (!this.#isUp) {
-      queueMicrotask(() => answered(LOST, undefined));
+      queueMicrotask(() => onReply(CONNECTION_LOSS, undefined));
       return;
     }
     this.#lastXid += 1;
     setXid(packet, this.#lastXid);
-    this.#pending.push({ xid: this.#lastXid, answered });
+    this.#pending.push({ xid: this.#lastXid, onReply });
     this.#unsent.push(packet);
     if (this.#unsent.length === 1) queueMicrotask(() => this.#flush());
   }
@@ -121,7 +124,7 @@ export class LoadSession {
     return new Promise((resolve, reject) => {
       this.send(packet, (err, reply) => {
         if (err === 0 && reply !== undefined) resolve(reply);
-        else reject(new Error(`the server answered ${err}`));
+        else reject(new Error(`request failed with error ${err}`));
       });
     });
   }
@@ -129,8 +132,8 @@ export class LoadSession {
   async close(): Promise<void> {
     this.#isClosed = true;
     if (this.#isUp) {
-      const answer = this.call(closeFrame()).catch(() => undefined);
-      await Promise.race([answer, delay(CLOSE_MS_MAX, undefined, { ref: false })]);
+      const response = this.call(closeFrame()).catch(() => undefined);
+      await Promise.race([response, delay(CLOSE_TIMEOUT_MS, undefined, { ref: false })]);
     }
     this.#socket?.destroy();
   }
@@ -150,24 +153,26 @@ export class LoadSession {
   }
 
   #read(chunk: Buffer): void {
-    this.#heardMs = performance.now();
-    const bytes = this.#rest === undefined ? chunk : Buffer.concat([this.#rest, chunk]);
+    this.#receivedMs = performance.now();
+    const bytes =
+      this.#partialPacket === undefined ? chunk : Buffer.concat([this.#partialPacket, chunk]);
     let offset = 0;
     while (bytes.byteLength - offset >= 4) {
       const end = offset + 4 + bytes.readInt32BE(offset);
       if (end > bytes.byteLength) break;
       const packet = bytes.subarray(offset + 4, end);
       offset = end;
-      if (this.#isUp) this.#takeReply(packet);
-      else this.#begin(packet);
+      if (this.#isUp) this.#onReply(packet);
+      else this.#onConnectResponse(packet);
     }
-    // A copy: the little that is left would keep all of the chunk.
-    this.#rest = offset < bytes.byteLength ? Buffer.from(bytes.subarray(offset)) : undefined;
+    // Copy the remainder so that it does not retain the whole chunk.
+    this.#partialPacket =
+      offset < bytes.byteLength ? Buffer.from(bytes.subarray(offset)) : undefined;
     this.#flush();
   }
 
-  /** int version, int timeout, long session, buffer password. */
-  #begin(packet: Buffer): void {
+  /** Parses a ConnectResponse: int version, int timeout, long session, buffer password. */
+  #onConnectResponse(packet: Buffer): void {
     const timeoutMs = packet.readInt32BE(4);
     if (timeoutMs <= 0) {
       this.expiredCount += 1;
@@ -179,13 +184,13 @@ export class LoadSession {
     this.#sessionId = packet.readBigInt64BE(8);
     this.#password = Buffer.from(packet.subarray(20, 20 + packet.readInt32BE(16)));
     this.#isUp = true;
-    this.#sentMs = this.#heardMs;
-    this.#keepAlive = setInterval(() => this.#stayAlive(timeoutMs), timeoutMs / 6);
+    this.#sentMs = this.#receivedMs;
+    this.#keepAlive = setInterval(() => this.#checkKeepAlive(timeoutMs), timeoutMs / 6);
   }
 
-  #stayAlive(timeoutMs: number): void {
+  #checkKeepAlive(timeoutMs: number): void {
     const nowMs = performance.now();
-    if (nowMs - this.#heardMs > (timeoutMs * 2) / 3) {
+    if (nowMs - this.#receivedMs > (timeoutMs * 2) / 3) {
       this.#socket?.destroy();
     } else if (nowMs - this.#sentMs > timeoutMs / 3) {
       setXid(this.#ping, XIDS.ping);
@@ -194,7 +199,7 @@ export class LoadSession {
     }
   }
 
-  #takeReply(packet: Buffer): void {
+  #onReply(packet: Buffer): void {
     const xid = packet.readInt32BE(0);
     if (xid === XIDS.ping) return;
     if (xid === XIDS.notification) {
@@ -203,14 +208,17 @@ export class LoadSession {
     }
     const zxid = packet.readBigInt64BE(4);
     if (zxid > this.#lastZxid) this.#lastZxid = zxid;
-    const next = this.#pending[this.#answeredCount];
+    const next = this.#pending[this.#completedCount];
     assert(next?.xid === xid, `xid ${xid} is out of order`);
-    this.#answeredCount += 1;
-    if (this.#answeredCount === this.#pending.length || this.#answeredCount > PENDING_CUT) {
-      this.#pending = this.#pending.slice(this.#answeredCount);
-      this.#answeredCount = 0;
+    this.#completedCount += 1;
+    if (
+      this.#completedCount === this.#pending.length ||
+      this.#completedCount > PENDING_COMPACTION_THRESHOLD
+    ) {
+      this.#pending = this.#pending.slice(this.#completedCount);
+      this.#completedCount = 0;
     }
-    next.answered(packet.readInt32BE(12), packet);
+    next.onReply(packet.readInt32BE(12), packet);
   }
 
   #flush(): void {
@@ -222,35 +230,35 @@ export class LoadSession {
     this.#socket.write(packets.length === 1 && only ? only : Buffer.concat(packets));
   }
 
-  #lose(): void {
+  #failPending(): void {
     clearInterval(this.#keepAlive);
     this.#socket = undefined;
     this.#isUp = false;
     this.#unsent = [];
-    const lost = this.#pending.slice(this.#answeredCount);
+    const lost = this.#pending.slice(this.#completedCount);
     this.#pending = [];
-    this.#answeredCount = 0;
-    for (const { answered } of lost) answered(LOST, undefined);
+    this.#completedCount = 0;
+    for (const { onReply } of lost) onReply(CONNECTION_LOSS, undefined);
   }
 
-  async #comeBack(): Promise<void> {
+  async #reconnect(): Promise<void> {
     while (!this.#isClosed) {
-      this.#at += 1;
+      this.#serverIndex += 1;
       this.reconnectCount += 1;
       try {
         await this.open();
         return;
       } catch {
-        // That server is gone, which is what this is for: the next one may be there.
+        // The server is down; try the next one.
         await delay(RECONNECT_MS);
       }
     }
   }
 }
 
-const PENDING_CUT = 4096;
+const PENDING_COMPACTION_THRESHOLD = 4096;
 
-/** Spread over the servers by turns. */
+/** Opens sessions, spread evenly over the servers. */
 export async function openSessions(
   count: number,
   options: Omit<LoadSessionOptions, "first">,
@@ -259,33 +267,34 @@ export async function openSessions(
     { length: count },
     (_, first) => new LoadSession({ ...options, first }),
   );
-  for (let from = 0; from < count; from += OPENED_AT_ONCE) {
-    const some = sessions.slice(from, from + OPENED_AT_ONCE);
-    await Promise.all(some.map((session) => session.open()));
+  for (let from = 0; from < count; from += MAX_CONCURRENT_CONNECTS) {
+    const batch = sessions.slice(from, from + MAX_CONCURRENT_CONNECTS);
+    await Promise.all(batch.map((session) => session.open()));
   }
   return sessions;
 }
 
-const OPENED_AT_ONCE = 50;
+const MAX_CONCURRENT_CONNECTS = 50;
 
-/** Many requests through one session, so many at a time. */
+/** Sends `count` requests on one session, with at most `window` in flight. */
 export function sendMany(
   session: LoadSession,
   count: number,
-  make: (number: number) => Frame,
+  buildRequest: (number: number) => Frame,
   { window = 256 }: { readonly window?: number } = {},
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     let sent = 0;
     let done = 0;
     if (count === 0) resolve();
-    const one = (): void =>
-      session.send(make(sent++), (err) => {
-        if (err !== 0 && err !== ERRORS.NONODE) reject(new Error(`the server answered ${err}`));
+    const sendNext = (): void =>
+      session.send(buildRequest(sent++), (err) => {
+        if (err !== 0 && err !== ERRORS.NONODE)
+          reject(new Error(`request failed with error ${err}`));
         done += 1;
         if (done === count) resolve();
-        else if (sent < count) one();
+        else if (sent < count) sendNext();
       });
-    while (sent < Math.min(window, count)) one();
+    while (sent < Math.min(window, count)) sendNext();
   });
 }

@@ -2,11 +2,11 @@
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import type { Ready } from "../../cli/local-cluster/ready-report.ts";
+import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
 import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
-import type { PgCopies } from "./given-bytes.ts";
+import type { PgReplicas } from "./given-bytes.ts";
 import { processesWith } from "./processes.ts";
-import type { S3Place } from "./s3-connection.ts";
+import type { S3Endpoint } from "./s3-connection.ts";
 
 const execute = promisify(execFile);
 
@@ -23,7 +23,7 @@ export class Kelp {
     return (await execute(process.execPath, all)).stdout;
   }
 
-  async pgs(): Promise<readonly PgCopies[]> {
+  async pgs(): Promise<readonly PgReplicas[]> {
     return JSON.parse(await this.run("pg", "ls", "--json"));
   }
 
@@ -34,7 +34,9 @@ export class Kelp {
   }
 }
 
-export function placeOf({ s3: { endpoint, accessKey, secretKey } }: Ready): S3Place {
+export function toS3Endpoint({
+  s3: { endpoint, accessKey, secretKey },
+}: ConnectionInfo): S3Endpoint {
   const { hostname: host, port } = new URL(endpoint);
   return { host, port: Number(port), accessKey, secretKey };
 }

@@ -1,9 +1,9 @@
 /**
- * node dist/bench/load/main.js JSON: puts load on servers that speak ZooKeeper's protocol, from a
- * process of its own, and prints one JSON object. bench/cluster/paxos.ts starts it; a person can as well.
+ * node dist/bench/load/main.js JSON: runs a ZooKeeper workload and prints the result as JSON.
+ * bench/cluster/paxos.ts starts it.
  *
  *   {"load":"steady","mode":"create","servers":[{"host":"127.0.0.1","port":2181}],...}
- *   {"load":"watch",...}     the fields of SteadyOptions and WatchOptions
+ *   {"load":"watch",...}     see SteadyOptions and WatchOptions for the fields
  */
 import { type SteadyOptions, steadyLoad } from "./steady-load.ts";
 import { type WatchOptions, watchLoad } from "./watch-load.ts";

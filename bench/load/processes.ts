@@ -1,8 +1,8 @@
-/** What the servers cost, as Linux counts it. NaN for a process that is gone. */
+/** CPU and memory use of processes, from /proc. Figures are NaN for a process that has exited. */
 import { readdirSync, readFileSync } from "node:fs";
 
 const TICKS_PER_SECOND = 100;
-/** Fields after the command's name, which may have blanks in it. */
+/** Field indexes in /proc/PID/stat, counted after the command name, which may contain spaces. */
 const USER_TICKS = 11;
 const SYSTEM_TICKS = 12;
 
@@ -17,13 +17,13 @@ export function residentMiB(pid: number): number {
   return Number(kibibytes ?? Number.NaN) / 1024;
 }
 
-/** What would be free without it: memory that several share counts for each in part. */
+/** Proportional set size: shared pages are divided among the processes that map them. */
 export function proportionalMiB(pid: number): number {
   const [, kibibytes] = /^Pss:\s+(\d+)/m.exec(readProc(`/proc/${pid}/smaps_rollup`)) ?? [];
   return Number(kibibytes ?? Number.NaN) / 1024;
 }
 
-/** Those with that text in their command lines, but not this one. */
+/** Returns the other processes whose command line contains the text. */
 export function processesWith(text: string): readonly number[] {
   const pids = readdirSync("/proc").map(Number).filter(Number.isInteger);
   return pids.filter(

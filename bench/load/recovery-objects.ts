@@ -1,24 +1,24 @@
-/** What recovery is measured on: objects that a pool is filled with, and clients that go on meanwhile. */
+/** Test data and client load for the recovery benchmark. */
 import { readFileSync } from "node:fs";
 import { performance } from "node:perf_hooks";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { locate } from "../../cluster/client/locate.ts";
+import { locate } from "../../cluster/client/routing.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { Latencies, type LatencySummary } from "./latencies.ts";
 
 const SMALL = 4 << 10;
-const MIDDLE = 64 << 10;
+const MEDIUM = 64 << 10;
 const MIXED_IN_FLIGHT = 16;
 
 export interface Rate extends LatencySummary {
   readonly perSecond: number;
 }
 
-/** Objects of one size with contents that do not compress. */
-export class Objects {
+/** A numbered set of incompressible objects of one size. */
+export class ObjectSet {
   readonly #client: ClusterClient;
   readonly #pool: PoolId;
   readonly #prefix: string;
@@ -32,17 +32,13 @@ export class Objects {
     this.#data = randomBytes(createPrng(size), size);
   }
 
-  get count(): number {
-    return this.#count;
-  }
-
-  /** Writes the first `count` objects. `told` hears how many there are, at every hundredth. */
-  async fill(count: number, inFlight: number, told: (done: number) => void): Promise<void> {
+  /** Writes the first `count` objects, reporting progress after each percent. */
+  async fill(count: number, inFlight: number, onProgress: (done: number) => void): Promise<void> {
     const step = Math.ceil(count / 100);
     const work = async (): Promise<void> => {
       while (this.#count < count) {
         this.#count += 1;
-        if (this.#count % step === 0) told(this.#count);
+        if (this.#count % step === 0) onProgress(this.#count);
         await this.write(this.#count);
       }
     };
@@ -65,56 +61,56 @@ export class Objects {
     if (result.data.byteLength !== length) throw new Error(`${address.object} is too short`);
   }
 
-  /** What has to be copied for all of them to be where the later map wants them. */
+  /** Returns the bytes that must be copied to get from one map's placement to the other's. */
   bytesMoved(before: OsdMap, after: OsdMap): number {
     let copies = 0;
     for (let number = 1; number <= this.#count; number++) {
-      const had = this.#holders(before, number);
-      copies += this.#holders(after, number).filter((osd) => !had.includes(osd)).length;
+      const previousOsds = this.#upSetOf(before, number);
+      copies += this.#upSetOf(after, number).filter((osd) => !previousOsds.includes(osd)).length;
     }
     return copies * this.#data.byteLength;
   }
 
-  #holders(map: OsdMap, number: number): OsdId[] {
+  #upSetOf(map: OsdMap, number: number): OsdId[] {
     const location = locate(map, this.#pool, this.#prefix + number);
     return location === undefined ? [] : membersOf(location.up);
   }
 }
 
-/** Reads and writes by turns, of small and of larger objects. */
+/** An even mix of reads and writes of 4 KiB and 64 KiB objects. */
 export class MixedLoad {
-  readonly #small: Objects;
-  readonly #middle: Objects;
+  readonly #small: ObjectSet;
+  readonly #medium: ObjectSet;
   readonly #count: number;
-  #turn = 0;
+  #round = 0;
 
-  private constructor(small: Objects, middle: Objects, count: number) {
+  private constructor(small: ObjectSet, medium: ObjectSet, count: number) {
     this.#small = small;
-    this.#middle = middle;
+    this.#medium = medium;
     this.#count = count;
   }
 
-  /** With so many objects of each size. */
+  /** Writes `count` objects of each size. */
   static async prepare(client: ClusterClient, pool: PoolId, count: number): Promise<MixedLoad> {
-    const small = new Objects(client, pool, "small-", SMALL);
-    const middle = new Objects(client, pool, "middle-", MIDDLE);
-    for (const objects of [small, middle]) {
+    const small = new ObjectSet(client, pool, "small-", SMALL);
+    const medium = new ObjectSet(client, pool, "middle-", MEDIUM);
+    for (const objects of [small, medium]) {
       await objects.fill(count, MIXED_IN_FLIGHT, () => {});
     }
-    return new MixedLoad(small, middle, count);
+    return new MixedLoad(small, medium, count);
   }
 
-  /** For so long, or until it is enough before that. */
-  async run(durationMs: number, isEnough: () => boolean = () => false): Promise<Rate> {
+  /** Runs for `durationMs`, or until `shouldStop` returns true. */
+  async run(durationMs: number, shouldStop: () => boolean = () => false): Promise<Rate> {
     const latencies = new Latencies();
     const startMs = performance.now();
     const endMs = startMs + durationMs;
     const work = async (): Promise<void> => {
       do {
-        const beganMs = performance.now();
+        const operationStartMs = performance.now();
         await this.#operate();
-        latencies.add(performance.now() - beganMs);
-      } while (performance.now() < endMs && !isEnough());
+        latencies.add(performance.now() - operationStartMs);
+      } while (performance.now() < endMs && !shouldStop());
     };
     await Promise.all(Array.from({ length: MIXED_IN_FLIGHT }, work));
     const summary = latencies.summary();
@@ -122,15 +118,15 @@ export class MixedLoad {
   }
 
   #operate(): Promise<void> {
-    this.#turn += 1;
-    const objects = this.#turn % 2 === 0 ? this.#small : this.#middle;
-    // A prime, so that neighbours in time are no neighbours in number.
-    const number = 1 + ((this.#turn * 7) % this.#count);
-    return this.#turn % 4 < 2 ? objects.write(number) : objects.read(number);
+    this.#round += 1;
+    const objects = this.#round % 2 === 0 ? this.#small : this.#medium;
+    // A prime stride avoids sequential access.
+    const number = 1 + ((this.#round * 7) % this.#count);
+    return this.#round % 4 < 2 ? objects.write(number) : objects.read(number);
   }
 }
 
-/** Heap, buffers and what LevelDB allocates, without files that are mapped: as Linux counts it, and NaN elsewhere. */
+/** Anonymous resident memory: heap, buffers and LevelDB's allocations. NaN except on Linux. */
 export function anonymousMiB(pid: number): number {
   const status = readStatus(pid);
   return Number(/^RssAnon:\s+(\d+)/m.exec(status)?.[1] ?? Number.NaN) / 1024;

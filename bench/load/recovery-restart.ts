@@ -1,23 +1,24 @@
-/** How long an OSD that starts again keeps its PGs waiting. */
+/** Measures how long a restarted OSD takes to activate its PGs. */
+
 import { performance } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { locate } from "../../cluster/client/locate.ts";
-import type { OsdCluster } from "../../test/osd/process/osd-cluster.ts";
+import { locate } from "../../cluster/client/routing.ts";
+import type { TestCluster } from "../../test/support/cluster/test-cluster.ts";
 
 const POLL_MS = 5;
-const CLEAN_MS_MAX = 300_000;
+const CLEAN_TIMEOUT_MS = 300_000;
 
-export interface Restart {
-  /** Since the process was started. */
+export interface RestartTimes {
+  /** All times are measured from the start of the process. */
   readonly servingMs: number;
   readonly activeMs: number;
   readonly cleanMs: number;
 }
 
-/** An object in every PG of a pool: a PG that answers for its own is active. */
-export class Probes {
+/** One object per PG. A successful read of it shows that the PG is active. */
+export class PgProbes {
   readonly #client: ClusterClient;
   readonly #pool: PoolId;
   readonly #objects: readonly string[];
@@ -25,7 +26,7 @@ export class Probes {
   constructor(client: ClusterClient, pool: PoolId) {
     const { map } = client;
     const pgNum = map?.pools.get(pool)?.pgNum;
-    if (map === undefined || pgNum === undefined) throw new Error(`there is no pool ${pool}`);
+    if (map === undefined || pgNum === undefined) throw new Error(`pool ${pool} does not exist`);
     const bySeed = new Map<number, string>();
     for (let number = 0; bySeed.size < pgNum; number++) {
       const object = `probe-${number}`;
@@ -41,8 +42,8 @@ export class Probes {
     await this.#operate({ type: "writeFull", length: 1 }, Uint8Array.of(1));
   }
 
-  /** Resolves when all PGs are active by a map that is no older than that epoch. */
-  async active(epoch: number): Promise<void> {
+  /** Resolves when all PGs are active in the given epoch or a later one. */
+  async waitUntilActive(epoch: number): Promise<void> {
     while ((this.#client.map?.epoch ?? 0) < epoch) await delay(POLL_MS);
     await this.#operate({ type: "read", offset: 0, length: 1 });
   }
@@ -60,18 +61,22 @@ export class Probes {
   }
 }
 
-/** Kills an OSD as a crash does, and starts it when all others go on without it. */
-export async function restart(cluster: OsdCluster, id: number, probes: Probes): Promise<Restart> {
+/** Kills an OSD with SIGKILL, and restarts it once its PGs are active without it. */
+export async function restartOsd(
+  cluster: TestCluster,
+  id: number,
+  probes: PgProbes,
+): Promise<RestartTimes> {
   const osd = cluster.osd(id);
   await osd.kill("SIGKILL");
   const down = await cluster.until(`osd.${id} is down`, ({ osds }) => !osds.get(osd.id)?.up);
-  if (cluster.osds.size > 1) await probes.active(down.epoch);
+  if (cluster.osds.size > 1) await probes.waitUntilActive(down.epoch);
   const startMs = performance.now();
   await osd.start();
   const servingMs = performance.now() - startMs;
   const up = await cluster.until(`osd.${id} is up`, ({ osds }) => osds.get(osd.id)?.up === true);
-  await probes.active(up.epoch);
+  await probes.waitUntilActive(up.epoch);
   const activeMs = performance.now() - startMs;
-  await cluster.activeAndClean(CLEAN_MS_MAX);
+  await cluster.activeAndClean(CLEAN_TIMEOUT_MS);
   return { servingMs, activeMs, cleanMs: performance.now() - startMs };
 }

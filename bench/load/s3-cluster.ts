@@ -1,19 +1,11 @@
-/** A gateway before OSDs, all as processes of their own, and a user who may use it. */
-import { execFile } from "node:child_process";
-import { promisify } from "node:util";
-import { present } from "../../cluster/base/assert.ts";
-import { POOLS } from "../../gateway/store/pools.ts";
-import { Daemon } from "../../test/monitor/cluster/daemon.ts";
-import { OsdCluster } from "../../test/osd/process/osd-cluster.ts";
-import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
+/** Starts a gateway process and a user on top of a test cluster. */
+import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
 import { processesWith } from "./processes.ts";
-import type { S3Place } from "./s3-connection.ts";
-
-const execute = promisify(execFile);
+import type { S3Endpoint } from "./s3-connection.ts";
 
 export interface S3Server {
-  readonly place: S3Place;
-  /** Of all its daemons. */
+  readonly endpoint: S3Endpoint;
+  /** Process ids of all its daemons. */
   readonly pids: readonly number[];
 }
 
@@ -24,35 +16,24 @@ export interface S3Cluster extends S3Server {
   close(): Promise<void>;
 }
 
-/** Each OSD has a copy of every object. */
+/** The pools' size equals the number of OSDs. */
 export async function startS3Cluster(osds: number, pgNum: number): Promise<S3Cluster> {
-  return await addGateway(await OsdCluster.start({ osds }), pgNum);
+  return await addGateway(await TestCluster.start({ osds }), pgNum);
 }
 
 /** Takes ownership of the cluster. */
-export async function addGateway(cluster: OsdCluster, pgNum: number): Promise<S3Cluster> {
+export async function addGateway(cluster: TestCluster, pgNum: number): Promise<S3Cluster> {
   const osds = cluster.osds.size;
   try {
-    for (const name of Object.values(POOLS)) {
-      await cluster.createPool({ name, size: osds, minSize: Math.ceil(osds / 2), pgNum });
-    }
-    await cluster.activeAndClean();
-    const place = ["--coordinator", cluster.coordinator, "--key-file", cluster.keyFile];
-    const kelp = async (...args: string[]) =>
-      (await execute(process.execPath, [KELP_SCRIPT, ...args, ...place])).stdout;
-    const { accessKey, secretKey } = JSON.parse(await kelp("user", "create", "bench", "--json"));
-    const words = ["gateway", "run", "--listen", "127.0.0.1:0", "--log-level", "warn", ...place];
-    const gateway = new Daemon(KELP_SCRIPT, words);
-    const [, port] = /:(\d+)$/.exec(await gateway.line(/serves at/)) ?? [];
+    await cluster.createGatewayPools({ size: osds, minSize: Math.ceil(osds / 2), pgNum });
+    const keys = await cluster.createUser("bench");
+    const { daemon, port } = await cluster.addGateway("--log-level", "warn");
     return {
-      place: { host: "127.0.0.1", port: Number(port), accessKey, secretKey },
-      gatewayPid: present(gateway.pid, "a gateway's process"),
-      pids: processesWith(cluster.monitors.directory),
-      kelp,
-      async close() {
-        await gateway.end("SIGTERM");
-        await cluster.close();
-      },
+      endpoint: { host: "127.0.0.1", port, ...keys },
+      gatewayPid: daemon.pid,
+      pids: processesWith(cluster.directory),
+      kelp: (...args) => cluster.kelp(...args),
+      close: () => cluster.close(),
     };
   } catch (error) {
     await cluster.close();

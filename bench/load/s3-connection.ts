@@ -1,12 +1,12 @@
 /**
- * A client of S3 that does as little as one can: a connection that stays, one request at a time on it, and of an answer no more read
- * than its length. Both servers of a comparison share their cores with it.
+ * A minimal S3 client for load generation: one keep-alive connection with one request at a time.
+ * Object bodies are counted and discarded, because the client shares the CPU with the servers.
  */
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { hmacHex, SigningKeys, sha256Hex } from "../../gateway/s3/auth/signing-keys.ts";
 
-export interface S3Place {
+export interface S3Endpoint {
   readonly host: string;
   readonly port: number;
   readonly accessKey: string;
@@ -15,48 +15,48 @@ export interface S3Place {
 
 export interface S3Reply {
   readonly status: number;
-  /** Undefined unless the body was asked for. */
+  /** The body, for XML responses only. */
   readonly text: string | undefined;
   readonly length: number;
 }
 
-export function expectStatus(reply: S3Reply, wanted: number): S3Reply {
-  if (reply.status === wanted) return reply;
-  throw new Error(`the server answered ${reply.status}: ${reply.text}`);
+export function expectStatus(reply: S3Reply, expected: number): S3Reply {
+  if (reply.status === expected) return reply;
+  throw new Error(`unexpected status ${reply.status}: ${reply.text}`);
 }
 
-interface Waiting {
+interface PendingRequest {
   readonly resolve: (reply: S3Reply) => void;
   readonly reject: (error: Error) => void;
 }
 
-const SIGNED = "host;x-amz-content-sha256;x-amz-date";
+const SIGNED_HEADERS = "host;x-amz-content-sha256;x-amz-date";
 const PAYLOAD = "UNSIGNED-PAYLOAD";
 const END_OF_CHUNKS = "0\r\n\r\n";
-const HUNG_UP = "the server hung up";
+const CONNECTION_CLOSED = "the server closed the connection";
 
 export class S3Connection {
-  readonly #place: S3Place;
+  readonly #endpoint: S3Endpoint;
   readonly #socket: Socket;
   readonly #keys: SigningKeys;
-  #waiting: Waiting | undefined;
+  #pending: PendingRequest | undefined;
   #head = "";
-  /** Of the body; undefined for one in chunks. */
+  /** Content-Length, or undefined for a chunked body. */
   #length: number | undefined = 0;
-  #read = 0;
-  #pieces: Buffer[] = [];
+  #receivedBytes = 0;
+  #chunks: Buffer[] = [];
 
-  private constructor(place: S3Place, keys: SigningKeys) {
-    this.#place = place;
+  private constructor(endpoint: S3Endpoint, keys: SigningKeys) {
+    this.#endpoint = endpoint;
     this.#keys = keys;
-    this.#socket = connect({ host: place.host, port: place.port, noDelay: true });
-    this.#socket.on("data", (bytes) => this.#take(bytes));
-    this.#socket.on("error", (error) => this.#waiting?.reject(error));
-    this.#socket.on("close", () => this.#waiting?.reject(new Error(HUNG_UP)));
+    this.#socket = connect({ host: endpoint.host, port: endpoint.port, noDelay: true });
+    this.#socket.on("data", (bytes) => this.#onData(bytes));
+    this.#socket.on("error", (error) => this.#pending?.reject(error));
+    this.#socket.on("close", () => this.#pending?.reject(new Error(CONNECTION_CLOSED)));
   }
 
-  static async open(place: S3Place, keys = new SigningKeys()): Promise<S3Connection> {
-    const connection = new S3Connection(place, keys);
+  static async open(endpoint: S3Endpoint, keys = new SigningKeys()): Promise<S3Connection> {
+    const connection = new S3Connection(endpoint, keys);
     await once(connection.#socket, "connect");
     return connection;
   }
@@ -65,25 +65,25 @@ export class S3Connection {
     this.#socket.destroy();
   }
 
-  /** The target is a path and a query whose parameters stand in order, encoded as they are signed. */
+  /** `target` is a path and query in canonical SigV4 form: parameters sorted and encoded. */
   send(method: string, target: string, body?: Uint8Array): Promise<S3Reply> {
-    if (!this.#socket.writable) return Promise.reject(new Error(HUNG_UP));
-    const head = this.#headOf(method, target, body?.byteLength ?? 0);
+    if (!this.#socket.writable) return Promise.reject(new Error(CONNECTION_CLOSED));
+    const head = this.#buildRequestHead(method, target, body?.byteLength ?? 0);
     this.#socket.cork();
     this.#socket.write(head, "latin1");
     if (body !== undefined) this.#socket.write(body);
     this.#socket.uncork();
     return new Promise((resolve, reject) => {
-      this.#waiting = { resolve, reject };
+      this.#pending = { resolve, reject };
     });
   }
 
-  #headOf(method: string, target: string, length: number): string {
-    const { host, port, accessKey, secretKey } = this.#place;
+  #buildRequestHead(method: string, target: string, length: number): string {
+    const { host, port, accessKey, secretKey } = this.#endpoint;
     const time = `${new Date().toISOString().replaceAll(/[-:]|\.\d+/g, "")}`;
     const scope = `${time.slice(0, 8)}/us-east-1/s3/aws4_request`;
-    const key = this.#keys.find(secretKey, scope);
-    this.#keys.keep(secretKey, scope, key);
+    const key = this.#keys.getOrDerive(secretKey, scope);
+    this.#keys.add(secretKey, scope, key);
     const [path = "", query = ""] = target.split("?");
     const canonical = [
       method,
@@ -93,11 +93,11 @@ export class S3Connection {
       `x-amz-content-sha256:${PAYLOAD}`,
       `x-amz-date:${time}`,
       "",
-      SIGNED,
+      SIGNED_HEADERS,
       PAYLOAD,
     ].join("\n");
     const text = ["AWS4-HMAC-SHA256", time, scope, sha256Hex(canonical)].join("\n");
-    const credential = `Credential=${accessKey}/${scope}, SignedHeaders=${SIGNED}`;
+    const credential = `Credential=${accessKey}/${scope}, SignedHeaders=${SIGNED_HEADERS}`;
     return [
       `${method} ${target} HTTP/1.1`,
       `host: ${host}:${port}`,
@@ -109,13 +109,13 @@ export class S3Connection {
     ].join("\r\n");
   }
 
-  #take(bytes: Buffer): void {
+  #onData(bytes: Buffer): void {
     let body = bytes;
     if (this.#head === "") {
-      const all = Buffer.concat([...this.#pieces.splice(0), bytes]);
+      const all = Buffer.concat([...this.#chunks.splice(0), bytes]);
       const end = all.indexOf("\r\n\r\n");
       if (end < 0) {
-        this.#pieces.push(all);
+        this.#chunks.push(all);
         return;
       }
       this.#head = all.toString("latin1", 0, end).toLowerCase();
@@ -124,27 +124,27 @@ export class S3Connection {
       this.#length = isChunked ? undefined : Number(length);
       body = all.subarray(end + 4);
     }
-    this.#read += body.byteLength;
-    // Listings are read; of objects the length is enough.
-    if (this.#head.includes("xml")) this.#pieces.push(body);
+    this.#receivedBytes += body.byteLength;
+    // Keep XML bodies. For objects, only the length is needed.
+    if (this.#head.includes("xml")) this.#chunks.push(body);
     const isDone =
       this.#length === undefined
         ? body.subarray(-END_OF_CHUNKS.length).toString("latin1") === END_OF_CHUNKS
-        : this.#read >= this.#length;
+        : this.#receivedBytes >= this.#length;
     if (isDone) this.#finish();
   }
 
   #finish(): void {
     const reply = {
       status: Number(this.#head.slice("http/1.1 ".length, "http/1.1 200".length)),
-      text: this.#pieces.length === 0 ? undefined : Buffer.concat(this.#pieces).toString(),
-      length: this.#read,
+      text: this.#chunks.length === 0 ? undefined : Buffer.concat(this.#chunks).toString(),
+      length: this.#receivedBytes,
     };
     this.#head = "";
-    this.#read = 0;
-    this.#pieces = [];
-    const waiting = this.#waiting;
-    this.#waiting = undefined;
-    waiting?.resolve(reply);
+    this.#receivedBytes = 0;
+    this.#chunks = [];
+    const pending = this.#pending;
+    this.#pending = undefined;
+    pending?.resolve(reply);
   }
 }

@@ -1,15 +1,15 @@
 /**
- * Sessions that keep a window of requests on their way for so long: creates, sets, gets, or sets and
- * gets mixed. What is sent before the servers are warm does not count.
+ * A steady ZooKeeper workload of creates, sets, gets or a mix. Each session keeps `window` requests
+ * in flight. Requests sent during the warm-up are not measured.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { createPrng, type Prng, randomFloat, randomInt } from "../../cluster/base/prng.ts";
 import { createFrame, deleteFrame, type Frame, getFrame, setFrame, syncFrame } from "./frames.ts";
 import { Latencies, type LatencySummary } from "./latencies.ts";
 import {
   type Address,
-  LOST,
+  CONNECTION_LOSS,
   LoadSession,
   openSessions,
   REPLY_BODY_OFFSET,
@@ -27,11 +27,11 @@ export interface SteadyOptions {
   readonly dataBytes: number;
   readonly measuredMs: number;
   readonly warmUpMs: number;
-  /** Nodes that are set and got. */
+  /** Number of znodes for sets and gets. */
   readonly keyCount: number;
-  /** Share of gets among mixed requests. */
-  readonly readShare: number;
-  /** Of the servers, whose cost is told as well. */
+  /** Fraction of gets in mixed mode. */
+  readonly readRatio: number;
+  /** Server processes whose CPU and memory use is reported. */
   readonly pids: readonly number[];
 }
 
@@ -43,42 +43,42 @@ export interface SteadyResult extends LatencySummary {
 }
 
 const SESSION_TIMEOUT_MS = 10_000;
-const DRAIN_MS_MAX = 15_000;
+const DRAIN_TIMEOUT_MS = 15_000;
 const EMPTY = new Uint8Array(0);
 
 export async function steadyLoad(options: SteadyOptions): Promise<SteadyResult> {
   const { servers, sessionCount } = options;
   const common = { servers, timeoutMs: SESSION_TIMEOUT_MS };
-  const keeper = new LoadSession({ ...common, first: 0 });
-  await keeper.open();
+  const control = new LoadSession({ ...common, first: 0 });
+  await control.open();
   const sessions = await openSessions(sessionCount, common);
-  const field = new Field(options, keeper, sessions);
-  await field.prepare();
-  const result = await new Run(options, field, sessions).measure();
-  await field.clear();
-  await Promise.all([...sessions, keeper].map((session) => session.close()));
+  const dataset = new Dataset(options, control, sessions);
+  await dataset.prepare();
+  const result = await new Run(options, dataset, sessions).measure();
+  await dataset.clear();
+  await Promise.all([...sessions, control].map((session) => session.close()));
   return result;
 }
 
-/** The nodes that a run works on. */
-class Field {
+/** The znodes that a run operates on. */
+class Dataset {
   readonly #options: SteadyOptions;
-  readonly #keeper: LoadSession;
+  readonly #control: LoadSession;
   readonly #sessions: readonly LoadSession[];
   readonly #root = `/load-${process.pid}-${Date.now().toString(36)}`;
   readonly #data: Uint8Array;
   readonly #prng: Prng = createPrng(process.pid);
-  readonly #made: number[];
-  /** By number of the key. Encoding them anew would cost as much as all the rest of a request. */
+  readonly #createdCounts: number[];
+  /** Pre-encoded requests by key. Encoding each one would double the client's cost. */
   readonly #gets: Frame[] = [];
   readonly #sets: Frame[] = [];
 
-  constructor(options: SteadyOptions, keeper: LoadSession, sessions: readonly LoadSession[]) {
+  constructor(options: SteadyOptions, control: LoadSession, sessions: readonly LoadSession[]) {
     this.#options = options;
-    this.#keeper = keeper;
+    this.#control = control;
     this.#sessions = sessions;
     this.#data = new Uint8Array(options.dataBytes).fill(0x61);
-    this.#made = sessions.map(() => 0);
+    this.#createdCounts = sessions.map(() => 0);
     for (let key = 0; key < options.keyCount; key++) {
       this.#gets.push(getFrame(this.#path(key), false));
       this.#sets.push(setFrame(this.#path(key), this.#data));
@@ -86,36 +86,36 @@ class Field {
   }
 
   async prepare(): Promise<void> {
-    await this.#keeper.call(createFrame(this.#root, EMPTY));
+    await this.#control.call(createFrame(this.#root, EMPTY));
     const { mode, keyCount } = this.#options;
     const count = mode === "create" ? this.#sessions.length : keyCount;
-    await sendMany(this.#keeper, count, (number) => createFrame(this.#path(number), this.#data));
-    // Only then has every session's server these nodes.
+    await sendMany(this.#control, count, (number) => createFrame(this.#path(number), this.#data));
+    // Make the znodes visible on every session's server.
     await Promise.all(this.#sessions.map((session) => session.call(syncFrame(this.#root))));
   }
 
-  /** Of one session, and whether it is a read. */
+  /** Returns a session's next request. */
   next(session: number): { readonly packet: Frame; readonly isRead: boolean } {
-    const { mode, readShare, keyCount } = this.#options;
+    const { mode, readRatio, keyCount } = this.#options;
     if (mode === "create") {
-      const number = this.#made[session] ?? 0;
-      this.#made[session] = number + 1;
+      const number = this.#createdCounts[session] ?? 0;
+      this.#createdCounts[session] = number + 1;
       return { packet: createFrame(`${this.#path(session)}/${number}`, this.#data), isRead: false };
     }
-    const isRead = mode === "get" || (mode === "mixed" && randomFloat(this.#prng) < readShare);
+    const isRead = mode === "get" || (mode === "mixed" && randomFloat(this.#prng) < readRatio);
     const packet = (isRead ? this.#gets : this.#sets)[randomInt(this.#prng, keyCount)];
-    // A copy, because an earlier one may still be on its way out with its own xid.
-    return { packet: Buffer.from(present(packet, "the frame of a key")), isRead };
+    // Copy the packet: an unsent request may still use it with another xid.
+    return { packet: Buffer.from(assertDefined(packet, "the frame of a key")), isRead };
   }
 
   async clear(): Promise<void> {
-    for (const [session, count] of this.#made.entries()) {
-      await sendMany(this.#keeper, count, (each) => deleteFrame(`${this.#path(session)}/${each}`));
+    for (const [session, count] of this.#createdCounts.entries()) {
+      await sendMany(this.#control, count, (each) => deleteFrame(`${this.#path(session)}/${each}`));
     }
     const { mode, keyCount } = this.#options;
     const count = mode === "create" ? this.#sessions.length : keyCount;
-    await sendMany(this.#keeper, count, (number) => deleteFrame(this.#path(number)));
-    await this.#keeper.call(deleteFrame(this.#root));
+    await sendMany(this.#control, count, (number) => deleteFrame(this.#path(number)));
+    await this.#control.call(deleteFrame(this.#root));
   }
 
   #path(number: number): string {
@@ -125,18 +125,18 @@ class Field {
 
 class Run {
   readonly #options: SteadyOptions;
-  readonly #field: Field;
+  readonly #dataset: Dataset;
   readonly #sessions: readonly LoadSession[];
   readonly #latencies = new Latencies();
   #isMeasuring = false;
-  #isOver = false;
+  #isStopped = false;
   #errorCount = 0;
-  #onItsWay = 0;
+  #inFlight = 0;
   #drained: () => void = () => {};
 
-  constructor(options: SteadyOptions, field: Field, sessions: readonly LoadSession[]) {
+  constructor(options: SteadyOptions, dataset: Dataset, sessions: readonly LoadSession[]) {
     this.#options = options;
-    this.#field = field;
+    this.#dataset = dataset;
     this.#sessions = sessions;
   }
 
@@ -156,8 +156,8 @@ class Run {
     this.#isMeasuring = false;
     const seconds = (performance.now() - startMs) / 1000;
     const cpuAfter = pids.map(cpuSeconds);
-    this.#isOver = true;
-    await Promise.race([drained, delay(DRAIN_MS_MAX, undefined, { ref: false })]);
+    this.#isStopped = true;
+    await Promise.race([drained, delay(DRAIN_TIMEOUT_MS, undefined, { ref: false })]);
     return {
       ...this.#latencies.summary(),
       operationsPerSecond: this.#latencies.count / seconds,
@@ -168,20 +168,20 @@ class Run {
   }
 
   #send(number: number, session: LoadSession): void {
-    const { packet, isRead } = this.#field.next(number);
+    const { packet, isRead } = this.#dataset.next(number);
     const sentMs = performance.now();
-    const counts = this.#isMeasuring;
-    this.#onItsWay += 1;
+    const isMeasured = this.#isMeasuring;
+    this.#inFlight += 1;
     session.send(packet, (err, reply) => {
-      this.#onItsWay -= 1;
-      if (err !== 0 || (isRead && !this.#isWhole(reply))) this.#errorCount += 1;
-      else if (counts && this.#isMeasuring) this.#latencies.add(performance.now() - sentMs);
-      if (!this.#isOver && err !== LOST) this.#send(number, session);
-      else if (this.#onItsWay === 0) this.#drained();
+      this.#inFlight -= 1;
+      if (err !== 0 || (isRead && !this.#hasFullData(reply))) this.#errorCount += 1;
+      else if (isMeasured && this.#isMeasuring) this.#latencies.add(performance.now() - sentMs);
+      if (!this.#isStopped && err !== CONNECTION_LOSS) this.#send(number, session);
+      else if (this.#inFlight === 0) this.#drained();
     });
   }
 
-  #isWhole(reply: Buffer | undefined): boolean {
+  #hasFullData(reply: Buffer | undefined): boolean {
     return reply?.readInt32BE(REPLY_BODY_OFFSET) === this.#options.dataBytes;
   }
 }

@@ -1,7 +1,7 @@
-/** One node with a data watch in each of many sessions: how long until all are told of a change. */
+/** Measures watch fan-out: many sessions watch one znode, which is then changed. */
 
 import { median } from "../../cli/placement-bench/statistics.ts";
-import { EVENT_TYPES } from "../../cluster/zookeeper/protocol/watch-records.ts";
+import { EVENT_TYPES } from "../../cluster/zookeeper/protocol/records.ts";
 import { createFrame, deleteFrame, getFrame, setFrame, syncFrame } from "./frames.ts";
 import { type Address, LoadSession, openSessions } from "./load-session.ts";
 
@@ -12,15 +12,15 @@ export interface WatchOptions {
 }
 
 export interface WatchResult {
-  /** From sending the change, in the median round. */
-  readonly firstToldMs: number;
-  readonly lastToldMs: number;
-  readonly lastToldMsMax: number;
+  /** Time from sending the change; median over the rounds. */
+  readonly firstNotifiedMs: number;
+  readonly lastNotifiedMs: number;
+  readonly maxLastNotifiedMs: number;
   readonly acknowledgedMs: number;
 }
 
 const SESSION_TIMEOUT_MS = 30_000;
-const ROUND_MS_MAX = 20_000;
+const ROUND_TIMEOUT_MS = 20_000;
 const DATA = new Uint8Array(100).fill(0x61);
 
 export async function watchLoad(options: WatchOptions): Promise<WatchResult> {
@@ -34,15 +34,15 @@ export async function watchLoad(options: WatchOptions): Promise<WatchResult> {
   await Promise.all(watchers.map((watcher) => watcher.call(syncFrame(path))));
   const rounds: Round[] = [];
   for (let round = 0; round < roundCount; round++)
-    rounds.push(await change(path, writer, watchers));
+    rounds.push(await measureRound(path, writer, watchers));
   await writer.call(deleteFrame(path));
   await Promise.all([...watchers, writer].map((session) => session.close()));
-  const middle = (figure: (round: Round) => number): number => median(rounds.map(figure));
+  const medianOf = (figure: (round: Round) => number): number => median(rounds.map(figure));
   return {
-    firstToldMs: middle(({ firstMs }) => firstMs),
-    lastToldMs: middle(({ lastMs }) => lastMs),
-    lastToldMsMax: Math.max(...rounds.map(({ lastMs }) => lastMs)),
-    acknowledgedMs: middle(({ acknowledgedMs }) => acknowledgedMs),
+    firstNotifiedMs: medianOf(({ firstMs }) => firstMs),
+    lastNotifiedMs: medianOf(({ lastMs }) => lastMs),
+    maxLastNotifiedMs: Math.max(...rounds.map(({ lastMs }) => lastMs)),
+    acknowledgedMs: medianOf(({ acknowledgedMs }) => acknowledgedMs),
   };
 }
 
@@ -52,24 +52,26 @@ interface Round {
   readonly acknowledgedMs: number;
 }
 
-async function change(
+async function measureRound(
   path: string,
   writer: LoadSession,
   watchers: readonly LoadSession[],
 ): Promise<Round> {
   await Promise.all(watchers.map((watcher) => watcher.call(getFrame(path, true))));
-  const toldMs: number[] = [];
+  const notifiedMs: number[] = [];
   const startMs = performance.now();
-  const allTold = new Promise<void>((resolve, reject) => {
+  const allNotified = new Promise<void>((resolve, reject) => {
     const timer = setTimeout(
-      () => reject(new Error(`only ${toldMs.length} of ${watchers.length} watchers were told`)),
-      ROUND_MS_MAX,
+      () =>
+        reject(new Error(`only ${notifiedMs.length} of ${watchers.length} watchers were notified`)),
+      ROUND_TIMEOUT_MS,
     );
     for (const watcher of watchers) {
       watcher.onEvent = (type) => {
-        if (type !== EVENT_TYPES.nodeDataChanged) reject(new Error(`an event of type ${type}`));
-        toldMs.push(performance.now() - startMs);
-        if (toldMs.length < watchers.length) return;
+        if (type !== EVENT_TYPES.nodeDataChanged)
+          reject(new Error(`unexpected event type ${type}`));
+        notifiedMs.push(performance.now() - startMs);
+        if (notifiedMs.length < watchers.length) return;
         clearTimeout(timer);
         resolve();
       };
@@ -77,6 +79,6 @@ async function change(
   });
   await writer.call(setFrame(path, DATA));
   const acknowledgedMs = performance.now() - startMs;
-  await allTold;
-  return { firstMs: toldMs[0] ?? 0, lastMs: toldMs.at(-1) ?? 0, acknowledgedMs };
+  await allNotified;
+  return { firstMs: notifiedMs[0] ?? 0, lastMs: notifiedMs.at(-1) ?? 0, acknowledgedMs };
 }

@@ -1,6 +1,6 @@
 /**
- * What the controller's picture of a cluster of 1,000 OSDs and 100,000 PGs costs: nothing of it may hold up a tick, which
- * comes every 50 ms. Beside each summary stands the walk over all PGs that it saves.
+ * Cost of the controller's statistics for 1,000 OSDs and 100,000 PGs. No step may delay the 50 ms
+ * tick. The incremental summary is compared with a full scan.
  */
 
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
@@ -9,34 +9,33 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import type { PgStateName } from "../../cluster/map/pg-state.ts";
 import { healthChecks } from "../../monitor/controller/health/health.ts";
-import { osdDfOf } from "../../monitor/controller/stats/osd-df.ts";
-import { osdLoads } from "../../monitor/controller/stats/osd-load.ts";
+import { refreshMappings } from "../../monitor/controller/stats/mapping-cache.ts";
+import { computeOsdDf, computeOsdLoads } from "../../monitor/controller/stats/osd-df.ts";
 import {
-  createOsdBoard,
-  followOsds,
-  type OsdBoard,
-  takeOsdStat,
+  createOsdStats,
+  type OsdStatsTable,
+  recordOsdStat,
+  syncOsdStats,
 } from "../../monitor/controller/stats/osd-stats.ts";
-import { pgAdvice } from "../../monitor/controller/stats/pg-advice.ts";
-import { placeSome } from "../../monitor/controller/stats/pg-mappings.ts";
-import { pgPage } from "../../monitor/controller/stats/pg-query.ts";
+import { recommendPgNum } from "../../monitor/controller/stats/pg-num-recommendation.ts";
+import { listPgPage } from "../../monitor/controller/stats/pg-query.ts";
 import {
-  createPgBoard,
-  followPgs,
-  type PgBoard,
+  createPgStats,
+  findMinRequiredEpoch,
+  type PgStatsTable,
   type PgSummary,
-  pgFloor,
-  pgSummary,
+  recordPgStats,
   type StatsReport,
-  takeStats,
-  tickPgs,
+  summarizePgs,
+  syncPgStats,
+  tickPgStats,
 } from "../../monitor/controller/stats/pg-stats.ts";
-import { poolDfOf } from "../../monitor/controller/stats/pool-df.ts";
+import { computePoolDf } from "../../monitor/controller/stats/pool-df.ts";
 import {
   createProgress,
-  mapChanged,
+  syncProgress,
   tickProgress,
-  worked,
+  updateRemainingWork,
 } from "../../monitor/controller/stats/progress.ts";
 import {
   next,
@@ -50,14 +49,14 @@ import type { Bench, Measurement, Scale } from "../support/bench.ts";
 
 const TICK_MS = 50;
 /** Well below a tick. */
-const STEP_MS_MAX = 0.4 * TICK_MS;
+const MAX_STEP_MS = 0.4 * TICK_MS;
 
 const SIZES = {
-  full: { racks: 10, hosts: 10, osds: 10, pools: 10, pgNum: 10_000, turns: 5 },
-  tiny: { racks: 2, hosts: 2, osds: 2, pools: 2, pgNum: 32, turns: 1 },
+  full: { racks: 10, hosts: 10, osds: 10, pools: 10, pgNum: 10_000, rounds: 5 },
+  tiny: { racks: 2, hosts: 2, osds: 2, pools: 2, pgNum: 32, rounds: 1 },
 } as const;
 
-const SICK: readonly PgStateName[] = ["active", "undersized", "degraded"];
+const DEGRADED: readonly PgStateName[] = ["active", "undersized", "degraded"];
 
 class Timings {
   readonly #times = new Map<string, number[]>();
@@ -65,12 +64,12 @@ class Timings {
 
   time<T>(what: string, work: () => T, atMost?: number): T {
     const startMs = performance.now();
-    const made = work();
+    const result = work();
     const times = this.#times.get(what) ?? [];
     this.#times.set(what, times);
     times.push(performance.now() - startMs);
     if (atMost !== undefined) this.#limits.set(what, atMost);
-    return made;
+    return result;
   }
 
   median(what: string): number {
@@ -92,35 +91,35 @@ class Timings {
   }
 }
 
-/** The seeds that each OSD leads, by pool; the bench's own placing is not timed. */
-function leaders(map: OsdMap): Map<OsdId, [PoolId, number][]> {
-  const led = new Map<OsdId, [PoolId, number][]>();
+/** Returns the PGs for which each OSD is primary. Not timed. */
+function groupPgsByPrimary(map: OsdMap): Map<OsdId, [PoolId, number][]> {
+  const pgsByPrimary = new Map<OsdId, [PoolId, number][]>();
   for (const pool of map.pools.keys()) {
     for (const [seed, primary] of placementOf(map).mapPool(pool, "acting").primaries.entries()) {
-      const mine = led.get(osdId(primary)) ?? [];
-      led.set(osdId(primary), mine);
-      mine.push([pool, seed]);
+      const pgs = pgsByPrimary.get(osdId(primary)) ?? [];
+      pgsByPrimary.set(osdId(primary), pgs);
+      pgs.push([pool, seed]);
     }
   }
-  return led;
+  return pgsByPrimary;
 }
 
-function reportsOf(
+function buildReports(
   map: OsdMap,
-  led: ReadonlyMap<OsdId, readonly [PoolId, number][]>,
+  pgsByPrimary: ReadonlyMap<OsdId, readonly [PoolId, number][]>,
   sequence: number,
-  isSick: boolean,
+  isDegraded: boolean,
 ): StatsReport[] {
-  return [...led].map(([osd, mine]) =>
+  return [...pgsByPrimary].map(([osd, pgs]) =>
     report(map, osd, {
-      pgs: mine.map(([pool, seed]) =>
+      pgs: pgs.map(([pool, seed]) =>
         pgStat(
           { pool, seed },
           {
             sequence,
             objects: 100,
             bytes: 1_000,
-            ...(isSick && { states: SICK, degraded: 100 }),
+            ...(isDegraded && { states: DEGRADED, degraded: 100 }),
           },
         ),
       ),
@@ -128,141 +127,162 @@ function reportsOf(
   );
 }
 
-/** The walk that counts by state and sums up without anything being kept. */
-function walk(board: PgBoard): number {
+/** Baseline: computes the summary by scanning all PGs. */
+function scanAllPgs(pgStats: PgStatsTable): number {
   const counts = new Map<number, number>();
   let objects = 0;
-  for (const rows of board.pools.values()) {
-    for (let seed = 0; seed < rows.pgNum; seed++) {
-      const state = rows.states[seed] as number;
+  for (const poolStats of pgStats.pools.values()) {
+    for (let seed = 0; seed < poolStats.pgNum; seed++) {
+      const state = poolStats.states[seed] as number;
       counts.set(state, (counts.get(state) ?? 0) + 1);
-      for (const column of Object.values(rows.figures)) objects += column[seed] as number;
+      for (const column of Object.values(poolStats.columns)) objects += column[seed] as number;
     }
   }
   return counts.size + objects;
 }
 
+const HEALTHY_MEMBERSHIP = {
+  isCoordinatorSuspect: false,
+  flapping: [],
+  unreachable: [],
+  blockedMarkOuts: [],
+};
+
 function measure(scale: Scale, progress: (step: string) => void): Measurement[] {
-  const { pools, pgNum, turns, ...tree } = SIZES[scale];
+  const { pools, pgNum, rounds, ...tree } = SIZES[scale];
   const ids = Array.from({ length: pools }, (_, at) => 1 + at);
   const map = osdMap({
     tree,
     pools: Object.fromEntries(ids.map((id) => [id, { pgNum, pgpNum: pgNum }])),
   });
   progress("placing");
-  const led = leaders(map);
+  const pgsByPrimary = groupPgsByPrimary(map);
   const timings = new Timings();
   const events = createProgress();
-  const [board, osds] = [createPgBoard(), createOsdBoard()];
-  timings.time("the first map", () => followPgs(board, map, 0));
-  followOsds(osds, map, 0);
-  for (let turn = 0; turn <= turns; turn++) {
-    progress(`turn ${turn} of ${turns}`);
-    // The first one warms up, and places all PGs as the reports ask for their primaries.
-    const times = turn === 0 ? new Timings() : timings;
-    const isSick = turn % 2 === 1;
-    const nowMs = turn * 1_000;
-    if (turn > 0) times.time("a tick", () => tickPgs(board, { lateMs: 0 }, nowMs), STEP_MS_MAX);
-    const reports = reportsOf(map, led, 1 + turn, isSick);
-    for (const one of reports) {
+  const [pgStats, osds] = [createPgStats(), createOsdStats()];
+  timings.time("the first map", () => syncPgStats(pgStats, map, 0));
+  syncOsdStats(osds, map, 0);
+  for (let round = 0; round <= rounds; round++) {
+    progress(`round ${round} of ${rounds}`);
+    // Round 0 is a warm-up, which also fills the placement cache.
+    const times = round === 0 ? new Timings() : timings;
+    const isDegraded = round % 2 === 1;
+    const nowMs = round * 1_000;
+    if (round > 0)
+      times.time("a tick", () => tickPgStats(pgStats, { lateMs: 0 }, nowMs), MAX_STEP_MS);
+    const reports = buildReports(map, pgsByPrimary, 1 + round, isDegraded);
+    for (const osdReport of reports) {
       times.time(
-        "one of a report for each OSD",
+        "one OSD's report",
         () => {
-          const taken = takeStats(board, map, one, nowMs);
-          if (taken.type === "taken") worked(events, taken.work, nowMs);
-          takeOsdStat(osds, map, one, nowMs);
+          const outcome = recordPgStats(pgStats, map, osdReport, nowMs);
+          if (outcome.type === "recorded") updateRemainingWork(events, outcome.work, nowMs);
+          recordOsdStat(osds, map, osdReport, nowMs);
         },
-        STEP_MS_MAX,
+        MAX_STEP_MS,
       );
     }
-    const state = isSick ? "all sick" : "all clean";
-    const summary = times.time("summary", () => pgSummary(board, map), 1);
-    times.time("the walk that it saves", () => walk(board));
+    const state = isDegraded ? "all degraded" : "all clean";
+    const summary = times.time("summary", () => summarizePgs(pgStats, map), 1);
+    times.time("full scan", () => scanAllPgs(pgStats));
     times.time("progress at a tick", () => tickProgress(events, summary, nowMs), 1);
-    const advice = times.time("pg_num advice", () => pgAdvice(osds, map, summary), STEP_MS_MAX);
-    const floor = times.time("floor of the history", () => pgFloor(board, map), STEP_MS_MAX);
+    const recommend = () => recommendPgNum(osds, map, summary);
+    const pgNumRecommendations = times.time("pg_num advice", recommend, MAX_STEP_MS);
+    const minEpoch = times.time(
+      "oldest needed epoch",
+      () => findMinRequiredEpoch(pgStats, map),
+      MAX_STEP_MS,
+    );
     const input = {
       map,
       nowMs: nowMs + 120_000,
       wallOffsetMs: 0,
-      pgBoard: board,
+      pgStats,
       pgs: summary,
-      osdBoard: osds,
-      membership: { isInTrouble: false, flapping: [], unreachable: [], outBrake: [] },
+      osdStats: osds,
+      membership: HEALTHY_MEMBERSHIP,
       monitors: [],
-      advice,
+      pgNumRecommendations,
       jobAlerts: [],
       epochsKept: 1,
-      floor,
+      minRequiredEpoch: minEpoch,
       poolSizeDefault: 3,
     };
-    times.time(`health, ${state}`, () => healthChecks(input), STEP_MS_MAX);
-    const fresh = createPgBoard();
-    followPgs(fresh, map, nowMs);
-    const unheard = { ...input, pgBoard: fresh, pgs: pgSummary(fresh, map) };
-    times.time("health, all unknown for long", () => healthChecks(unheard), STEP_MS_MAX);
-    questions(times, { map, board, osds, summary }, nowMs);
-    changes(times, { map, board }, nowMs);
+    times.time(`health, ${state}`, () => healthChecks(input), MAX_STEP_MS);
+    const emptyStats = createPgStats();
+    syncPgStats(emptyStats, map, nowMs);
+    const unknownPgsInput = { ...input, pgStats: emptyStats, pgs: summarizePgs(emptyStats, map) };
+    times.time("health, all PGs unknown", () => healthChecks(unknownPgsInput), MAX_STEP_MS);
+    timeQueries(times, { map, board: pgStats, osds, summary }, nowMs);
+    timeMapChanges(times, { map, board: pgStats }, nowMs);
   }
-  const saved = timings.median("the walk that it saves") / timings.median("summary");
+  const speedup = timings.median("full scan") / timings.median("summary");
   return [
     ...timings.measurements(),
     {
-      what: "the walk over all PGs to the summary",
-      value: saved,
+      what: "full scan / summary",
+      value: speedup,
       unit: "x",
       ...(scale === "full" && { atLeast: 10 }),
     },
   ];
 }
 
-interface Known {
+interface StatsState {
   readonly map: OsdMap;
-  readonly board: PgBoard;
-  readonly osds: OsdBoard;
+  /** The PG statistics table. */
+  readonly board: PgStatsTable;
+  readonly osds: OsdStatsTable;
   readonly summary: PgSummary;
 }
 
-/** What operators ask now and then. */
-function questions(times: Timings, { map, board, osds, summary }: Known, nowMs: number): void {
-  times.time("osd df", () => osdDfOf(osds, map, osdLoads(board, map), nowMs), STEP_MS_MAX);
-  times.time("pool df", () => poolDfOf(osds, map, summary), STEP_MS_MAX);
-  const question = { filter: { states: 0, unknown: false }, limit: 100 };
-  times.time("a page of pg ls", () => pgPage(board, map, question, nowMs), STEP_MS_MAX);
+/** Times operator queries. */
+function timeQueries(
+  times: Timings,
+  { map, board: pgStats, osds, summary }: StatsState,
+  nowMs: number,
+): void {
+  times.time(
+    "osd df",
+    () => computeOsdDf(osds, map, computeOsdLoads(pgStats, map), nowMs),
+    MAX_STEP_MS,
+  );
+  times.time("pool df", () => computePoolDf(osds, map, summary), MAX_STEP_MS);
+  const query = { filter: { states: 0, unknown: false }, limit: 100 };
+  times.time("a page of pg ls", () => listPgPage(pgStats, map, query, nowMs), MAX_STEP_MS);
 }
 
-/** An OSD goes down, and out, and each time comes back as if nothing had been. */
-function changes(
+/** Times the epochs that mark an OSD down and out, restoring the map after each. */
+function timeMapChanges(
   times: Timings,
-  { map, board }: Pick<Known, "map" | "board">,
+  { map, board: pgStats }: Pick<StatsState, "map" | "board">,
   nowMs: number,
 ): void {
   const epochs = { down: next(withDown(map, 1)), out: next(withOut(map, 1)) };
   for (const [what, after] of Object.entries(epochs)) {
     const events = createProgress();
-    // What follows from a map for placement is made once for the whole controller.
+    // The controller computes placement once per map, so it is not timed here.
     placementOf(after);
     times.time(
       `an epoch in which an OSD goes ${what}`,
       () => {
-        followPgs(board, after, nowMs);
-        mapChanged(events, { before: map, after }, nowMs);
+        syncPgStats(pgStats, after, nowMs);
+        syncProgress(events, { before: map, after }, nowMs);
       },
-      STEP_MS_MAX,
+      MAX_STEP_MS,
     );
     times.time(
       `a tick after one goes ${what}`,
-      () => tickPgs(board, { lateMs: 0 }, nowMs + 1),
-      STEP_MS_MAX,
+      () => tickPgStats(pgStats, { lateMs: 0 }, nowMs + 1),
+      MAX_STEP_MS,
     );
-    followPgs(board, map, nowMs);
-    placeSome(board.places, board.places.dueCount);
+    syncPgStats(pgStats, map, nowMs);
+    refreshMappings(pgStats.cache, pgStats.cache.dirtyCount);
   }
 }
 
 export const healthBench: Bench = {
   name: "health",
-  about:
-    "The controller's statistics of 100,000 PGs: reports, summaries, health and df, beside a tick",
+  about: "controller statistics for 100,000 PGs: reports, summaries, health and df",
   run: (scale, progress) => Promise.resolve(measure(scale, progress)),
 };

@@ -1,10 +1,8 @@
 /**
- * What group commit is worth: durable batches handed over 64 at a time against one at a time, on
- * the same store in the same run, beside what the disk itself can do (an append and an fdatasync).
- * And what it costs to trust no row: the same batches, and reads of small values, on a sealed store
- * against the bare one. All take turns, so that a disk that speeds up or slows down in between does
- * so for all of them. Data goes to KELP_BENCH_DIR, or where temporary files go; a directory in memory says
- * nothing, because its sync is free.
+ * Measures the benefit of group commit (64 durable batches in flight against one, and against a
+ * plain fdatasync) and the cost of checksums (a checksummed store against a bare one). Cases
+ * alternate, so changes in disk speed affect all alike. Data goes to KELP_BENCH_DIR or TMPDIR,
+ * which must not be a tmpfs.
  */
 import { mkdtemp, open, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -12,63 +10,59 @@ import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
-import { openSealedStore } from "../../cluster/kv/checksummed-store.ts";
+import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { Bench, Measurement, Scale } from "../support/bench.ts";
 
 const VALUE_BYTES = 4096;
 const CONCURRENCY = 64;
-/**
- * What 64 that share one sync must gain over 64 syncs, with room for the cost of the writes
- * themselves.
- */
-const SPEEDUP_MIN = 5;
-/** What may be lost by checking every row: a fifth, of which the disk's own moods are the most. */
-const SEALED_MIN = 0.8;
+/** Required speedup of 64 batches that share a sync. */
+const MIN_SPEEDUP = 5;
+/** Required throughput with checksums, relative to without. The margin is mostly disk noise. */
+const MIN_CHECKSUMMED_RATIO = 0.8;
 const SMALL_VALUE_BYTES = 100;
 const SMALL_KEYS = 1000;
 
-const WRITE_PIECES = 10;
-const READ_PIECES = 16;
+const WRITE_SLICES = 10;
+const READ_SLICES = 16;
 
 /** Reads per second. */
-interface ReadTurn {
+interface ReadRound {
   readonly reads: number;
-  readonly sealedReads: number;
+  readonly checksummedReads: number;
 }
 
 /** Durable batches per second. */
-interface TogetherTurn {
-  readonly together: number;
-  readonly sealed: number;
+interface GroupCommitRound {
+  readonly concurrent: number;
+  readonly checksummed: number;
 }
 
 /** Durable batches, or plain appends, per second. */
-interface Turn extends TogetherTurn, ReadTurn {
-  readonly alone: number;
+interface Round extends GroupCommitRound, ReadRound {
+  readonly serial: number;
   readonly raw: number;
 }
 
 interface Stores {
   readonly bare: KvStore;
-  readonly sealed: KvStore;
+  readonly checksummed: KvStore;
 }
 
 export const kvBench: Bench = {
   name: "kv",
-  about:
-    "durable 4 KiB batches on LevelDB: 64 at once, one at a time, sealed, and a bare fdatasync",
+  about: "durable 4 KiB batches on LevelDB: group commit, checksums and plain fdatasync",
   async run(scale, progress) {
     const { KELP_BENCH_DIR: parent = tmpdir() } = process.env;
     const directory = await mkdtemp(join(parent, "kelp-kv-"));
     try {
       const stores = await openStores(directory);
       try {
-        return report(await takeTurns(stores, join(directory, "raw"), scale, progress));
+        return report(await runRounds(stores, join(directory, "raw"), scale, progress));
       } finally {
         await stores.bare.close();
-        await stores.sealed.close();
+        await stores.checksummed.close();
       }
     } finally {
       await rm(directory, { recursive: true });
@@ -79,56 +73,67 @@ export const kvBench: Bench = {
 async function openStores(directory: string): Promise<Stores> {
   const bare = await openLevelStore({ directory: join(directory, "bare") });
   const inner = await openLevelStore({ directory: join(directory, "sealed") });
-  const sealed = await openSealedStore(inner, { name: "the sealed store", remedy: "run again" });
-  return { bare, sealed };
+  const checksummed = await openChecksummedStore(inner, {
+    name: "the checksummed store",
+    remedy: "run again",
+  });
+  return { bare, checksummed };
 }
 
-async function takeTurns(
-  { bare, sealed }: Stores,
+async function runRounds(
+  { bare, checksummed }: Stores,
   rawFile: string,
   scale: Scale,
   progress: (step: string) => void,
-): Promise<Turn[]> {
-  const { turnCount, batchCount } =
-    scale === "full" ? { turnCount: 7, batchCount: 3200 } : { turnCount: 1, batchCount: 64 };
+): Promise<Round[]> {
+  const { roundCount, batchCount } =
+    scale === "full" ? { roundCount: 7, batchCount: 3200 } : { roundCount: 1, batchCount: 64 };
   const value = randomBytes(createPrng(1), VALUE_BYTES);
-  for (const store of [bare, sealed]) await writeSmall(store);
-  const turns: Turn[] = [];
-  for (let turn = 1; turn <= turnCount; turn++) {
-    progress(`turn ${turn} of ${turnCount}`);
-    turns.push({
-      ...(await togetherTurn({ bare, sealed }, value, batchCount)),
-      // Fewer of them: at one sync each, as many would take far longer and show nothing more.
-      alone: await perSecond(batchCount / 8, () => writeBatches(bare, value, 1, batchCount / 8)),
+  for (const store of [bare, checksummed]) await writeSmall(store);
+  const rounds: Round[] = [];
+  for (let round = 1; round <= roundCount; round++) {
+    progress(`round ${round} of ${roundCount}`);
+    rounds.push({
+      ...(await measureGroupCommit({ bare, checksummed }, value, batchCount)),
+      // Use fewer batches, because each needs its own sync.
+      serial: await perSecond(batchCount / 8, () => writeBatches(bare, value, 1, batchCount / 8)),
       raw: await perSecond(batchCount / 8, () => appendSynced(rawFile, value, batchCount / 8)),
-      ...(await readTurn({ bare, sealed }, batchCount)),
+      ...(await measureReads({ bare, checksummed }, batchCount)),
     });
   }
-  return turns;
+  return rounds;
 }
 
-function report(turns: readonly Turn[]): Measurement[] {
-  const summary = (what: string, unit: string, figure: (turn: Turn) => number): Measurement => {
-    const figures = turns.map(figure);
+function report(rounds: readonly Round[]): Measurement[] {
+  const summary = (what: string, unit: string, figure: (round: Round) => number): Measurement => {
+    const figures = rounds.map(figure);
     return { what, unit, value: median(figures), spread: spread(figures) };
   };
   return [
-    summary("durable 4 KiB batches, 64 in flight", "batches/s", (turn) => turn.together),
-    summary("durable 4 KiB batches, one at a time", "batches/s", (turn) => turn.alone),
-    summary("4 KiB append and fdatasync", "syncs/s", (turn) => turn.raw),
+    summary("durable 4 KiB batches, 64 in flight", "batches/s", (round) => round.concurrent),
+    summary("durable 4 KiB batches, one at a time", "batches/s", (round) => round.serial),
+    summary("4 KiB append and fdatasync", "syncs/s", (round) => round.raw),
     {
-      ...summary("64 in flight to one at a time", "x", (turn) => turn.together / turn.alone),
-      atLeast: SPEEDUP_MIN,
+      ...summary("64 in flight / one at a time", "x", (round) => round.concurrent / round.serial),
+      atLeast: MIN_SPEEDUP,
     },
-    summary("one at a time to a bare fdatasync", "x", (turn) => turn.alone / turn.raw),
+    summary("one at a time / plain fdatasync", "x", (round) => round.serial / round.raw),
     {
-      ...summary("64 in flight, sealed to bare", "x", (turn) => turn.sealed / turn.together),
-      atLeast: SEALED_MIN,
+      ...summary(
+        "64 in flight, checksummed / bare",
+        "x",
+        (round) => round.checksummed / round.concurrent,
+      ),
+      atLeast: MIN_CHECKSUMMED_RATIO,
     },
-    summary("gets of 100 B", "gets/s", (turn) => turn.reads),
+    summary("gets of 100 B", "gets/s", (round) => round.reads),
     {
-      ...summary("gets of 100 B, sealed to bare", "x", (turn) => turn.sealedReads / turn.reads),
-      atLeast: SEALED_MIN,
+      ...summary(
+        "gets of 100 B, checksummed / bare",
+        "x",
+        (round) => round.checksummedReads / round.reads,
+      ),
+      atLeast: MIN_CHECKSUMMED_RATIO,
     },
   ];
 }
@@ -156,32 +161,36 @@ async function writeSmall(store: KvStore): Promise<void> {
   await store.batch(writes, { durable: true });
 }
 
-async function togetherTurn(
-  { bare, sealed }: Stores,
+async function measureGroupCommit(
+  { bare, checksummed }: Stores,
   value: Uint8Array,
   batchCount: number,
-): Promise<TogetherTurn> {
-  const pieces = Math.min(WRITE_PIECES, batchCount / CONCURRENCY);
-  const share = batchCount / CONCURRENCY / pieces;
-  const ms = { bare: 0, sealed: 0 };
-  for (let piece = 0; piece < pieces; piece++) {
-    ms.bare += await elapsedMs(() => writeBatches(bare, value, CONCURRENCY, share));
-    ms.sealed += await elapsedMs(() => writeBatches(sealed, value, CONCURRENCY, share));
+): Promise<GroupCommitRound> {
+  const sliceCount = Math.min(WRITE_SLICES, batchCount / CONCURRENCY);
+  const batchesPerWriter = batchCount / CONCURRENCY / sliceCount;
+  const ms = { bare: 0, checksummed: 0 };
+  for (let slice = 0; slice < sliceCount; slice++) {
+    ms.bare += await elapsedMs(() => writeBatches(bare, value, CONCURRENCY, batchesPerWriter));
+    ms.checksummed += await elapsedMs(() =>
+      writeBatches(checksummed, value, CONCURRENCY, batchesPerWriter),
+    );
   }
-  return { together: (batchCount * 1000) / ms.bare, sealed: (batchCount * 1000) / ms.sealed };
+  return {
+    concurrent: (batchCount * 1000) / ms.bare,
+    checksummed: (batchCount * 1000) / ms.checksummed,
+  };
 }
 
 /**
- * In short pieces that take turns: a get is mostly a wait for a thread, and how long that takes
- * changes from one tenth of a second to the next.
+ * Alternates in short slices: a get mostly waits for the thread pool, whose latency varies quickly.
  */
-async function readTurn({ bare, sealed }: Stores, count: number): Promise<ReadTurn> {
-  const ms = { bare: 0, sealed: 0 };
-  for (let piece = 0; piece < READ_PIECES; piece++) {
-    ms.bare += await elapsedMs(() => readSmall(bare, count / READ_PIECES));
-    ms.sealed += await elapsedMs(() => readSmall(sealed, count / READ_PIECES));
+async function measureReads({ bare, checksummed }: Stores, count: number): Promise<ReadRound> {
+  const ms = { bare: 0, checksummed: 0 };
+  for (let slice = 0; slice < READ_SLICES; slice++) {
+    ms.bare += await elapsedMs(() => readSmall(bare, count / READ_SLICES));
+    ms.checksummed += await elapsedMs(() => readSmall(checksummed, count / READ_SLICES));
   }
-  return { reads: (count * 1000) / ms.bare, sealedReads: (count * 1000) / ms.sealed };
+  return { reads: (count * 1000) / ms.bare, checksummedReads: (count * 1000) / ms.checksummed };
 }
 
 async function readSmall(store: KvStore, count: number): Promise<void> {

@@ -1,51 +1,51 @@
 /**
- * The cluster map of a large cluster: what it costs to make an epoch of an edit, to follow it, and to write the whole map
- * down and read it again. Every PG has an upmap, so that no collection is small.
+ * Cost of creating and applying incrementals, and of writing and reading a checkpoint, for a large
+ * OSD map in which every PG has an upmap.
  */
 
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
-import { assert, present } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { osdId, poolId } from "../../cluster/base/ids.ts";
 import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
-import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
-  deltaOf,
-  deltaRows,
-  editOf,
-  type MapEdit,
-  mapOfRows,
-  rowsOf,
-} from "../../cluster/map/osd-map-delta.ts";
+  diffMaps,
+  incrementalRows,
+  type MapDiff,
+  mapFromRows,
+  mapRows,
+  toIncremental,
+} from "../../cluster/map/incremental.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
-import { changedPgTable, pgTable } from "../../cluster/map/pg-table.ts";
-import type { UpmapPair } from "../../cluster/map/placement-map.ts";
+import { pgTable, updatePgTable } from "../../cluster/map/pg-table.ts";
+import type { UpmapPair } from "../../cluster/map/placement.ts";
 import type { Row } from "../../cluster/map/section.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { reweightItem } from "../../crush/map/builder.ts";
-import { osdMapWorld } from "../../test/cluster/map/osd-map-world.ts";
-import type { Tree } from "../../test/cluster/map/world.ts";
+import { buildOsdMap } from "../../test/cluster/map/osd-map-fixture.ts";
+import type { Tree } from "../../test/cluster/map/placement-fixture.ts";
 import type { Bench, Measurement, Scale } from "../support/bench.ts";
 
 interface Size {
   readonly tree: Tree;
   readonly pools: number;
-  /** In each pool. */
+  /** PGs per pool. */
   readonly pgs: number;
-  readonly turns: number;
+  readonly rounds: number;
 }
 
 const SIZES: Readonly<Record<Scale, Size>> = {
-  full: { tree: { racks: 50, hosts: 20, osds: 10 }, pools: 64, pgs: 1563, turns: 31 },
-  tiny: { tree: { racks: 2, hosts: 3, osds: 2 }, pools: 2, pgs: 8, turns: 1 },
+  full: { tree: { racks: 50, hosts: 20, osds: 10 }, pools: 64, pgs: 1563, rounds: 31 },
+  tiny: { tree: { racks: 2, hosts: 3, osds: 2 }, pools: 2, pgs: 8, rounds: 1 },
 };
 
-const DELTA_SIZE_MAX = 4096;
-const APPLY_MS_MAX = 2;
+const MAX_INCREMENTAL_SIZE = 4096;
+const MAX_APPLY_MS = 2;
 const OSD = osdId(5);
 
 export const osdMapBench: Bench = {
   name: "osd-map",
-  about: "The cluster map of 10,000 OSDs and 100,000 PGs: editing, following and checkpoints",
+  about: "OSD map with 10,000 OSDs and 100,000 PGs: incrementals and checkpoints",
   async run(scale, progress) {
     const size = SIZES[scale];
     progress("building the map");
@@ -53,9 +53,9 @@ export const osdMapBench: Bench = {
     return [
       ...EDITS.flatMap(([what, edit, limits]) => {
         progress(what);
-        return measureEdit({ map, edit, what, limits, turns: size.turns });
+        return measureEdit({ map, edit, what, limits, rounds: size.rounds });
       }),
-      ...measureCheckpoint(map, Math.ceil(size.turns / 6), progress),
+      ...measureCheckpoint(map, Math.ceil(size.rounds / 6), progress),
     ];
   },
 };
@@ -65,7 +65,7 @@ function build({ tree, pools, pgs }: Size): OsdMap {
   const upmap = (pool: number, seed: number): readonly UpmapPair[] => [
     { from: osdId((pool * seed) % osdCount), to: osdId((pool + 7 * seed) % osdCount) },
   ];
-  return osdMapWorld(tree, {
+  return buildOsdMap(tree, {
     pools: Array.from({ length: pools }, () => ({ pgNum: pgs })),
     edit: (map) => ({
       ...map,
@@ -83,67 +83,67 @@ interface Limits {
   readonly applyMs?: number;
 }
 
-const ONE_ROW: Limits = { bytes: DELTA_SIZE_MAX, applyMs: APPLY_MS_MAX };
+const SINGLE_ENTRY_LIMITS: Limits = { bytes: MAX_INCREMENTAL_SIZE, applyMs: MAX_APPLY_MS };
 
-/** Each differs from turn to turn, so that no turn finds its work done. */
-const EDITS: readonly (readonly [string, (map: OsdMap, turn: number) => OsdMap, Limits])[] = [
+/** Each edit varies by round, so that no result is cached. */
+const EDITS: readonly (readonly [string, (map: OsdMap, round: number) => OsdMap, Limits])[] = [
   [
     "one OSD goes down",
-    (map, turn) => {
-      const info = { ...present(map.osds.get(OSD), "that OSD"), up: false, nonce: turn };
+    (map, round) => {
+      const info = { ...assertDefined(map.osds.get(OSD), "that OSD"), up: false, nonce: round };
       return { ...map, osds: new Map(map.osds).set(OSD, info) };
     },
-    ONE_ROW,
+    SINGLE_ENTRY_LIMITS,
   ],
   [
     "one CRUSH reweight",
-    (map, turn) => ({
+    (map, round) => ({
       ...map,
-      crush: reweightItem(map.crush, { item: `osd.${OSD}`, weight: 0x8000 + turn }),
+      crush: reweightItem(map.crush, { item: `osd.${OSD}`, weight: 0x8000 + round }),
     }),
-    { bytes: DELTA_SIZE_MAX },
+    { bytes: MAX_INCREMENTAL_SIZE },
   ],
   [
     "one upmap",
-    (map, turn) => {
+    (map, round) => {
       const pg = { pool: poolId(1), seed: 3 };
-      const pairs = [{ from: osdId(1), to: osdId(2 + turn) }];
-      return { ...map, pgUpmapItems: changedPgTable(map.pgUpmapItems, [[pg, pairs]]) };
+      const pairs = [{ from: osdId(1), to: osdId(2 + round) }];
+      return { ...map, pgUpmapItems: updatePgTable(map.pgUpmapItems, [[pg, pairs]]) };
     },
-    ONE_ROW,
+    SINGLE_ENTRY_LIMITS,
   ],
 ];
 
-interface Measured {
+interface EditCase {
   readonly what: string;
   readonly map: OsdMap;
-  readonly edit: (map: OsdMap, turn: number) => OsdMap;
+  readonly edit: (map: OsdMap, round: number) => OsdMap;
   readonly limits: Limits;
-  readonly turns: number;
+  readonly rounds: number;
 }
 
-function measureEdit({ what, map, edit, limits, turns }: Measured): Measurement[] {
+function measureEdit({ what, map, edit, limits, rounds }: EditCase): Measurement[] {
   const times = { edit: [] as number[], apply: [] as number[], place: [] as number[] };
   const sizes: number[] = [];
-  // The first one warms up and does not count.
-  for (let turn = 0; turn <= turns; turn += 1) {
-    const draft = edit(map, turn);
-    const edited = timed(() => present(editOf(map, draft), "an edit"));
+  // Round 0 is a warm-up.
+  for (let round = 0; round <= rounds; round += 1) {
+    const draft = edit(map, round);
+    const edited = timed(() => assertDefined(diffMaps(map, draft), "an edit"));
     const bytes = encode(epochRecord, recordOf(edited.result));
     const applied = timed(() => applyRecord(map, decode(epochRecord, bytes)));
     const placed = timed(() =>
       placementOf(applied.result).pgToActing({ pool: poolId(1), seed: 0 }),
     );
-    if (turn === 0) continue;
+    if (round === 0) continue;
     times.edit.push(edited.ms);
     times.apply.push(applied.ms);
     times.place.push(placed.ms);
     sizes.push(bytes.length);
   }
   return [
-    milliseconds(`${what}: made into an epoch`, times.edit),
+    milliseconds(`${what}: incremental created`, times.edit),
     milliseconds(`${what}: decoded and applied`, times.apply, limits.applyMs),
-    milliseconds(`${what}: first PG placed by the new map`, times.place),
+    milliseconds(`${what}: first PG mapping`, times.place),
     {
       what: `${what}: record`,
       value: median(sizes),
@@ -153,26 +153,28 @@ function measureEdit({ what, map, edit, limits, turns }: Measured): Measurement[
   ];
 }
 
-function recordOf({ map: { epoch, digest }, changes }: MapEdit): EpochRecord {
+function recordOf({ map: { epoch, digest }, changes }: MapDiff): EpochRecord {
   const causes = [{ author: "client.bench", what: "change something" }];
-  const rows = deltaOf(changes);
+  const rows = toIncremental(changes);
   return { epoch, wallMs: 0, controller: "controller.a", causes, requests: [], rows, digest };
 }
 
 function measureCheckpoint(
   map: OsdMap,
-  turns: number,
+  rounds: number,
   progress: (step: string) => void,
 ): Measurement[] {
   const times = { encode: [] as number[], decode: [] as number[] };
   let size = 0;
-  for (let turn = 0; turn <= turns; turn += 1) {
-    progress(`checkpoint, ${turn} of ${turns}`);
-    const written = timed(() => encode(deltaRows, [...rowsOf(map)]));
-    const read = timed(() => mapOfRows(map.epoch, decode(deltaRows, written.result) as Row[]));
-    assert(read.result.digest === map.digest, "the map was read as it was written");
+  for (let round = 0; round <= rounds; round += 1) {
+    progress(`checkpoint, ${round} of ${rounds}`);
+    const written = timed(() => encode(incrementalRows, [...mapRows(map)]));
+    const read = timed(() =>
+      mapFromRows(map.epoch, decode(incrementalRows, written.result) as Row[]),
+    );
+    assert(read.result.digest === map.digest, "checkpoint digest must match");
     size = written.result.length;
-    if (turn === 0) continue;
+    if (round === 0) continue;
     times.encode.push(written.ms);
     times.decode.push(read.ms);
   }

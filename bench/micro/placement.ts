@@ -1,11 +1,10 @@
 /**
- * How fast the schemes of `kelp bench placement` map, how evenly straw2 spreads, and how much it
- * moves. The command shows the rest, and does so for any cluster.
+ * Mapping speed of the schemes in `kelp bench placement`, and straw2's balance and data movement.
  */
 
-import { clusterOf } from "../../cli/placement-bench/cluster.ts";
+import { createCluster } from "../../cli/placement-bench/cluster.ts";
 import { measurePlacement } from "../../cli/placement-bench/measure.ts";
-import type { PlacementFigures } from "../../cli/placement-bench/report.ts";
+import type { PlacementResults } from "../../cli/placement-bench/report.ts";
 import { buildMap, RULE_ID } from "../../cli/placement-bench/topology.ts";
 import type { Bench, Measurement } from "../support/bench.ts";
 
@@ -20,32 +19,32 @@ export const placementBench: Bench = {
   async run(scale, progress) {
     const { pgCount, ...size } = SIZES[scale];
     const map = buildMap({ ...size, weights: "equal", domain: "host", seed: 1 });
-    const cluster = clusterOf(map, { ruleId: RULE_ID, replicas: 3 });
-    const surroundings = {
+    const cluster = createCluster(map, { ruleId: RULE_ID, replicas: 3 });
+    const environment = {
       nowMs: () => process.cpuUsage().user / 1000,
-      progress: ({ what }: { what: string }) => progress(what),
+      progress: ({ label }: { label: string }) => progress(label),
     };
-    return measurementsOf(measurePlacement({ cluster, pgCount, seed: 1 }, surroundings));
+    return measurementsOf(measurePlacement({ cluster, pgCount, seed: 1 }, environment));
   },
 };
 
-function measurementsOf({ schemes, changes, chance }: PlacementFigures): Measurement[] {
+function measurementsOf({ schemes, changes, chance }: PlacementResults): Measurement[] {
   const rates = schemes.flatMap(({ name, mappingsPerSecond, simdMappingsPerSecond }) => [
-    ...optional(`${name}, one x at a time`, mappingsPerSecond, "mappings/s"),
+    ...optional(`${name}, scalar`, mappingsPerSecond, "mappings/s"),
     ...optional(`${name}, vectorized`, simdMappingsPerSecond, "mappings/s"),
   ]);
   const [straw2] = schemes;
   const stddev = straw2?.balance?.stddev ?? 0;
-  const least = changes.reduce((sum, change) => sum + change.least, 0);
+  const minimum = changes.reduce((sum, change) => sum + change.least, 0);
   const moved = straw2?.changes.reduce((sum, change) => sum + (change.moved ?? 0), 0);
   return [
     ...rates,
     {
-      what: "straw2: deviation of PGs per OSD to that of chance",
+      what: "straw2: stddev of PGs per OSD / random placement",
       value: stddev / chance.stddev,
       unit: "x",
     },
-    { what: "straw2: replicas moved to those that must", value: (moved ?? 0) / least, unit: "x" },
+    { what: "straw2: replicas moved / minimum", value: (moved ?? 0) / minimum, unit: "x" },
   ];
 }
 

@@ -1,13 +1,12 @@
 /**
- * How fast the simulator runs a real load: the replicated counter with whatever faults the seeds
- * draw. An event is one callback of the scheduler: a message delivered, a batch synced, a timer, a
- * round of a loop.
+ * Simulator speed on the replicated counter scenario with default faults. An event is one scheduler
+ * callback, such as a message delivery, a sync or a timer.
  */
 
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { replicatedCounter } from "../../test/sim/demo/replicated-counter.ts";
-import { runSimulation } from "../../test/sim/simulation.ts";
+import { runSimulation } from "../../test/sim/engine/simulation.ts";
 import type { Bench } from "../support/bench.ts";
 
 export const simBench: Bench = {

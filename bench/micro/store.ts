@@ -1,8 +1,7 @@
 /**
- * What it costs to have objects instead of rows: durable transactions of 4 KiB objects with a row of a log beside them, against
- * batches of the same bytes on a bare LevelDB; objects of 4 MiB against the same bytes in ascending keys; and how much is written
- * to the disk for each byte of them. Both sides take turns, so that a disk that speeds up or slows down in between does so for
- * both. Data goes to KELP_BENCH_DIR, or where temporary files go.
+ * Overhead of the object store over bare LevelDB for durable 4 KiB and 4 MiB writes, and its write
+ * amplification. Cases alternate, so changes in disk speed affect both alike. Data goes to
+ * KELP_BENCH_DIR or TMPDIR.
  */
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -20,35 +19,36 @@ import type { Bench, Measurement, Scale } from "../support/bench.ts";
 
 const SMALL_BYTES = 4096;
 const SMALL_IN_FLIGHT = 64;
-const LOG_ROW_BYTES = 150;
-/** Objects that are written again and again, as those of a busy PG are. */
+const LOG_ENTRY_BYTES = 150;
+/** Number of objects that are overwritten repeatedly, as in a busy PG. */
 const SMALL_OBJECTS = 1000;
-const LANES = 16;
+const SEQUENCER_COUNT = 16;
 const LARGE_BYTES = 4 << 20;
 const LARGE_IN_FLIGHT = 4;
-const ROW_BYTES = 256 << 10;
-const ROWS_PER_BATCH = 4;
+const EXTENT_BYTES = 256 << 10;
+const EXTENTS_PER_BATCH = 4;
 
-const SMALL_MIN = 0.8;
-const LARGE_MIN = 0.7;
-const WRITTEN_MAX = 2.3;
+const MIN_SMALL_RATIO = 0.8;
+const MIN_LARGE_RATIO = 0.7;
+const MAX_WRITE_AMPLIFICATION = 2.3;
 
 const DURABLE = { durable: true };
 
 interface Sizes {
-  readonly turnCount: number;
+  readonly roundCount: number;
+  /** Number of alternating slices in each round. */
   readonly pieceCount: number;
   readonly smallCount: number;
   readonly largeCount: number;
   readonly fillCount: number;
 }
 const SIZES: Readonly<Record<Scale, Sizes>> = {
-  full: { turnCount: 7, pieceCount: 5, smallCount: 1280, largeCount: 8, fillCount: 512 },
-  tiny: { turnCount: 1, pieceCount: 1, smallCount: 64, largeCount: 2, fillCount: 2 },
+  full: { roundCount: 7, pieceCount: 5, smallCount: 1280, largeCount: 8, fillCount: 512 },
+  tiny: { roundCount: 1, pieceCount: 1, smallCount: 64, largeCount: 2, fillCount: 2 },
 };
 
-/** Objects to bare rows, of the same work. */
-interface Turn {
+/** Object store throughput, and its ratio to bare LevelDB. */
+interface Round {
   readonly small: number;
   readonly smallRatio: number;
   readonly large: number;
@@ -57,58 +57,59 @@ interface Turn {
 
 export const storeBench: Bench = {
   name: "store",
-  about: "an OSD's objects on LevelDB: small and large ones against bare rows, and bytes written",
+  about: "the object store compared with bare LevelDB, and its write amplification",
   async run(scale, progress) {
     const { KELP_BENCH_DIR: parent = tmpdir() } = process.env;
     const directory = await mkdtemp(join(parent, "kelp-store-"));
     try {
       const sizes = SIZES[scale];
-      const turns = await takeTurns(directory, sizes, progress);
+      const rounds = await runRounds(directory, sizes, progress);
       progress(`${sizes.fillCount} objects of 4 MiB`);
       const written = await bytesWrittenPerByte(join(directory, "filled"), sizes.fillCount);
-      return [...report(turns), ...written];
+      return [...report(rounds), ...written];
     } finally {
       await rm(directory, { recursive: true });
     }
   },
 };
 
-async function takeTurns(
+async function runRounds(
   directory: string,
-  { turnCount, pieceCount, smallCount, largeCount }: Sizes,
+  { roundCount, pieceCount, smallCount, largeCount }: Sizes,
   progress: (step: string) => void,
-): Promise<Turn[]> {
+): Promise<Round[]> {
   const objects = await openLevelObjectStore({ directory: join(directory, "objects") });
-  const rows = await openLevelStore({ directory: join(directory, "rows") });
-  const largeRows = await openLevelStore({
+  const bareStore = await openLevelStore({ directory: join(directory, "rows") });
+  const bareExtentStore = await openLevelStore({
     ...EXTENT_STORE_OPTIONS,
     directory: join(directory, "large-rows"),
   });
-  const turns: Turn[] = [];
+  const rounds: Round[] = [];
   try {
-    const work = new Work();
-    for (let turn = 1; turn <= turnCount; turn++) {
-      progress(`turn ${turn} of ${turnCount}`);
+    const work = new Workload();
+    for (let round = 1; round <= roundCount; round++) {
+      progress(`round ${round} of ${roundCount}`);
+      // Elapsed times. The "Rows" entries are for bare LevelDB records.
       const ms = { small: 0, smallRows: 0, large: 0, largeRows: 0 };
       const steps = [
         async () => {
-          ms.smallRows += await elapsedMs(() => work.smallRows(rows, smallCount));
+          ms.smallRows += await elapsedMs(() => work.writeSmallBare(bareStore, smallCount));
         },
         async () => {
-          ms.small += await elapsedMs(() => work.smallObjects(objects, smallCount));
+          ms.small += await elapsedMs(() => work.writeSmallObjects(objects, smallCount));
         },
         async () => {
-          ms.largeRows += await elapsedMs(() => work.largeRows(largeRows, largeCount));
+          ms.largeRows += await elapsedMs(() => work.writeLargeBare(bareExtentStore, largeCount));
         },
         async () => {
-          ms.large += await elapsedMs(() => work.largeObjects(objects, largeCount));
+          ms.large += await elapsedMs(() => work.writeLargeObjects(objects, largeCount));
         },
       ];
-      for (let piece = 0; piece < pieceCount; piece++) {
-        // Backwards every other time: what one step leaves to the disk, the next one pays for.
+      for (let slice = 0; slice < pieceCount; slice++) {
+        // Reverse the order each time, because a step pays for the previous step's background I/O.
         for (const step of steps.reverse()) await step();
       }
-      turns.push({
+      rounds.push({
         small: (pieceCount * smallCount * 1000) / ms.small,
         smallRatio: ms.smallRows / ms.small,
         large: (pieceCount * largeCount * LARGE_BYTES * 1000) / ms.large,
@@ -116,39 +117,43 @@ async function takeTurns(
       });
     }
   } finally {
-    for (const store of [objects, rows, largeRows]) await store.close();
+    for (const store of [objects, bareStore, bareExtentStore]) await store.close();
   }
-  return turns;
+  return rounds;
 }
 
-function report(turns: readonly Turn[]): Measurement[] {
-  const summary = (what: string, unit: string, figure: (turn: Turn) => number): Measurement => {
-    const figures = turns.map(figure);
+function report(rounds: readonly Round[]): Measurement[] {
+  const summary = (what: string, unit: string, figure: (round: Round) => number): Measurement => {
+    const figures = rounds.map(figure);
     return { what, unit, value: median(figures), spread: spread(figures) };
   };
   return [
-    summary("4 KiB objects with a log row, 64 in flight", "transactions/s", (turn) => turn.small),
+    summary(
+      "4 KiB objects with a log entry, 64 in flight",
+      "transactions/s",
+      (round) => round.small,
+    ),
     {
-      ...summary("the same to batches of bare rows", "x", (turn) => turn.smallRatio),
-      atLeast: SMALL_MIN,
+      ...summary("4 KiB objects / bare LevelDB", "x", (round) => round.smallRatio),
+      atLeast: MIN_SMALL_RATIO,
     },
-    summary("4 MiB objects, 4 in flight", "B/s", (turn) => turn.large),
+    summary("4 MiB objects, 4 in flight", "B/s", (round) => round.large),
     {
-      ...summary("the same to bare rows in ascending order", "x", (turn) => turn.largeRatio),
-      atLeast: LARGE_MIN,
+      ...summary("4 MiB objects / bare LevelDB", "x", (round) => round.largeRatio),
+      atLeast: MIN_LARGE_RATIO,
     },
   ];
 }
 
-class Work {
+class Workload {
   readonly #prng = createPrng(1);
   readonly #small = randomBytes(this.#prng, SMALL_BYTES);
-  readonly #logRow = randomBytes(this.#prng, LOG_ROW_BYTES);
+  readonly #logValue = randomBytes(this.#prng, LOG_ENTRY_BYTES);
   readonly #large = randomBytes(this.#prng, LARGE_BYTES);
   #count = 0;
 
-  smallRows(store: KvStore, count: number): Promise<void> {
-    return inFlight(SMALL_IN_FLIGHT, count, () => {
+  writeSmallBare(store: KvStore, count: number): Promise<void> {
+    return runConcurrently(SMALL_IN_FLIGHT, count, () => {
       const number = this.#next();
       const key = utf8(`object/${number % SMALL_OBJECTS}`);
       const object: Write = { type: "put", key, value: this.#small };
@@ -156,22 +161,22 @@ class Work {
     });
   }
 
-  smallObjects(store: ObjectStore, count: number): Promise<void> {
-    return inFlight(SMALL_IN_FLIGHT, count, () => {
+  writeSmallObjects(store: ObjectStore, count: number): Promise<void> {
+    return runConcurrently(SMALL_IN_FLIGHT, count, () => {
       const number = this.#next();
       const name = `small/${number % SMALL_OBJECTS}`;
       return writeObject(store, number, name, this.#small, [this.#logEntry(number)]);
     });
   }
 
-  largeRows(store: KvStore, count: number): Promise<void> {
-    return inFlight(LARGE_IN_FLIGHT, count, async () => {
+  writeLargeBare(store: KvStore, count: number): Promise<void> {
+    return runConcurrently(LARGE_IN_FLIGHT, count, async () => {
       const batches: Promise<void>[] = [];
-      const batchBytes = ROW_BYTES * ROWS_PER_BATCH;
+      const batchBytes = EXTENT_BYTES * EXTENTS_PER_BATCH;
       for (let from = 0; from < LARGE_BYTES; from += batchBytes) {
-        const writes = Array.from({ length: ROWS_PER_BATCH }, (_, index): Write => {
-          const at = from + index * ROW_BYTES;
-          const value = this.#large.subarray(at, at + ROW_BYTES);
+        const writes = Array.from({ length: EXTENTS_PER_BATCH }, (_, index): Write => {
+          const at = from + index * EXTENT_BYTES;
+          const value = this.#large.subarray(at, at + EXTENT_BYTES);
           return { type: "put", key: ascendingKey(this.#next()), value };
         });
         batches.push(store.batch(writes, DURABLE));
@@ -180,8 +185,8 @@ class Work {
     });
   }
 
-  largeObjects(store: ObjectStore, count: number): Promise<void> {
-    return inFlight(LARGE_IN_FLIGHT, count, () => {
+  writeLargeObjects(store: ObjectStore, count: number): Promise<void> {
+    return runConcurrently(LARGE_IN_FLIGHT, count, () => {
       const number = this.#next();
       const name = `large/${randomU32(this.#prng).toString(16)}`;
       return writeObject(store, number, name, this.#large, [this.#logEntry(number)]);
@@ -194,7 +199,7 @@ class Work {
   }
 
   #logEntry(number: number): Write {
-    return { type: "put", key: ascendingKey(number), value: this.#logRow };
+    return { type: "put", key: ascendingKey(number), value: this.#logValue };
   }
 }
 
@@ -212,29 +217,29 @@ async function writeObject(
     version: { epoch: epoch(1), number },
     exists: true,
     isFresh: false,
-    keeps: 0,
+    keepBytes: 0,
     size,
     writes: [{ offset: 0, length: size }],
     attributes: [],
     removedRanges: [],
     rows: [],
   };
-  const lane = `1.${number % LANES}`;
-  const durable = store.commit({ lane, changes: [{ object, change, payload }], rows });
+  const sequencer = `1.${number % SEQUENCER_COUNT}`;
+  const durable = store.commit({ sequencer, changes: [{ object, change, payload }], rows });
   object.close();
   await durable;
 }
 
-/** From what Linux counts for this process; nothing elsewhere. */
+/** Write amplification according to /proc/self/io. Linux only. */
 async function bytesWrittenPerByte(directory: string, count: number): Promise<Measurement[]> {
   const before = await bytesWritten();
   if (before === undefined) return [];
   const store = await openLevelObjectStore({ directory });
-  await new Work().largeObjects(store, count);
+  await new Workload().writeLargeObjects(store, count);
   await store.close();
   const value = (((await bytesWritten()) ?? 0) - before) / (count * LARGE_BYTES);
-  const what = "bytes written for each byte of 4 MiB objects";
-  return [{ what, unit: "x", value, atMost: WRITTEN_MAX }];
+  const what = "write amplification of 4 MiB objects";
+  return [{ what, unit: "x", value, atMost: MAX_WRITE_AMPLIFICATION }];
 }
 
 async function bytesWritten(): Promise<number | undefined> {
@@ -243,16 +248,16 @@ async function bytesWritten(): Promise<number | undefined> {
   return bytes === undefined ? undefined : Number(bytes);
 }
 
-async function inFlight(
+async function runConcurrently(
   concurrency: number,
   count: number,
-  one: () => Promise<void>,
+  operation: () => Promise<void>,
 ): Promise<void> {
   let left = count;
   const worker = async (): Promise<void> => {
     while (left > 0) {
       left -= 1;
-      await one();
+      await operation();
     }
   };
   await Promise.all(Array.from({ length: concurrency }, worker));

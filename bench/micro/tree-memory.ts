@@ -1,28 +1,26 @@
 /**
- * Started by bench/micro/tree.ts: `fill` makes a tree of so many nodes and writes its rows to a file,
- * `load` reads them. Two processes, because memory that was once used for something else is not
- * given back. Prints its figures as JSON.
+ * Child process of tree.ts. `fill` builds a tree and writes its snapshot to a file; `load` reads it
+ * back. They are separate processes because V8 does not return freed memory. Prints JSON.
  */
 import { closeSync, openSync, readSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { assert, present } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import { bytes, decode, encode, list, tuple } from "../../cluster/wire/codec.ts";
-import { RowLoader } from "../../monitor/tree/row-loader.ts";
-import { takeDirtyRows } from "../../monitor/tree/rows.ts";
+import { TreeLoader, takeDirtyRecords } from "../../monitor/tree/snapshot.ts";
 import type { Tree } from "../../monitor/tree/state.ts";
-import { digestOf } from "../../monitor/tree/tree.ts";
-import { batchesOf, Writing } from "./tree-load.ts";
+import { computeDigest } from "../../monitor/tree/tree.ts";
+import { batchesOf, TreeWriter } from "./tree-load.ts";
 
 export interface Footprint {
   readonly bareRssBytes: number;
   readonly rssBytes: number;
-  /** To make all rows, or to load them. */
+  /** Time to serialise or load the snapshot's records. */
   readonly rowSeconds: number;
 }
 
-const PORTION = 1000;
-const portion = list(tuple(bytes, bytes), { max: PORTION });
+const RECORDS_PER_CHUNK = 1000;
+const chunkCodec = list(tuple(bytes, bytes), { max: RECORDS_PER_CHUNK });
 const SIZE_BYTES = 4;
 
 const [mode, directory = "", count = ""] = process.argv.slice(2);
@@ -32,20 +30,20 @@ const footprint = mode === "fill" ? fill(Number(count)) : load(Number(count));
 process.stdout.write(JSON.stringify(footprint));
 
 function fill(nodeCount: number): Footprint {
-  const writing = new Writing();
-  for (const batch of batchesOf(writing, nodeCount)) writing.apply(batch);
+  const writer = new TreeWriter();
+  for (const batch of batchesOf(writer, nodeCount)) writer.apply(batch);
   const rssBytes = residentBytes();
   const startMs = performance.now();
-  const writes = takeDirtyRows(writing.tree, 1);
+  const writes = takeDirtyRecords(writer.tree, 1);
   const rowSeconds = (performance.now() - startMs) / 1000;
-  const rows = writes.map((write) => {
-    assert(write.type === "put", "nothing was deleted");
+  const records = writes.map((write) => {
+    assert(write.type === "put", "snapshot must contain only puts");
     return [write.key, write.value] as const;
   });
-  rows.sort(([left], [right]) => compareBytes(left, right));
+  records.sort(([left], [right]) => compareBytes(left, right));
   const output = openSync(file, "w");
-  for (let from = 0; from < rows.length; from += PORTION) {
-    const encoded = encode(portion, rows.slice(from, from + PORTION));
+  for (let from = 0; from < records.length; from += RECORDS_PER_CHUNK) {
+    const encoded = encode(chunkCodec, records.slice(from, from + RECORDS_PER_CHUNK));
     const size = Buffer.alloc(SIZE_BYTES);
     size.writeUInt32LE(encoded.byteLength);
     writeSync(output, size);
@@ -56,31 +54,31 @@ function fill(nodeCount: number): Footprint {
 }
 
 function load(nodeCount: number): Footprint {
-  const loader = new RowLoader();
+  const loader = new TreeLoader();
   const input = openSync(file, "r");
-  let rowMs = 0;
+  let loadMs = 0;
   for (;;) {
     const size = Buffer.alloc(SIZE_BYTES);
     if (readSync(input, size) === 0) break;
     const encoded = Buffer.allocUnsafeSlow(size.readUInt32LE());
     readSync(input, encoded);
     const startMs = performance.now();
-    for (const row of decode(portion, encoded)) loader.add(row);
-    rowMs += performance.now() - startMs;
+    for (const record of decode(chunkCodec, encoded)) loader.add(record);
+    loadMs += performance.now() - startMs;
   }
   closeSync(input);
   const startMs = performance.now();
-  const { tree } = present(loader.finish(), "the tree of the rows");
-  rowMs += performance.now() - startMs;
+  const { tree } = assertDefined(loader.finish(), "the tree of the rows");
+  loadMs += performance.now() - startMs;
   const rssBytes = residentBytes();
-  checkWhole(tree, nodeCount);
-  return { bareRssBytes, rssBytes, rowSeconds: rowMs / 1000 };
+  assertLoaded(tree, nodeCount);
+  return { bareRssBytes, rssBytes, rowSeconds: loadMs / 1000 };
 }
 
-/** Also keeps the tree alive until its memory was measured. */
-function checkWhole(tree: Tree, nodeCount: number): void {
-  assert(tree.znodes.count > nodeCount, "all nodes are there");
-  assert(digestOf(tree) !== 0n, "and they have a digest");
+/** Also keeps the tree reachable until its memory has been measured. */
+function assertLoaded(tree: Tree, nodeCount: number): void {
+  assert(tree.znodes.count > nodeCount, "all znodes must be loaded");
+  assert(computeDigest(tree) !== 0n, "digest must not be zero");
 }
 
 function residentBytes(): number {

@@ -1,7 +1,6 @@
 /**
- * The upmap balancer, beside the one of osdmaptool where that is installed: how many OSDs end with
- * their share of PGs, to the whole number, how many upmap items that takes, and how long. Both get
- * the same maps; osdmaptool's time includes the reading of its file, some 20 ms.
+ * Compares the upmap balancer with osdmaptool's on the same maps: OSDs within one PG of their
+ * target, upmap items used, and run time. osdmaptool's time includes about 20 ms to read the map.
  */
 import { spawnSync } from "node:child_process";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
@@ -9,30 +8,30 @@ import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import { pgEntries } from "../../cluster/map/pg-table.ts";
-import type { PlacementMap } from "../../cluster/map/placement-map.ts";
+import type { PlacementMap } from "../../cluster/map/placement.ts";
 import {
+  buildPlacementMap,
   countsOf,
   NARROW_RULES,
   pool,
   RULES,
   type Tree,
-  world,
-} from "../../test/cluster/map/world.ts";
-import { itemsOfCommands, Osdmaptool } from "../../test/support/osdmaptool.ts";
+} from "../../test/cluster/map/placement-fixture.ts";
+import { Osdmaptool, parseUpmapCommands } from "../../test/support/osdmaptool.ts";
 import type { Bench, Measurement, Scale } from "../support/bench.ts";
 
-interface Site {
+interface Topology {
   readonly name: string;
   readonly tree: Tree;
   readonly steps: readonly string[];
   readonly size?: number;
-  /** By pool. */
+  /** PG count of each pool. */
   readonly pgNums: readonly number[];
 }
 
 const HUNDRED = { racks: 1, hosts: 10, osds: 10 };
 
-const SITES: readonly Site[] = [
+const TOPOLOGIES: readonly Topology[] = [
   { name: "100 equal OSDs", tree: HUNDRED, steps: RULES.host, pgNums: [3200] },
   {
     name: "5 racks for 3 replicas",
@@ -47,7 +46,7 @@ const SITES: readonly Site[] = [
     pgNums: [3200],
   },
   {
-    name: "hosts of unlike weight",
+    name: "hosts of different weights",
     tree: { ...HUNDRED, weightOf: (osd) => 1 + (Math.floor(osd / 10) % 4) / 2 },
     steps: RULES.host,
     pgNums: [3200],
@@ -68,7 +67,7 @@ const SITES: readonly Site[] = [
   { name: "five pools", tree: HUNDRED, steps: RULES.host, pgNums: [1024, 1024, 512, 512, 128] },
 ];
 
-const TINY: readonly Site[] = [
+const TINY: readonly Topology[] = [
   {
     name: "8 OSDs",
     tree: { racks: 1, hosts: 4, osds: 2 },
@@ -77,18 +76,19 @@ const TINY: readonly Site[] = [
   },
 ];
 
-const TURNS = { full: 5, tiny: 1 } as const;
+const ROUNDS = { full: 5, tiny: 1 } as const;
 
 export const upmapBench: Bench = {
   name: "upmap",
-  about: "The upmap balancer: evenness, items and time; beside osdmaptool if installed",
+  about: "the upmap balancer: balance, items and time; compared with osdmaptool",
   async run(scale, progress) {
-    const hasPeer = scale === "full" && spawnSync("osdmaptool", ["--help"]).error === undefined;
-    const tool = hasPeer ? new Osdmaptool() : undefined;
+    const hasOsdmaptool =
+      scale === "full" && spawnSync("osdmaptool", ["--help"]).error === undefined;
+    const tool = hasOsdmaptool ? new Osdmaptool() : undefined;
     try {
-      return (scale === "full" ? SITES : TINY).flatMap((site) => {
-        progress(site.name);
-        return measure(site, scale, tool);
+      return (scale === "full" ? TOPOLOGIES : TINY).flatMap((topology) => {
+        progress(topology.name);
+        return measure(topology, scale, tool);
       });
     } finally {
       tool?.close();
@@ -96,24 +96,24 @@ export const upmapBench: Bench = {
   },
 };
 
-/** What a balancer made of the map in one turn. */
-interface Turn {
+/** Result of one balancer run. */
+interface Round {
   readonly ms: number;
   readonly items: number;
   readonly inRange: number;
 }
 
-function measure(site: Site, scale: Scale, tool: Osdmaptool | undefined): Measurement[] {
-  const { name, tree, steps, size = 3, pgNums } = site;
+function measure(topology: Topology, scale: Scale, tool: Osdmaptool | undefined): Measurement[] {
+  const { name, tree, steps, size = 3, pgNums } = topology;
   const pools = pgNums.map((pgNum, index) => pool({ id: poolId(1 + index), pgNum, size }));
-  const map = world(tree, { steps, pools });
-  tool?.givePlacement(map);
-  const ours: Turn[] = [];
-  const theirs: Turn[] = [];
-  for (let turn = 0; turn < TURNS[scale]; turn += 1) {
+  const map = buildPlacementMap(tree, { steps, pools });
+  tool?.setPlacementMap(map);
+  const ours: Round[] = [];
+  const theirs: Round[] = [];
+  for (let round = 0; round < ROUNDS[scale]; round += 1) {
     ours.push(
       timed(
-        site,
+        topology,
         () => balanceUpmaps(map),
         ({ changes }) => withUpmapChanges(map, changes),
       ),
@@ -121,44 +121,47 @@ function measure(site: Site, scale: Scale, tool: Osdmaptool | undefined): Measur
     if (tool === undefined) continue;
     theirs.push(
       timed(
-        site,
+        topology,
         () => tool.balance(),
-        ({ commands }) => ({ ...map, pgUpmapItems: itemsOfCommands(commands) }),
+        ({ commands }) => ({ ...map, pgUpmapItems: parseUpmapCommands(commands) }),
       ),
     );
   }
-  const results = [...shown(`${name}, kelp`, ours), ...shown(`${name}, osdmaptool`, theirs)];
+  const results = [
+    ...toMeasurements(`${name}, kelp`, ours),
+    ...toMeasurements(`${name}, osdmaptool`, theirs),
+  ];
   if (theirs.length === 0) return results;
-  // Where the other leaves OSDs out of range, that it needs fewer items says nothing.
-  const isAsEven = medianOf(theirs, "inRange") >= medianOf(ours, "inRange");
-  const ratio = (what: string, figure: keyof Turn): Measurement => ({
-    what: `${name}, ${what} of osdmaptool to kelp's`,
+  // The item count is only comparable if osdmaptool balanced at least as well.
+  const isEquallyBalanced = medianOf(theirs, "inRange") >= medianOf(ours, "inRange");
+  const ratio = (what: string, figure: keyof Round): Measurement => ({
+    what: `${name}, ${what}, osdmaptool / Kelp`,
     value: medianOf(theirs, figure) / medianOf(ours, figure),
     unit: "x",
-    ...((isAsEven || figure === "ms") && { atLeast: 1 }),
+    ...((isEquallyBalanced || figure === "ms") && { atLeast: 1 }),
   });
   return [...results, ratio("items", "items"), ratio("time", "ms")];
 }
 
-function medianOf(turns: readonly Turn[], figure: keyof Turn): number {
-  return median(turns.map((turn) => turn[figure]));
+function medianOf(rounds: readonly Round[], figure: keyof Round): number {
+  return median(rounds.map((round) => round[figure]));
 }
 
 /** `read` is not timed. */
-function timed<T>(site: Site, run: () => T, read: (made: T) => PlacementMap): Turn {
+function timed<T>(topology: Topology, run: () => T, read: (result: T) => PlacementMap): Round {
   const startMs = performance.now();
-  const made = run();
+  const result = run();
   const ms = performance.now() - startMs;
-  const after = read(made);
+  const after = read(result);
   const items = [...pgEntries(after.pgUpmapItems)].reduce(
     (sum, [, pairs]) => sum + pairs.length,
     0,
   );
-  return { ms, items, inRange: inRangeOf(site, after) };
+  return { ms, items, inRange: percentInRange(topology, after) };
 }
 
-/** The share, in percent, of OSDs that are nearer than 1 to what their weight says. */
-function inRangeOf({ tree, steps }: Site, map: PlacementMap): number {
+/** Returns the percentage of OSDs that are less than one PG away from their target. */
+function percentInRange({ tree, steps }: Topology, map: PlacementMap): number {
   const { weightOf = () => 1, classOf = () => "ssd" } = tree;
   const isChosen = (osd: number): boolean => steps !== NARROW_RULES.ssd || classOf(osd) === "ssd";
   const weights = map.osds.map((_, osd) => (isChosen(osd) ? weightOf(osd) : 0));
@@ -174,15 +177,15 @@ function inRangeOf({ tree, steps }: Site, map: PlacementMap): number {
   return (100 * near.length) / deviations.length;
 }
 
-function shown(what: string, turns: readonly Turn[]): Measurement[] {
-  if (turns.length === 0) return [];
-  const one = (name: string, unit: string, of: (turn: Turn) => number): Measurement => {
-    const values = turns.map(of);
+function toMeasurements(what: string, rounds: readonly Round[]): Measurement[] {
+  if (rounds.length === 0) return [];
+  const summarize = (name: string, unit: string, of: (round: Round) => number): Measurement => {
+    const values = rounds.map(of);
     return { what: `${what}, ${name}`, value: median(values), unit, spread: spread(values) };
   };
   return [
-    one("OSDs within 1 of their share", "%", ({ inRange }) => inRange),
-    one("upmap items", "items", ({ items }) => items),
-    one("time", "ms", ({ ms }) => ms),
+    summarize("OSDs within 1 PG of target", "%", ({ inRange }) => inRange),
+    summarize("upmap items", "items", ({ items }) => items),
+    summarize("time", "ms", ({ ms }) => ms),
   ];
 }

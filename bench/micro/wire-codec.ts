@@ -1,7 +1,7 @@
-/** What the wire format costs without a wire: encode, checksum, decode, in one process. */
+/** Cost of encoding, checksumming and decoding frames, without a socket. */
 
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
-import { assert, present } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import {
   bool,
   decode,
@@ -20,9 +20,9 @@ import type { Measurement, Scale } from "../support/bench.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
-/** What a socket hands over at a time. */
+/** Typical size of one socket read. */
 const CHUNK_SIZE = 64 * KIB;
-const LIMITS = { controlSizeMax: 64 * KIB, payloadSizeMax: 16 * MIB };
+const LIMITS = { maxControlSize: 64 * KIB, maxPayloadSize: 16 * MIB };
 const HEADER = { flags: 0, correlation: 7, timeoutMs: 1000 };
 
 const write = record({ pool: u32, name: str, epoch: u53, offset: u53, kind: u8, isNew: bool });
@@ -43,9 +43,9 @@ export function measureFrames(scale: Scale, progress: (step: string) => void): M
   const decoder = new FrameDecoder(LIMITS);
   const bytes = encode(write, WRITE);
   const roundTrip = (payload: Uint8Array): void => {
-    const frame = through(decoder, payload);
+    const frame = encodeAndDecode(decoder, payload);
     const message = registry.decode(frame.type, frame.control);
-    assert(message.offset === WRITE.offset, "what was sent arrives");
+    assert(message.offset === WRITE.offset, "message must survive the round trip");
   };
 
   progress("encode, checksum and decode, 4 KiB");
@@ -56,14 +56,14 @@ export function measureFrames(scale: Scale, progress: (step: string) => void): M
   const encoded = measure(scale, 200_000, () => encode(write, WRITE));
   const decoded = measure(scale, 200_000, () => decode(write, bytes));
   return [
-    rate("frame of 4 KiB, there and back", messages, 1, "messages/s", 150_000),
-    rate("frame of 1 MiB, there and back", payloads, MIB / 1e9, "GB/s", 1.5),
+    rate("4 KiB frame round trip", messages, 1, "messages/s", 150_000),
+    rate("1 MiB frame round trip", payloads, MIB / 1e9, "GB/s", 1.5),
     time("encode a record of 6 fields", encoded),
     time("decode a record of 6 fields", decoded),
   ];
 }
 
-function through(decoder: FrameDecoder, payload: Uint8Array): Frame {
+function encodeAndDecode(decoder: FrameDecoder, payload: Uint8Array): Frame {
   const chunks = encodeFrame(
     HEADER,
     (out) => registry.encode(out, { type: "write", ...WRITE }),
@@ -76,10 +76,10 @@ function through(decoder: FrameDecoder, payload: Uint8Array): Frame {
       if (frame !== undefined) return frame;
     }
   }
-  return present(decoder.next(), "the frame");
+  return assertDefined(decoder.next(), "the frame");
 }
 
-/** Seconds per run of `work`, once for each repetition. */
+/** Returns the seconds per call of `work` for each repetition. */
 function measure(scale: Scale, count: number, work: () => void): number[] {
   const repetitions = scale === "full" ? 9 : 1;
   const runs = scale === "full" ? count : 10;
@@ -87,7 +87,7 @@ function measure(scale: Scale, count: number, work: () => void): number[] {
   for (let repetition = 0; repetition <= repetitions; repetition++) {
     const startMs = performance.now();
     for (let run = 0; run < runs; run++) work();
-    // The first one warms up and does not count.
+    // Repetition 0 is a warm-up.
     if (repetition > 0) seconds.push((performance.now() - startMs) / 1000 / runs);
   }
   return seconds;

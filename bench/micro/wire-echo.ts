@@ -1,18 +1,17 @@
-/** The other process of the echo bench: answers what it gets, as Kelp messages or as raw bytes. */
+/** Echo server for the wire benchmark, over Kelp's messenger or raw TCP. */
 import { randomBytes } from "node:crypto";
 import { createServer } from "node:net";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { createPrng } from "../../cluster/base/prng.ts";
 import { Messenger } from "../../cluster/net/messenger.ts";
-import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../cluster/net/transport.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { record, u53 } from "../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 
-export const echoRegistry = createRegistry({
+const echoRegistry = createRegistry({
   echo: { id: 0x0100, body: versioned(1, record({ number: u53 })) },
 });
 export type EchoMessage = MessageOf<typeof echoRegistry>;
@@ -21,20 +20,19 @@ export const ECHO_SERVER = peerName("server.echo");
 export function echoMessenger(name: PeerName): Messenger<EchoMessage> {
   const handler: TransportHandler<EchoMessage> = {
     receive: () => {},
-    answer: async ({ message, payload }) => ({ message, payload }),
+    handleRequest: async ({ message, payload }) => ({ message, payload }),
   };
   return new Messenger({
     identity: {
       name,
       clusterKey: new Uint8Array(32),
-      versionMin: 1,
-      versionMax: 1,
+      minVersion: 1,
+      maxVersion: 1,
       features: [],
       requiredFeatures: [],
     },
     registry: echoRegistry,
-    network: tcpNetwork,
-    clock: realClock,
+    ...DEFAULT_MACHINE,
     log: SILENT_LOG,
     prng: createPrng(1),
     randomBytes,
@@ -57,7 +55,7 @@ async function serve(kind: string | undefined): Promise<string> {
   return `127.0.0.1:${address.port}`;
 }
 
-// Forked by the bench: tell the address, end with the parent.
+// When forked by the benchmark, report the address and exit with the parent.
 if (process.send !== undefined && process.argv[2] === "serve") {
   process.on("disconnect", () => process.exit(0));
   process.send(await serve(process.argv[3]));

@@ -1,14 +1,15 @@
 /**
- * The frame path in one process, and an echo between two: what the transport costs over the bytes it moves. The raw
- * side is node:net echoing blocks of the same size, in the same run, in turns.
+ * Transport overhead: frame encoding in one process, and an echo between two processes compared
+ * with raw node:net.
  */
+
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { fileURLToPath } from "node:url";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
+import { compiledPath } from "../../test/support/kelp-script.ts";
 import type { Bench, Measurement, Scale } from "../support/bench.ts";
 import { measureFrames } from "./wire-codec.ts";
 import { ECHO_SERVER, echoMessenger } from "./wire-echo.ts";
@@ -50,7 +51,7 @@ async function measureEcho(scale: Scale, progress: (step: string) => void): Prom
     },
     { what: `${what}, raw node:net`, value: median(raw), unit: "blocks/s", spread: spread(raw) },
     {
-      what: "echo, Kelp to raw node:net",
+      what: "echo, Kelp / raw node:net",
       value: median(ratios),
       unit: "x",
       spread: spread(ratios),
@@ -58,16 +59,12 @@ async function measureEcho(scale: Scale, progress: (step: string) => void): Prom
   ];
 }
 
-/** The server runs from dist/, wherever this file was loaded from. */
 async function withServer<T>(
   kind: "raw" | "kelp",
   use: (address: string) => Promise<T>,
 ): Promise<T> {
-  const here = new URL(".", import.meta.url);
-  const script = here.pathname.endsWith("/dist/bench/micro/")
-    ? new URL("wire-echo.js", here)
-    : new URL("../../dist/bench/micro/wire-echo.js", here);
-  const server: ChildProcess = fork(fileURLToPath(script), ["serve", kind], { execArgv: [] });
+  const script = compiledPath("bench/micro/wire-echo.js");
+  const server: ChildProcess = fork(script, ["serve", kind], { execArgv: [] });
   try {
     const [address] = await once(server, "message");
     return await use(String(address));
@@ -81,15 +78,15 @@ async function echoKelp(address: string, seconds: number): Promise<number> {
   const messenger = echoMessenger(peerName("client.echo"));
   messenger.route(ECHO_SERVER, address);
   const payload = new Uint8Array(BLOCK).fill(7);
-  const ask = (number: number): Promise<unknown> =>
+  const sendEcho = (number: number): Promise<unknown> =>
     messenger.request(ECHO_SERVER, { message: { type: "echo", number }, payload });
-  await ask(0);
+  await sendEcho(0);
   const startMs = performance.now();
   const endMs = startMs + seconds * 1000;
   let count = 0;
   const worker = async (): Promise<void> => {
     while (performance.now() < endMs) {
-      await ask(count);
+      await sendEcho(count);
       count += 1;
     }
   };

@@ -1,29 +1,26 @@
-/**
- * What a bench is: a command, not a timed test. `full` is what documents quote; `tiny` runs in the test suite so
- * that no bench rots, and measures nothing worth reading.
- */
+/** `full` produces the documented figures. `tiny` is a smoke test whose figures mean nothing. */
 export type Scale = "full" | "tiny";
 
 export interface Measurement {
-  /** "echo 4 KiB, 64 in flight" */
+  /** Label, such as "echo 4 KiB, 64 in flight". */
   readonly what: string;
   readonly value: number;
-  /** "messages/s", "GB/s", "x" for a ratio to something measured in the same run. */
+  /** Such as "messages/s" or "GB/s". "x" is a ratio of two figures from the same run. */
   readonly unit: string;
-  /** What it must reach, where there is a target. */
+  /** Optional target. */
   readonly atLeast?: number;
   readonly atMost?: number;
-  /** Least and greatest of the repetitions whose median `value` is. */
+  /** Minimum and maximum of the repetitions; `value` is their median. */
   readonly spread?: readonly [min: number, max: number];
 }
 
 export interface Bench {
   readonly name: string;
   readonly about: string;
-  /** What is missing here that it cannot do without, if anything. */
+  /** Returns the missing prerequisite, if any. */
   readonly unavailable?: () => string | undefined;
-  /** Which parts of it are left out here, and why. */
-  readonly leavesOut?: () => readonly string[];
-  /** `progress` says, in a few words, what is being measured now. */
+  /** Returns the parts that are skipped on this machine, with the reason. */
+  readonly skippedParts?: () => readonly string[];
+  /** `progress` receives a short description of the current step. */
   run(scale: Scale, progress: (step: string) => void): Promise<Measurement[]>;
 }

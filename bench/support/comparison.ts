@@ -1,43 +1,46 @@
-/** What Kelp and another program did by turns, and how the two compare. */
+/** Compares Kelp with another program over alternating rounds. */
 
-import type { PeerFigure } from "../../cli/placement-bench/peer.ts";
+import type { TimingSummary } from "../../cli/placement-bench/report.ts";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import type { Measurement } from "./bench.ts";
 
 export interface Comparison {
   readonly what: string;
-  /** Of both sides' figures: of a rate, "/s", more is better, of all else less. */
+  /** For "/s", higher is better. For any other unit, lower is better. */
   readonly unit: string;
-  readonly kelp: PeerFigure;
-  readonly peer: PeerFigure;
-  /** How many times as good Kelp's is. */
-  readonly times: PeerFigure;
-  /** What that must be, where there is a target. */
+  readonly kelp: TimingSummary;
+  readonly peer: TimingSummary;
+  /** Ratio of the two results, oriented so that above 1 means that Kelp did better. */
+  readonly times: TimingSummary;
+  /** Optional target for that ratio. */
   readonly atLeast?: number;
 }
 
-export interface ComparedTurns {
+export interface ComparedRounds {
   readonly what: string;
   readonly unit: string;
-  /** Both sides' figures of each turn, taken within seconds of each other. */
-  readonly turns: readonly (readonly [kelp: number, peer: number])[];
+  /** Both results of each round. */
+  readonly rounds: readonly (readonly [kelp: number, peer: number])[];
   readonly atLeast?: number | undefined;
 }
 
-/** Turn by turn, so that a slow moment of the machine slows both of its sides. */
-export function compareTurns({ what, unit, turns, atLeast }: ComparedTurns): Comparison {
+/** Computes the ratio per round, so that a slow period affects both sides. */
+export function compareRounds({ what, unit, rounds, atLeast }: ComparedRounds): Comparison {
   const isRate = unit === "/s";
   return {
     what,
     unit,
-    kelp: figureOf(turns.map(([kelp]) => kelp)),
-    peer: figureOf(turns.map(([, peer]) => peer)),
-    times: figureOf(turns.map(([kelp, peer]) => (isRate ? kelp / peer : peer / kelp))),
+    kelp: summarize(rounds.map(([kelp]) => kelp)),
+    peer: summarize(rounds.map(([, peer]) => peer)),
+    times: summarize(rounds.map(([kelp, peer]) => (isRate ? kelp / peer : peer / kelp))),
     ...(atLeast !== undefined && { atLeast }),
   };
 }
 
-export function timesOf({ what, times, atLeast }: Comparison, peer: string): Measurement {
+export function toRatioMeasurement(
+  { what, times, atLeast }: Comparison,
+  peer: string,
+): Measurement {
   return {
     what: `vs ${peer}: ${what}`,
     value: times.median,
@@ -47,6 +50,6 @@ export function timesOf({ what, times, atLeast }: Comparison, peer: string): Mea
   };
 }
 
-function figureOf(values: readonly number[]): PeerFigure {
+function summarize(values: readonly number[]): TimingSummary {
   return { median: median(values), spread: spread(values) };
 }

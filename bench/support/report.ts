@@ -1,22 +1,25 @@
-/**
- * How measurements are shown: tables of 80 columns, three digits of each figure, because the next
- * one is noise. Nothing here measures or prints.
- */
+/** Formats measurements as 80-column tables with three significant digits. */
 
+import { type Column, formatTable } from "../../cli/output/table.ts";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Bench, Measurement } from "./bench.ts";
 
 const WIDTH = 80;
 const GAP = "  ";
-/** Narrower than this, a column of words is harder to read than a line that is too long. */
-const WHAT_WIDTH_MIN = 20;
+/** Minimum width of the label column, even if the table then exceeds 80 columns. */
+const MIN_LABEL_WIDTH = 20;
 
-const HEADER = ["what", "measured", "", "spread", "target", "verdict"];
-/** Figures end at the right so that their magnitudes can be compared, words begin at the left. */
-const ALIGNED_RIGHT = [false, true, false, true, true, false];
+const COLUMNS: readonly Column[] = [
+  { title: "what" },
+  { title: "measured", align: "right" },
+  { title: "" },
+  { title: "spread", align: "right" },
+  { title: "target", align: "right" },
+  { title: "verdict" },
+];
 
-const STEPS = [
+const SI_SUFFIXES = [
   [1e9, "G"],
   [1e6, "M"],
   [1e3, "k"],
@@ -31,17 +34,15 @@ export interface Machine {
 }
 
 /** 12345 -> "12.3k"; 0.98765 -> "0.988". */
-export function figure(value: number): string {
-  // 999.6 has three digits as 1.00k: whoever picks the step before rounding writes 1.00e+3.
+export function formatFigure(value: number): string {
+  // Round before choosing the suffix, so that 999.6 becomes 1.00k rather than 1.00e+3.
   const rounded = Number(value.toPrecision(3));
-  const [divisor, suffix] = STEPS.find(([step]) => Math.abs(rounded) >= step) ?? [1, ""];
+  const [divisor, suffix] = SI_SUFFIXES.find(([step]) => Math.abs(rounded) >= step) ?? [1, ""];
   const short = rounded / divisor;
   return `${Math.abs(short) < 1000 ? short.toPrecision(3) : String(short)}${suffix}`;
 }
 
-/**
- * No date: two reports of the same machine and the same code differ only where something changed.
- */
+/** Omits the date, so that reports can be diffed. */
 export function machineLine({ cpu, cores, memoryBytes, node, platform }: Machine): string {
   const memory = Math.round(memoryBytes / 1024 ** 3);
   const coreWord = cores === 1 ? "core" : "cores";
@@ -49,8 +50,8 @@ export function machineLine({ cpu, cores, memoryBytes, node, platform }: Machine
   return `${model}, ${cores} ${coreWord}, ${memory} GiB, ${platform}, Node ${node}`;
 }
 
-/** The names and what they are about, one a line. */
-export function listing(benches: readonly Bench[]): string {
+/** Lists benchmark names and descriptions. */
+export function formatBenchList(benches: readonly Bench[]): string {
   const width = Math.max(...benches.map(({ name }) => name.length));
   return benches
     .flatMap(({ name, about }) =>
@@ -61,28 +62,25 @@ export function listing(benches: readonly Bench[]): string {
     .join("\n");
 }
 
-/** Whether a measurement reaches its target; nothing where there is none. */
+/** Returns "" for a measurement without a target. */
 export function verdict(measurement: Measurement): "ok" | "short" | "" {
   const { value, atLeast, atMost } = measurement;
   if (atLeast === undefined && atMost === undefined) return "";
-  const { NEGATIVE_INFINITY: least, POSITIVE_INFINITY: most } = Number;
-  return value >= (atLeast ?? least) && value <= (atMost ?? most) ? "ok" : "short";
+  const { NEGATIVE_INFINITY: lowest, POSITIVE_INFINITY: highest } = Number;
+  return value >= (atLeast ?? lowest) && value <= (atMost ?? highest) ? "ok" : "short";
 }
 
 function target({ atLeast, atMost }: Measurement): string {
-  if (atMost !== undefined) return `≤ ${figure(atMost)}`;
-  return atLeast === undefined ? "" : figure(atLeast);
+  if (atMost !== undefined) return `≤ ${formatFigure(atMost)}`;
+  return atLeast === undefined ? "" : formatFigure(atLeast);
 }
 
-/**
- * One measurement of each kind from several runs of a bench: the median, and the widest spread that
- * was seen.
- */
+/** Merges several runs into the median and the widest spread of each measurement. */
 export function combine(runs: readonly (readonly Measurement[])[]): Measurement[] {
   const [first = []] = runs;
   if (runs.length === 1) return [...first];
   return first.map((measurement, index) => {
-    const same = runs.map((run) => present(run[index], `"${measurement.what}" of every run`));
+    const same = runs.map((run) => assertDefined(run[index], `"${measurement.what}" of every run`));
     return {
       ...measurement,
       value: median(same.map(({ value }) => value)),
@@ -94,36 +92,29 @@ export function combine(runs: readonly (readonly Measurement[])[]): Measurement[
 export function table(measurements: readonly Measurement[]): string {
   const rows = measurements.map((measurement) => [
     measurement.what,
-    figure(measurement.value),
+    formatFigure(measurement.value),
     measurement.unit,
-    measurement.spread?.map(figure).join("–") ?? "",
+    measurement.spread?.map(formatFigure).join("–") ?? "",
     target(measurement),
     verdict(measurement),
   ]);
-  const widths = HEADER.map((title, column) =>
+  const widths = COLUMNS.map(({ title }, column) =>
     Math.max(title.length, ...rows.map((row) => row[column]?.length ?? 0)),
   );
   const others = widths.slice(1).reduce((sum, width) => sum + width + GAP.length, 0);
-  widths[0] = Math.min(widths[0] ?? 0, Math.max(WIDTH - others, WHAT_WIDTH_MIN));
-  return [HEADER, ...rows].flatMap((row) => lines(row, widths)).join("\n");
+  const labelWidth = Math.max(WIDTH - others, MIN_LABEL_WIDTH);
+  // A long label wraps; the figures go on its last line.
+  const wrappedRows = rows.flatMap(([label = "", ...cells]) =>
+    wrap(label, labelWidth).map((line, at, all) =>
+      at === all.length - 1 ? [line, ...cells] : [line],
+    ),
+  );
+  const minWidth = Math.min(labelWidth, widths[0] ?? 0);
+  const columns = COLUMNS.map((column, at) => (at === 0 ? { ...column, minWidth } : column));
+  return formatTable(columns, wrappedRows).join("").trimEnd();
 }
 
-/** A row takes as many lines as its first cell needs; the figures stand in the last of them. */
-function lines(row: readonly string[], widths: readonly number[]): string[] {
-  const [what = "", ...cells] = row;
-  const [width = 0, ...otherWidths] = widths;
-  const words = wrap(what, width);
-  const figures = otherWidths.map((other, index) => {
-    const cell = cells[index] ?? "";
-    return ALIGNED_RIGHT[index + 1] ? cell.padStart(other) : cell.padEnd(other);
-  });
-  const last = [words.at(-1)?.padEnd(width) ?? "", ...figures].join(GAP).trimEnd();
-  return [...words.slice(0, -1), last];
-}
-
-/**
- * Breaks at spaces; the lines after the first are indented. A word that is too long stays whole.
- */
+/** Wraps at spaces with a hanging indent. Long words are not split. */
 function wrap(text: string, width: number): string[] {
   const result: string[] = [];
   let line = "";

@@ -1,14 +1,16 @@
-/** Names of the map that somebody probably meant. */
+/** "Did you mean" suggestions for misspelled names. */
 
-import { closestName } from "../../cluster/config/config-names.ts";
+import { closestName } from "../../cluster/config/config-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Command } from "../../cluster/message/command.ts";
 import { shadowIdsOf } from "../../crush/map/classes.ts";
 import { TUNABLES_PROFILES } from "../../crush/map/tunables.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 
-/** By field of a command: what the name in it is one of. Where new names are given, there is nothing to mean. */
-const FIELDS: Readonly<Record<string, (map: OsdMap) => Iterable<string>>> = {
+/**
+ * For each command field that names an existing pool, rule or CRUSH item, lists the valid names.
+ */
+const CANDIDATES_BY_FIELD: Readonly<Record<string, (map: OsdMap) => Iterable<string>>> = {
   name: (map) => [...poolNames(map), ...map.crush.ruleNames.values()],
   from: (map) => [...poolNames(map), ...itemNames(map.crush)],
   rule: ({ crush }) => crush.ruleNames.values(),
@@ -23,37 +25,38 @@ const FIELDS: Readonly<Record<string, (map: OsdMap) => Iterable<string>>> = {
   profile: () => TUNABLES_PROFILES.keys(),
 };
 
-/** For a command that named something that is not there. */
-export function meantNames(map: OsdMap, command: Command): string | undefined {
+/** Suggests corrections for the names in a command that the controller rejected with NOT_FOUND. */
+export function suggestNames(map: OsdMap, command: Command): string | undefined {
   const found: string[] = [];
   for (const [field, value] of Object.entries(command)) {
-    const known = FIELDS[field]?.(map);
+    const known = CANDIDATES_BY_FIELD[field]?.(map);
     if (known === undefined || typeof value !== "string") continue;
     const names = [...known];
-    const meant = names.includes(value) ? undefined : meantName(value, names);
-    if (meant !== undefined) found.push(meant);
+    const suggestion = names.includes(value) ? undefined : suggestName(value, names);
+    if (suggestion !== undefined) found.push(suggestion);
   }
   return found.length === 0 ? undefined : found.join(", ");
 }
 
-/** "there is no pool "rbdd" (did you mean rbd?); pools: rbd, data", for what a command looks up itself. */
-export function unknownName(
+/** Formats a not-found error: `no such pool "rbdd" (did you mean rbd?); pools: rbd, data`. */
+export function formatUnknownName(
   { kind, plural = `${kind}s` }: { readonly kind: string; readonly plural?: string },
   name: string,
   known: readonly string[],
 ): string {
-  const meant = meantName(name, known);
-  const hint = meant === undefined ? "" : ` (did you mean ${meant}?)`;
-  const shown = known.slice(0, LISTED_MAX).join(", ");
-  const more = known.length > LISTED_MAX ? ` and ${known.length - LISTED_MAX} more` : "";
+  const suggestion = suggestName(name, known);
+  const hint = suggestion === undefined ? "" : ` (did you mean ${suggestion}?)`;
+  const shown = known.slice(0, MAX_LISTED_NAMES).join(", ");
+  const more =
+    known.length > MAX_LISTED_NAMES ? ` and ${known.length - MAX_LISTED_NAMES} more` : "";
   const others = known.length === 0 ? `there are no ${plural}` : `${plural}: ${shown}${more}`;
-  return `there is no ${kind} "${name}"${hint}; ${others}`;
+  return `no such ${kind} "${name}"${hint}; ${others}`;
 }
 
-const LISTED_MAX = 10;
+const MAX_LISTED_NAMES = 10;
 
-/** Two letters that changed places are the commonest slip of all, and count as two edits. */
-function meantName(name: string, known: readonly string[]): string | undefined {
+/** Anagrams are checked first: a transposition is the most common typo but has edit distance 2. */
+function suggestName(name: string, known: readonly string[]): string | undefined {
   const letters = (text: string): string => [...text].sort().join("");
   return known.find((each) => letters(each) === letters(name)) ?? closestName(name, known);
 }

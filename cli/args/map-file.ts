@@ -1,24 +1,41 @@
-/** Reading a CRUSH map from a file, in whichever of its forms it is. */
-import { readFileSync } from "node:fs";
+/** File input and output for commands, with errors that name the file. */
+import { readFileSync, writeFileSync } from "node:fs";
 import { decodeBinary } from "../../crush/format/binary.ts";
 import { compileText } from "../../crush/format/text.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
-import { EXIT_CODE } from "./exit-code.ts";
-import { CommandError } from "./failure.ts";
+import { CommandError, EXIT_CODE } from "./errors.ts";
 
-/** Throws CommandError with the name of the file, where it cannot be read or is no map. */
+/** Reads a text or binary CRUSH map. Throws CommandError if the file is unreadable or invalid. */
 export function readMapFile(file: string): CrushMap {
+  const bytes = readInput(file);
+  return withFile(file, () =>
+    looksBinary(bytes) ? decodeBinary(bytes) : compileText(bytes.toString("utf8")),
+  );
+}
+
+/** Reads a file, or standard input for "-". */
+export function readInput(file: string): Buffer {
+  return withFile(file, () => readFileSync(file === "-" ? 0 : file));
+}
+
+export function writeOutput(file: string, data: Uint8Array | string): void {
+  withFile(file, () => writeFileSync(file, data));
+}
+
+/** Runs `body` and reports its I/O and parse errors with the file name. */
+export function withFile<T>(file: string, body: () => T): T {
   try {
-    const bytes = readFileSync(file);
-    return looksBinary(bytes) ? decodeBinary(bytes) : compileText(bytes.toString("utf8"));
+    return body();
   } catch (error) {
-    throw fileFailure(file, error);
+    throw toFileError(file, error);
   }
 }
 
-/** What went wrong with a file, for whoever gave it; a bug stays what it is. */
-export function fileFailure(file: string, cause: unknown): unknown {
+/**
+ * Wraps I/O and parse errors in a CommandError that names the file. Returns other errors unchanged.
+ */
+export function toFileError(file: string, cause: unknown): unknown {
   const isExpected = cause instanceof CrushError || isSystemError(cause);
   if (!isExpected) return cause;
   return new CommandError(EXIT_CODE.failure, `${file}: ${cause.message}`, { cause });
@@ -28,7 +45,7 @@ function isSystemError(error: unknown): error is NodeJS.ErrnoException {
   return error instanceof Error && "syscall" in error;
 }
 
-/** A text never has a zero byte, and a binary map starts with two. */
+/** A binary map starts with two zero bytes; a text map contains none. */
 function looksBinary(bytes: Buffer): boolean {
   return bytes.subarray(0, 4).includes(0);
 }

@@ -1,9 +1,9 @@
-/** A command with the same words in its parent's list and above its own help. */
+/** Helpers for declaring subcommands. */
 import type { Command } from "commander";
 
 export const CONFIRM_FLAG = "--yes-i-really-mean-it";
 
-export interface Confirmed {
+export interface ConfirmFlags {
   readonly yesIReallyMeanIt?: true;
 }
 
@@ -12,7 +12,7 @@ export function subcommand(parent: Command, name: string, summary: string): Comm
   return parent.command(name).summary(summary).description(sentence);
 }
 
-/** For what cannot be undone: the controller refuses it without, and says what would come of it. */
-export function takesConfirmation(command: Command): Command {
-  return command.option(CONFIRM_FLAG, "do it although it cannot be undone");
+/** Adds the confirmation flag that irreversible commands require. */
+export function addConfirmOption(command: Command): Command {
+  return command.option(CONFIRM_FLAG, "confirm an irreversible operation");
 }

@@ -1,6 +1,7 @@
 /**
- * How a command asks the controller. Orders carry a random id that stays the same however often the question is sent, so
- * that they are carried out once (C2); who gave them is kept in the history.
+ * Sends queries and commands to the active controller. A command keeps the same random request ID
+ * across retries, so it is applied at most once (invariant C2). Its author is recorded in the map
+ * history.
  */
 import { randomBytes } from "node:crypto";
 import { hostname, userInfo } from "node:os";
@@ -10,149 +11,161 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
-  COMMAND_NAME_LENGTH_MAX,
   type Command as ControllerCommand,
+  MAX_COMMAND_NAME_LENGTH,
 } from "../../cluster/message/command.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
-import { meantNames } from "../args/did-you-mean.ts";
-import { EXIT_CODE } from "../args/exit-code.ts";
-import { CommandError } from "../args/failure.ts";
-import { parseDuration } from "../args/option.ts";
+import { suggestNames } from "../args/did-you-mean.ts";
+import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { parseDuration } from "../args/parsers.ts";
 import { print } from "../output/output.ts";
-import { harmless } from "../output/table.ts";
-import { withControllerClient } from "./controller-client.ts";
-import { type Tree, withTree } from "./coordinator.ts";
-import { type MapFlags, newestMap, takesMap } from "./latest-map.ts";
+import { sanitize } from "../output/table.ts";
+import { type ClusterSession, withCluster } from "./coordinator.ts";
+import { addQueryOptions, type MapFlags, readLatestMap } from "./latest-map.ts";
+import { withControllerClient } from "./messenger.ts";
 
-/** An election takes a session's time and a second; somebody who types does not wait for much longer. */
+/** Default request timeout. A controller failover takes one session timeout plus about a second. */
 const TIMEOUT_MS = 15_000;
 
-const UNANSWERED = "Check that kelp controller runs, and that this machine reaches it.";
-const UNCERTAIN =
-  "Whether it was done all the same is not known: look at kelp epochs before you repeat it.";
+const TIMEOUT_ADVICE = "Check that a controller is running and reachable from this machine.";
+const UNKNOWN_OUTCOME_ADVICE =
+  "The command may have been applied; check kelp epochs before you repeat it.";
 
 export interface ControllerFlags extends MapFlags {
   readonly timeout?: number;
   readonly force?: true;
 }
 
-export function takesController(command: Command): Command {
-  return takesMap(command).option(
+export function addControllerOptions(command: Command): Command {
+  return addQueryOptions(command).option(
     "--timeout <duration>",
-    "how long to wait for an answer (15s)",
+    "how long to wait for the controller (default: 15s)",
     parseDuration,
   );
 }
 
-/** Like `takesController`, for commands that the controller refuses if they endanger a pool. */
-export function takesForce(command: Command): Command {
-  return takesController(command).option("--force", "proceed even if this endangers a pool");
+/** Like `addControllerOptions`, plus --force for commands that can endanger a pool. */
+export function addForceOptions(command: Command): Command {
+  return addControllerOptions(command).option(
+    "--force",
+    "proceed even if a pool could become unavailable",
+  );
 }
 
-export type AnswerOf<Type extends ControllerMessage["type"]> = Extract<
+export type ResponseOf<Type extends ControllerMessage["type"]> = Extract<
   ControllerMessage,
   { readonly type: Type }
 >;
 
-/** What one command asks. */
-export class Asking {
-  readonly tree: Tree;
+/** The controller connection of one CLI command. */
+export class ControllerSession {
+  readonly session: ClusterSession;
   readonly #client: ControllerClient;
   readonly #timeoutMs: number;
 
-  constructor(tree: Tree, client: ControllerClient, timeoutMs: number) {
-    this.tree = tree;
+  constructor(session: ClusterSession, client: ControllerClient, timeoutMs: number) {
+    this.session = session;
     this.#client = client;
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Throws what a person can do something about if the answer is another one. */
-  async ask<Type extends ControllerMessage["type"]>(
-    question: ControllerMessage,
+  /**
+   * Sends a request. Throws CommandError on a timeout or if the response is not of the given type.
+   */
+  async request<Type extends ControllerMessage["type"]>(
+    request: ControllerMessage,
     type: Type,
     timeoutMs = this.#timeoutMs,
-  ): Promise<AnswerOf<Type>> {
-    const answer = await this.#answerTo(question, timeoutMs);
-    if (answer.type === type) return answer as AnswerOf<Type>;
-    if (answer.type === "refused") throw new CommandError(EXIT_CODE.refused, answer.message);
+  ): Promise<ResponseOf<Type>> {
+    const response = await this.#send(request, timeoutMs);
+    if (response.type === type) return response as ResponseOf<Type>;
+    if (response.type === "refused") throw new CommandError(EXIT_CODE.refused, response.message);
     throw new CommandError(
       EXIT_CODE.failure,
-      `the controller answers ${question.type} with ${answer.type}: it is of another version`,
+      `unexpected response ${response.type} to ${request.type}; the controller may ` +
+        "run a different Kelp version",
     );
   }
 
-  async order(
+  async execute(
     command: ControllerCommand,
     { force }: Pick<ControllerFlags, "force"> = {},
-  ): Promise<AnswerOf<"commandDone">> {
+  ): Promise<ResponseOf<"commandDone">> {
     const requestId = `cli-${toHex(randomBytes(12))}`;
     const message = { type: "command", requestId, author: author(), command, force } as const;
-    const answer = await this.#answerTo(message, this.#timeoutMs);
-    if (answer.type === "commandDone") return answer;
-    if (answer.type !== "refused") return await this.ask(message, "commandDone");
-    const map = answer.code === "NOT_FOUND" ? await newestMap(this.tree.client) : undefined;
-    const meant = map === undefined ? undefined : meantNames(map, command);
-    const hint = meant === undefined ? "" : `\n  Did you mean ${meant}?`;
-    throw new CommandError(EXIT_CODE.refused, `${answer.message}${hint}`);
+    const response = await this.#send(message, this.#timeoutMs);
+    if (response.type === "commandDone") return response;
+    if (response.type !== "refused") return await this.request(message, "commandDone");
+    const map =
+      response.code === "NOT_FOUND" ? await readLatestMap(this.session.client) : undefined;
+    const suggestion = map === undefined ? undefined : suggestNames(map, command);
+    const hint = suggestion === undefined ? "" : `\n  Did you mean ${suggestion}?`;
+    throw new CommandError(EXIT_CODE.refused, `${response.message}${hint}`);
   }
 
   map(): Promise<OsdMap> {
-    return newestMap(this.tree.client);
+    return readLatestMap(this.session.client);
   }
 
-  async #answerTo(question: ControllerMessage, timeoutMs: number): Promise<ControllerMessage> {
+  async #send(request: ControllerMessage, timeoutMs: number): Promise<ControllerMessage> {
     try {
-      return await this.#client.request(question, { timeoutMs });
+      return await this.#client.request(request, { timeoutMs });
     } catch (error) {
       if (!isClusterError(error, "TIMEOUT")) throw error;
-      const hint = question.type === "command" ? `${UNANSWERED}\n  ${UNCERTAIN}` : UNANSWERED;
-      throw noAnswer(error, hint);
+      const hint =
+        request.type === "command"
+          ? `${TIMEOUT_ADVICE}\n  ${UNKNOWN_OUTCOME_ADVICE}`
+          : TIMEOUT_ADVICE;
+      throw noResponseError(error, hint);
     }
   }
 }
 
 export async function withController<T>(
   flags: ControllerFlags,
-  body: (asking: Asking) => Promise<T>,
+  body: (controller: ControllerSession) => Promise<T>,
 ): Promise<T> {
-  return await withTree(flags, (tree) =>
-    withControllerClient(tree, (asked) =>
-      body(new Asking(tree, asked, flags.timeout ?? TIMEOUT_MS)),
+  return await withCluster(flags, (session) =>
+    withControllerClient(session, (client) =>
+      body(new ControllerSession(session, client, flags.timeout ?? TIMEOUT_MS)),
     ),
   );
 }
 
-/** Gives an order and prints what came of it. */
-export async function ordered(flags: ControllerFlags, command: ControllerCommand): Promise<void> {
-  await withController(flags, async (asking) => {
-    await printDone(flags, await asking.order(command, flags));
+/** Runs one controller command and prints the result. */
+export async function runControllerCommand(
+  flags: ControllerFlags,
+  command: ControllerCommand,
+): Promise<void> {
+  await withController(flags, async (controller) => {
+    await printCommandResult(flags, await controller.execute(command, flags));
   });
 }
 
-export async function printDone(
+async function printCommandResult(
   flags: ControllerFlags,
-  { epoch, text, json }: AnswerOf<"commandDone">,
+  { epoch, text, json }: ResponseOf<"commandDone">,
 ): Promise<void> {
   const found: unknown = json === undefined ? undefined : JSON.parse(json);
   await print(flags, {
     value: () => ({ epoch, text, found }),
-    lines: () => [`epoch ${epoch}: ${harmless(text)}\n`],
+    lines: () => [`epoch ${epoch}: ${sanitize(text)}\n`],
   });
 }
 
-function noAnswer(cause: Error, hint: string): CommandError {
-  return new CommandError(EXIT_CODE.noAnswer, `${cause.message}\n  ${hint}`, { cause });
+function noResponseError(cause: Error, hint: string): CommandError {
+  return new CommandError(EXIT_CODE.noResponse, `${cause.message}\n  ${hint}`, { cause });
 }
 
-/** As people know each other: user@host. */
+/** Returns user@host. */
 function author(): string {
-  return `${userName()}@${hostname()}`.slice(0, COMMAND_NAME_LENGTH_MAX);
+  return `${userName()}@${hostname()}`.slice(0, MAX_COMMAND_NAME_LENGTH);
 }
 
 function userName(): string {
   try {
     return userInfo().username;
   } catch {
-    return `uid${process.getuid?.() ?? ""}`; // A user without an entry, as containers have them.
+    return `uid${process.getuid?.() ?? ""}`; // No passwd entry, which is common in containers.
   }
 }

@@ -1,38 +1,49 @@
-/** A daemon in the foreground: it logs, ends in order when it is told to, and says why if it cannot go on. */
+/** Shared startup code for the commands that run a daemon: logging, signals and fatal errors. */
+
+import { lookup } from "node:dns/promises";
+import { BlockList } from "node:net";
 import type { Log } from "../../cluster/base/log.ts";
+import { parseAddress } from "../../cluster/net/tcp.ts";
 import { createLog, type LogLevel } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { endOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
-import { EXIT_CODE } from "../args/exit-code.ts";
-import { failureOf } from "../args/failure.ts";
+import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
+import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
+import { CommandError, describeFailure, EXIT_CODE } from "../args/errors.ts";
 
 export interface Foreground {
   readonly log: Log;
   readonly shutdown: Shutdown;
-  /** Ends the process at once. Nothing is closed: whatever it did next could reach the disk (R5). */
+  /**
+   * Exits immediately, without closing anything: a graceful shutdown could write to a failed disk
+   * (invariant R5).
+   */
   readonly fail: (error: unknown) => void;
 }
 
-/** Calls it when whoever started this process over a channel has gone: perhaps already, while this one still read its code. */
-export function onceOrphaned(callback: () => void): void {
+/** Calls `callback` when the IPC channel to the parent closes, or now if it already has. */
+export function onParentExit(callback: () => void): void {
   if (process.connected === false) callback();
   else process.once("disconnect", callback);
 }
 
-/** Starts it. What fails before it has started is thrown, once everything is closed that was there already. */
+/** Starts a daemon. If startup fails, closes everything registered so far and rethrows. */
 export async function runInForeground(
-  { name, what, level }: { readonly name: string; readonly what: string; readonly level: LogLevel },
+  {
+    name,
+    label,
+    level,
+  }: { readonly name: string; readonly label: string; readonly level: LogLevel },
   start: (foreground: Foreground) => Promise<void>,
 ): Promise<void> {
   const log = createLog({ name, level });
   const shutdown = new Shutdown(log);
-  endOnSignals({ shutdown, process, clock: realClock, log });
-  // Who was started with a channel, as by kelp up, does not outlive whoever started it.
+  exitOnSignals({ shutdown, process, clock: realClock, log });
+  // A daemon started with an IPC channel, as by `kelp up`, must not outlive its parent.
   const orphaned = (): void => process.exit(EXIT_CODE.failure);
-  onceOrphaned(orphaned);
+  onParentExit(orphaned);
   const fail = (error: unknown): void => {
-    const { text, exitCode } = failureOf(error, process.stderr.columns);
-    log.error(`${what} cannot go on`, { error });
+    const { text, exitCode } = describeFailure(error, process.stderr.columns);
+    log.error(`fatal error in ${label}; exiting`, { error });
     log.flush();
     process.stderr.write(text);
     process.exit(exitCode);
@@ -41,8 +52,42 @@ export async function runInForeground(
     await start({ log, shutdown, fail });
   } catch (error) {
     await shutdown.close().catch(() => {});
-    // Whoever listens for the end of a channel keeps it, and the process with it.
+    // A disconnect listener keeps the IPC channel, and so the process, alive.
     process.off("disconnect", orphaned);
     throw error;
   }
+}
+
+const LOOPBACK = new BlockList();
+LOOPBACK.addSubnet("127.0.0.0", 8);
+LOOPBACK.addAddress("::1", "ipv6");
+
+interface ListenOptions {
+  readonly coordinator: string;
+  /** The flag that sets `address`, for the error message. */
+  readonly flag: string;
+  readonly address: string;
+}
+
+/**
+ * Throws a usage error if the address is on loopback and a coordinator server is not: other hosts
+ * could not reach the daemon.
+ */
+export async function rejectLoopback({ coordinator, flag, address }: ListenOptions): Promise<void> {
+  if (!(await isLoopback(address))) return;
+  for (const server of parseConnectString(coordinator).servers) {
+    if (await isLoopback(server)) continue;
+    throw new CommandError(
+      EXIT_CODE.usage,
+      `${flag} ${address} is a loopback address, but the coordinator is at ${server}; ` +
+        `set ${flag} to an address that other hosts can reach. ` +
+        "If all daemons and commands run on this host, pass the loopback address to --advertise",
+    );
+  }
+}
+
+/** A name that does not resolve counts as remote. */
+async function isLoopback(address: string): Promise<boolean> {
+  const found = await lookup(parseAddress(address).host).catch(() => undefined);
+  return found !== undefined && LOOPBACK.check(found.address, found.family === 6 ? "ipv6" : "ipv4");
 }

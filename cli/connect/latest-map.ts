@@ -1,22 +1,29 @@
-/** The map as it is in the tree, for commands that need nobody to answer. */
+/**
+ * Reads the cluster map directly from the coordinator, for commands that do not need a controller.
+ */
 import type { Command } from "commander";
 import { readNewestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { persistently } from "../../cluster/zookeeper/recipe/retry.ts";
+import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import type { OutputFlags } from "../output/output.ts";
-import { type CoordinatorFlags, type Tree, takesCoordinator, withTree } from "./coordinator.ts";
+import {
+  addClusterOptions,
+  type ClusterSession,
+  type CoordinatorFlags,
+  withCluster,
+} from "./coordinator.ts";
 
 export interface MapFlags extends CoordinatorFlags, OutputFlags {}
 
-export function takesMap(command: Command): Command {
-  return takesCoordinator(command).option("--json", "print one line of JSON");
+export function addQueryOptions(command: Command): Command {
+  return addClusterOptions(command).option("--json", "print the result as JSON");
 }
 
-/** As new as what anybody was told before. */
-export async function newestMap(client: ZooKeeperClient): Promise<OsdMap> {
-  return await persistently(client, async () => {
+/** Syncs first, so the result includes every epoch published before the call. */
+export async function readLatestMap(client: ZooKeeperClient): Promise<OsdMap> {
+  return await withRetries(client, async () => {
     await client.sync(PATHS.mapEpoch);
     return (await readNewestMap(client)).map;
   });
@@ -24,7 +31,10 @@ export async function newestMap(client: ZooKeeperClient): Promise<OsdMap> {
 
 export async function withMap<T>(
   flags: MapFlags,
-  body: (map: OsdMap, tree: Tree) => Promise<T>,
+  body: (map: OsdMap, session: ClusterSession) => Promise<T>,
 ): Promise<T> {
-  return await withTree(flags, async (tree) => await body(await newestMap(tree.client), tree));
+  return await withCluster(
+    flags,
+    async (session) => await body(await readLatestMap(session.client), session),
+  );
 }

@@ -1,39 +1,40 @@
-/** Speaks to an agent (cluster/message/agent.ts): to one that is registered, or that of a data directory of `kelp up`. */
+/** Client for the agent, the process supervisor inside `kelp up` (see cluster/message/agent.ts). */
 import { isClusterError } from "../../cluster/base/error.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { type AgentDone, type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
-import { EXIT_CODE } from "../args/exit-code.ts";
-import { CommandError } from "../args/failure.ts";
-import { cliMessenger } from "../connect/cli-messenger.ts";
-import { isClaimed } from "./claim.ts";
-import { readLayout } from "./data-directory.ts";
+import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { createCliMessenger } from "../connect/messenger.ts";
+import { readLayout } from "../data-directory/data-directory.ts";
+import { addressOf, keyPath } from "../data-directory/layout.ts";
+import { isDirectoryLocked } from "../data-directory/lock.ts";
 import { isPortFree } from "./free-ports.ts";
-import { addressOf, keyPath } from "./layout.ts";
 
-/** On this machine, so it answers at once or is somebody else. */
-const LOCAL_ANSWER_MS = 2_000;
+/** Timeout for probing the local agent. If it expires, another program probably has the port. */
+const LOCAL_TIMEOUT_MS = 2_000;
 
-export interface AgentPlace {
+export interface AgentEndpoint {
   readonly key: Uint8Array;
-  /** As it is registered. */
+  /** The UUID in the agent's registration. */
   readonly uuid: string;
   readonly address: string;
 }
 
 export const agentName = (uuid: string) => peerName(`agent.${uuid}`);
 
-/** Undefined if no agent of that name is there. */
-export async function askAgent(
-  { key, uuid, address }: AgentPlace,
+/** Returns undefined if the agent is unreachable or does not respond in time. */
+export async function requestAgent(
+  { key, uuid, address }: AgentEndpoint,
   message: AgentMessage,
   timeoutMs: number,
 ): Promise<AgentMessage | undefined> {
-  const messenger = cliMessenger<AgentMessage>(key, {
+  const messenger = createCliMessenger<AgentMessage>(key, {
     registry: agentRegistry,
     handler: {
       receive: () => {},
-      answer: async () => ({ message: { type: "agentRefused", message: "this is no agent" } }),
+      handleRequest: async () => ({
+        message: { type: "agentRefused", message: "not an agent" },
+      }),
     },
   });
   const agent = agentName(uuid);
@@ -48,41 +49,50 @@ export async function askAgent(
   }
 }
 
-/** Throws what a person can do something about unless it is done. */
-export async function orderAgent(
-  place: AgentPlace,
+/** Throws CommandError if the agent rejects the command or does not respond. */
+export async function runAgentCommand(
+  endpoint: AgentEndpoint,
   message: AgentMessage,
   timeoutMs: number,
 ): Promise<AgentDone> {
-  const answer = await askAgent(place, message, timeoutMs);
-  if (answer?.type === "agentDone") return answer;
-  if (answer?.type === "agentRefused") throw new CommandError(EXIT_CODE.refused, answer.message);
-  const what = `the agent at ${place.address} does not answer; is kelp up still running there?`;
-  throw new CommandError(EXIT_CODE.noAnswer, what);
+  const response = await requestAgent(endpoint, message, timeoutMs);
+  if (response?.type === "agentDone") return response;
+  if (response?.type === "agentRefused")
+    throw new CommandError(EXIT_CODE.refused, response.message);
+  throw new CommandError(
+    EXIT_CODE.noResponse,
+    `no response from the agent at ${endpoint.address}; check that kelp up is still running`,
+  );
 }
 
-export interface RunningAgent extends AgentPlace {
+export interface RunningAgent extends AgentEndpoint {
   readonly pid: number;
 }
 
-/** Undefined if nobody runs the cluster of that directory. Throws if somebody does who does not answer. */
-export async function runningAgent(directory: string): Promise<RunningAgent | undefined> {
+/**
+ * Returns undefined if no cluster is running in the directory. Throws if the directory is locked
+ * but its agent does not respond.
+ */
+export async function findRunningAgent(directory: string): Promise<RunningAgent | undefined> {
   const layout = readLayout(directory);
   if (layout === undefined) return undefined;
   const { agent: port = 0 } = layout.ports;
   if (!(await isPortFree(port))) {
     const key = await readClusterKey(keyPath(directory));
-    const place = { key, uuid: layout.id, address: addressOf(layout, "agent") };
-    const answer = await askAgent(place, { type: "askAgent" }, LOCAL_ANSWER_MS);
-    if (answer?.type === "agent") return { ...place, pid: answer.pid };
+    const endpoint = { key, uuid: layout.id, address: addressOf(layout, "agent") };
+    const response = await requestAgent(endpoint, { type: "queryAgent" }, LOCAL_TIMEOUT_MS);
+    if (response?.type === "agent") return { ...endpoint, pid: response.pid };
   }
-  if (await isClaimed(directory)) throw busy(directory);
+  if (await isDirectoryLocked(directory)) throw directoryBusyError(directory);
   return undefined;
 }
 
-export function busy(directory: string): CommandError {
-  const what = `the cluster in ${directory} is run by startCluster, or by a kelp up that does not answer`;
+export function directoryBusyError(directory: string): CommandError {
+  const what =
+    `the cluster in ${directory} is in use by startCluster() or by a kelp up that ` +
+    "is not responding";
   const hint =
-    "if it starts or ends just now, try again soon; one stopped by Ctrl-Z goes on with fg";
-  return new CommandError(EXIT_CODE.noAnswer, `${what}\n  ${hint}`);
+    "If it is starting or stopping, try again shortly. If it was suspended with " +
+    "Ctrl-Z, resume it with fg.";
+  return new CommandError(EXIT_CODE.noResponse, `${what}\n  ${hint}`);
 }

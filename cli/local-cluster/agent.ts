@@ -1,61 +1,74 @@
 /**
- * The agent of `kelp up`: it starts, stops, kills, adds and removes OSDs when an operator says so in another terminal. It is registered for each
- * pretended host, as an agent of that host alone would be. Orders are carried out one after the other.
+ * The agent inside `kelp up`. It starts, stops, kills, adds and removes OSDs on request, and
+ * registers once for each simulated host. Changes to the layout are serialized.
  */
 import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
-import { type EarlyMessenger, earlyMessenger } from "../../cluster/net/early-messenger.ts";
+import {
+  createDeferredMessenger,
+  type DeferredMessenger,
+} from "../../cluster/runtime/deferred-messenger.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
-import { CommandError } from "../args/failure.ts";
+import { CommandError } from "../args/errors.ts";
+import { osdDaemon } from "../data-directory/daemons.ts";
+import { removeOsdDirectory, writeLayout } from "../data-directory/data-directory.ts";
+import {
+  addressOf,
+  emptiestHost,
+  type Layout,
+  withKilled,
+  withOsd,
+  withoutOsd,
+} from "../data-directory/layout.ts";
 import { agentName } from "./agent-client.ts";
-import { osdDaemon } from "./daemons.ts";
-import { removeOsdDirectory, writeLayout } from "./data-directory.ts";
-import { addressOf, emptiestHost, type Layout, withKilled, withOsd, withoutOsd } from "./layout.ts";
 import type { Supervisor } from "./supervisor.ts";
 
 const HOST_NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/i;
-const NONCE_MAX = 2 ** 48 - 1;
+const MAX_NONCE = 2 ** 48 - 1;
 
 export interface AgentOptions {
   readonly directory: string;
   readonly layout: Layout;
   readonly key: Uint8Array;
-  readonly supervisor: Pick<Supervisor, "run" | "isRunning" | "stop" | "kill" | "failure">;
-  readonly tell: (text: string) => void;
-  /** Ends this process in order. */
-  readonly end: () => void;
+  readonly supervisor: Pick<Supervisor, "run" | "isRunning" | "stop" | "kill" | "waitForStartup">;
+  readonly notify: (text: string) => void;
+  /** Starts a graceful shutdown of this process. */
+  readonly shutdown: () => void;
   readonly fail: (error: unknown) => void;
 }
 
-type Answer = Extract<AgentMessage, { readonly type: "agentDone" | "agentRefused" | "agent" }>;
+type AgentResponse = Extract<
+  AgentMessage,
+  { readonly type: "agentDone" | "agentRefused" | "agent" }
+>;
 
-interface Starting {
+interface PendingStart {
   readonly type: "starting";
   readonly osd: OsdId;
-  /** What is said once it serves. */
+  /** The message to report once the OSD is ready. */
   readonly text: string;
 }
 
 export class Agent {
   readonly #options: AgentOptions;
-  readonly #messenger: EarlyMessenger<AgentMessage>;
+  readonly #messenger: DeferredMessenger<AgentMessage>;
   readonly #registrations = new Map<string, Registration>();
-  #tree: ZooKeeperClient | undefined;
+  #zookeeper: ZooKeeperClient | undefined;
   #layout: Layout;
-  #last: Promise<unknown> = Promise.resolve();
+  #queue: Promise<unknown> = Promise.resolve();
 
   constructor(options: AgentOptions) {
     const { layout, key, fail } = options;
     this.#options = options;
     this.#layout = layout;
-    this.#messenger = earlyMessenger({
+    this.#messenger = createDeferredMessenger({
       name: agentName(layout.id),
       clusterKey: key,
       registry: agentRegistry,
@@ -64,19 +77,19 @@ export class Agent {
     });
   }
 
-  /** One process can have the port: whoever has it, has the directory. */
+  /** Fails if the port is in use, for example by another agent for the same directory. */
   async listen(): Promise<void> {
     await this.#messenger.messenger.listen(addressOf(this.#layout, "agent"));
     this.#messenger.attach({
       receive: () => {},
-      answer: async ({ message }) => ({ message: await this.#answer(message) }),
+      handleRequest: async ({ message }) => ({ message: await this.#handle(message) }),
     });
   }
 
-  /** From now on others find it. */
-  register(tree: ZooKeeperClient): void {
-    this.#tree = tree;
-    for (const { host } of this.#layout.osds) this.#registerFor(host);
+  /** Registers the agent in ZooKeeper, where `kelp osd` commands look it up. */
+  register(zookeeper: ZooKeeperClient): void {
+    this.#zookeeper = zookeeper;
+    for (const { host } of this.#layout.osds) this.#registerHost(host);
   }
 
   async close(): Promise<void> {
@@ -84,152 +97,158 @@ export class Agent {
     await this.#messenger.messenger.close(0);
   }
 
-  async #answer(message: AgentMessage): Promise<Answer> {
+  async #handle(message: AgentMessage): Promise<AgentResponse> {
     switch (message.type) {
-      case "askAgent":
+      case "queryAgent":
         return { type: "agent", pid: process.pid };
       case "endAll":
-        this.#options.end();
-        return { type: "agentDone", text: "the cluster ends" };
+        this.#options.shutdown();
+        return { type: "agentDone", text: "stopping the cluster" };
       case "stopOsd":
-        return await this.#inTurn(() => this.#end(message.osd, "stop"));
+        return await this.#enqueue(() => this.#stopOsd(message.osd, "stop"));
       case "killOsd":
-        this.#killClosing(message.osd);
-        return await this.#inTurn(() => this.#end(message.osd, "kill"));
+        this.#killIfStopping(message.osd);
+        return await this.#enqueue(() => this.#stopOsd(message.osd, "kill"));
       case "startOsd":
-        return await this.#served(await this.#inTurn(() => this.#start(message.osd)));
+        return await this.#awaitReady(await this.#enqueue(() => this.#startOsd(message.osd)));
       case "addOsd":
-        return await this.#served(await this.#inTurn(() => this.#add(message.host)));
+        return await this.#awaitReady(await this.#enqueue(() => this.#addOsd(message.host)));
       case "removeOsd":
-        return await this.#inTurn(() => this.#remove(message.osd));
+        return await this.#enqueue(() => this.#removeOsd(message.osd));
       default:
-        throw new ClusterError("REMOTE_FAILED", `an agent does not answer ${message.type}`);
+        throw new ClusterError("REMOTE_FAILED", `unsupported agent request ${message.type}`);
     }
   }
 
-  #inTurn<Result>(work: () => Promise<Result>): Promise<Result | Answer> {
-    const done = this.#last.then(work).catch(refusal);
-    this.#last = done.catch(() => {});
+  #enqueue<Result>(work: () => Promise<Result>): Promise<Result | AgentResponse> {
+    const done = this.#queue.then(work).catch(toErrorResponse);
+    this.#queue = done.catch(() => {});
     return done;
   }
 
-  async #end(osd: OsdId, how: "stop" | "kill"): Promise<Answer> {
-    const place = this.#placeOf(osd);
-    if (place === undefined) return unknown(osd);
-    if (place.isKilled) return done(`osd.${osd} is down already`, osd);
-    await this.#change(withKilled(this.#layout, osd, true));
-    await this.#options.supervisor[how](`osd.${osd}`);
-    const what = how === "stop" ? "has stopped" : "is killed";
-    const text = `osd.${osd} ${what}, and stays down until kelp osd start ${osd}`;
-    this.#options.tell(text);
+  async #stopOsd(osd: OsdId, method: "stop" | "kill"): Promise<AgentResponse> {
+    const entry = this.#findOsd(osd);
+    if (entry === undefined) return unknownOsd(osd);
+    if (entry.isKilled) return done(`osd.${osd} is already stopped`, osd);
+    await this.#saveLayout(withKilled(this.#layout, osd, true));
+    await this.#options.supervisor[method](`osd.${osd}`);
+    const outcome = method === "stop" ? "stopped" : "killed";
+    const text = `osd.${osd} ${outcome}; restart it with kelp osd start ${osd}`;
+    this.#options.notify(text);
     return done(text, osd);
   }
 
-  /** One that was told to stop may hang, and the order to kill it would wait for that. */
-  #killClosing(osd: OsdId): void {
+  /**
+   * Kills an OSD that is still stopping. This bypasses the queue, which a hung stop would block.
+   */
+  #killIfStopping(osd: OsdId): void {
     const { supervisor, fail } = this.#options;
     const name = `osd.${osd}`;
-    if (this.#placeOf(osd)?.isKilled && supervisor.isRunning(name)) {
+    if (this.#findOsd(osd)?.isKilled && supervisor.isRunning(name)) {
       supervisor.kill(name).catch(fail);
     }
   }
 
-  async #start(osd: OsdId): Promise<Answer | Starting> {
-    const place = this.#placeOf(osd);
-    if (place === undefined) return unknown(osd);
-    if (!place.isKilled) return done(`osd.${osd} runs already`, osd);
-    await this.#change(withKilled(this.#layout, osd, false));
-    return this.#run(osd, `osd.${osd} runs again`);
+  async #startOsd(osd: OsdId): Promise<AgentResponse | PendingStart> {
+    const entry = this.#findOsd(osd);
+    if (entry === undefined) return unknownOsd(osd);
+    if (!entry.isKilled) return done(`osd.${osd} is already running`, osd);
+    await this.#saveLayout(withKilled(this.#layout, osd, false));
+    return this.#launch(osd, `osd.${osd} started`);
   }
 
-  async #add(
+  async #addOsd(
     host = emptiestHost(this.#layout, this.#registrations.keys()),
-  ): Promise<Answer | Starting> {
+  ): Promise<AgentResponse | PendingStart> {
     if (!HOST_NAME.test(host)) {
-      const message = `"${host}" is no host: write letters, digits and ._-, as h4`;
+      const message = `invalid host name "${host}"; use letters, digits, ".", "_" and "-"`;
       return { type: "agentRefused", message };
     }
     const layout = withOsd(this.#layout, host);
     const osd = osdId(layout.osds.at(-1)?.id ?? 0);
-    await this.#change(layout);
-    this.#registerFor(host);
-    return this.#run(osd, `osd.${osd} is added on ${host}`);
+    await this.#saveLayout(layout);
+    this.#registerHost(host);
+    return this.#launch(osd, `osd.${osd} added on ${host}`);
   }
 
-  async #remove(osd: OsdId): Promise<Answer> {
-    const place = this.#placeOf(osd);
-    if (place === undefined) return unknown(osd);
-    if (!place.isKilled) {
-      const message = `osd.${osd} runs; kelp osd rm ${osd} sees to its data before it ends it`;
+  async #removeOsd(osd: OsdId): Promise<AgentResponse> {
+    const entry = this.#findOsd(osd);
+    if (entry === undefined) return unknownOsd(osd);
+    if (!entry.isKilled) {
+      const message = `osd.${osd} is running; use kelp osd rm ${osd} to remove it safely`;
       return { type: "agentRefused", message };
     }
-    // First the data: what the layout still has can be removed again, and a later OSD never finds a directory.
+    // Delete the data before the layout entry. An interrupted removal can then be retried, and an
+    // OSD that reuses the ID never finds old data.
     await removeOsdDirectory(this.#options.directory, osd);
-    await this.#change(withoutOsd(this.#layout, osd));
-    const text = `osd.${osd} is removed, with its data`;
-    this.#options.tell(text);
+    await this.#saveLayout(withoutOsd(this.#layout, osd));
+    const text = `osd.${osd} removed and its data deleted`;
+    this.#options.notify(text);
     return done(text, osd);
   }
 
-  #run(osd: OsdId, text: string): Starting {
+  #launch(osd: OsdId, text: string): PendingStart {
     const { supervisor, directory } = this.#options;
-    const place = present(this.#placeOf(osd), `the place of osd.${osd}`);
-    supervisor.run(osdDaemon(place, this.#layout, directory));
+    const entry = assertDefined(this.#findOsd(osd), `the layout entry of osd.${osd}`);
+    supervisor.run(osdDaemon(entry, this.#layout, directory));
     return { type: "starting", osd, text };
   }
 
-  /** When the cluster counts on it. Other orders do not wait for that: one may be to end an OSD that never gets so far. */
-  async #served(answer: Answer | Starting): Promise<Answer> {
-    if (answer.type !== "starting") return answer;
-    const { osd, text } = answer;
-    const { supervisor, tell } = this.#options;
-    const how = await supervisor.failure(`osd.${osd}`);
-    if (how !== undefined) {
-      // Somebody may have stopped it meanwhile.
-      const isTried = this.#placeOf(osd)?.isKilled === false;
-      const next = isTried ? "is tried again" : "stays down";
-      const message = `osd.${osd} does not come up: it ended by ${how}, and ${next}`;
+  /**
+   * Waits until the OSD is ready. Runs outside the queue, so that an OSD stuck in startup can be
+   * killed.
+   */
+  async #awaitReady(response: AgentResponse | PendingStart): Promise<AgentResponse> {
+    if (response.type !== "starting") return response;
+    const { osd, text } = response;
+    const { supervisor, notify } = this.#options;
+    const exitReason = await supervisor.waitForStartup(`osd.${osd}`);
+    if (exitReason !== undefined) {
+      // Another request may have stopped the OSD in the meantime.
+      const willRestart = this.#findOsd(osd)?.isKilled === false;
+      const next = willRestart ? "will be restarted" : "will not be restarted";
+      const message = `osd.${osd} failed to start: it exited with ${exitReason} and ${next}`;
       return { type: "agentRefused", message };
     }
-    tell(text);
+    notify(text);
     return done(text, osd);
   }
 
-  #placeOf(osd: OsdId) {
+  #findOsd(osd: OsdId) {
     return this.#layout.osds.find(({ id }) => id === osd);
   }
 
-  async #change(layout: Layout): Promise<void> {
+  async #saveLayout(layout: Layout): Promise<void> {
     await writeLayout(this.#options.directory, layout);
     this.#layout = layout;
   }
 
-  #registerFor(host: string): void {
-    if (this.#tree === undefined || this.#registrations.has(host)) return;
+  #registerHost(host: string): void {
+    if (this.#zookeeper === undefined || this.#registrations.has(host)) return;
     const daemon = {
       address: addressOf(this.#layout, "agent"),
-      nonce: randomInt(1, NONCE_MAX),
+      nonce: randomInt(1, MAX_NONCE),
       host: hostname(),
       version: "",
       uuid: this.#layout.id,
     };
-    const place = { client: this.#tree, kind: "agent", name: host } as const;
+    const entry = { client: this.#zookeeper, kind: "agent", name: host } as const;
     const onFailure = this.#options.fail;
-    this.#registrations.set(host, registerDaemon({ ...place, daemon, onFailure }));
+    this.#registrations.set(host, registerDaemon({ ...entry, daemon, onFailure }));
   }
 }
 
-function done(text: string, osd: OsdId): Answer {
+function done(text: string, osd: OsdId): AgentResponse {
   return { type: "agentDone", text, osd };
 }
 
-/** What the operator can do something about, a full disk, is no silence. */
-function refusal(error: unknown): Answer {
+/** Returns expected failures, such as a full disk, to the client as an error response. */
+function toErrorResponse(error: unknown): AgentResponse {
   if (error instanceof CommandError) return { type: "agentRefused", message: error.message };
   throw error;
 }
 
-function unknown(osd: OsdId): Answer {
-  const message = `osd.${osd} was not started by this agent: end or start its process yourself`;
+function unknownOsd(osd: OsdId): AgentResponse {
+  const message = `osd.${osd} is not managed by this agent; start or stop its process manually`;
   return { type: "agentRefused", message };
 }

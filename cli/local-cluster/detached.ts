@@ -1,67 +1,72 @@
-/** `kelp up --detach`: the same command in a session of its own, which goes on when this one and its terminal are gone. */
+/** `kelp up --detach`: reruns the command in a new session and waits until the cluster is ready. */
 import { spawn } from "node:child_process";
 import { closeSync, fstatSync, mkdirSync, readFileSync } from "node:fs";
 import { dirname } from "node:path";
-import { EXIT_CODE } from "../args/exit-code.ts";
-import { CommandError } from "../args/failure.ts";
-import { usable } from "./data-directory.ts";
-import type { Ready } from "./ready-report.ts";
+import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { withDirectoryErrors } from "../data-directory/data-directory.ts";
+import type { ConnectionInfo } from "./banner.ts";
 import { openLog } from "./supervisor.ts";
 
-/** What it reports to the process that started it, until that one is gone. */
-export type Report =
-  | { readonly type: "told"; readonly text: string }
-  | { readonly type: "ready"; readonly ready: Ready };
+/** IPC messages from the detached process to its parent. */
+export type ChildMessage =
+  | { readonly type: "notice"; readonly text: string }
+  | { readonly type: "ready"; readonly ready: ConnectionInfo };
 
 export interface DetachedOptions {
-  /** The program and its words, without --detach. */
+  /** The executable and its arguments, without --detach. */
   readonly command: readonly [string, ...string[]];
-  /** For what it says later. */
+  /** File that receives the detached process's stderr. */
   readonly log: string;
-  readonly tell: (text: string) => void;
+  readonly notify: (text: string) => void;
 }
 
-/** Resolves when it is ready; throws if it ends instead. */
-export async function startDetached({ command, log: path, tell }: DetachedOptions): Promise<Ready> {
+/** Resolves when the cluster is ready. Rejects with the child's error output if it exits first. */
+export async function startDetached({
+  command,
+  log: path,
+  notify,
+}: DetachedOptions): Promise<ConnectionInfo> {
   const directory = dirname(path);
-  const log = await usable(directory, () => {
+  const log = await withDirectoryErrors(directory, () => {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
-    // Another one may run already, and writes there, too.
+    // Append, because another detached process may already be writing to this log.
     return openLog(path);
   });
   const from = fstatSync(log).size;
-  const [program, ...words] = command;
-  const child = spawn(program, words, { detached: true, stdio: ["ignore", "ignore", log, "ipc"] });
+  const [program, ...args] = command;
+  const child = spawn(program, args, { detached: true, stdio: ["ignore", "ignore", log, "ipc"] });
   closeSync(log);
-  const told = new Set<string>();
-  const outcome = await new Promise<Ready | number | null>((resolve, reject) => {
-    child.on("message", (message) => {
-      const report = message as Report;
-      if (report.type === "ready") resolve(report.ready);
+  const relayed = new Set<string>();
+  const outcome = await new Promise<ConnectionInfo | number | null>((resolve, reject) => {
+    child.on("message", (message: ChildMessage) => {
+      if (message.type === "ready") resolve(message.ready);
       else {
-        told.add(report.text);
-        tell(report.text);
+        relayed.add(message.text);
+        notify(message.text);
       }
     });
     child.once("close", resolve);
     child.once("error", reject);
   });
-  // From here on nothing keeps this process.
+  // Let this process exit while the child keeps running.
   if (child.connected) child.disconnect();
   child.unref();
   if (typeof outcome === "object" && outcome !== null) return outcome;
-  const said = readFileSync(path).subarray(from).toString();
-  const news = said
+  const output = readFileSync(path).subarray(from).toString();
+  const unrelayed = output
     .replaceAll(/^kelp: /gm, "")
     .split("\n")
-    .filter((line) => !told.has(line));
-  // Who ended in order, as kelp down has it, was not ready all the same.
+    .filter((line) => !relayed.has(line));
+  // Exit code 0, for example after `kelp down`, is still a failure to start.
   const failures = Object.values(EXIT_CODE).filter((code) => code !== EXIT_CODE.ok);
   const exitCode = failures.find((code) => code === outcome) ?? EXIT_CODE.failure;
-  throw new CommandError(exitCode, news.join("\n").trim() || "it ended before it was ready");
+  throw new CommandError(
+    exitCode,
+    unrelayed.join("\n").trim() || "the cluster exited before it was ready",
+  );
 }
 
-export function report(one: Report): void {
-  // Whoever has gone meanwhile need not know.
-  if (process.connected) process.send?.(one, undefined, undefined, () => {});
+export function sendToParent(message: ChildMessage): void {
+  // Ignore send errors: the parent may have exited.
+  if (process.connected) process.send?.(message, undefined, undefined, () => {});
 }

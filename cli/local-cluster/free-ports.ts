@@ -1,54 +1,60 @@
-/** Ports for daemons that are about to start: those that are wanted, or others where somebody else has them. */
+/**
+ * Chooses listening ports for local daemons, falling back to other ports if the preferred ones are
+ * in use.
+ */
 import { randomInt } from "node:crypto";
 import { createServer } from "node:net";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { HOST } from "./layout.ts";
+import { HOST } from "../data-directory/layout.ts";
 
-/** Below those that systems give to outgoing connections: one of these would otherwise take the port of a daemon that restarts. */
-const ANY_MIN = 20_000;
-const ANY_MAX = 32_767;
-const PORT_MAX = 65_535;
-const ATTEMPTS_MAX = 1_000;
+/**
+ * Range of fallback ports. It is below the ephemeral range, so that an outgoing connection cannot
+ * take a restarting daemon's port.
+ */
+const MIN_RANDOM_PORT = 20_000;
+const MAX_RANDOM_PORT = 32_767;
+const MAX_PORT = 65_535;
+const MAX_ATTEMPTS = 1_000;
 
-export interface Moved {
-  readonly what: string;
+export interface PortChange {
+  readonly listener: string;
   readonly from: number;
   readonly to: number;
 }
 
-export interface FreePorts {
+export interface PortAssignment {
   readonly ports: Readonly<Record<string, number>>;
-  /** Those that were taken. */
-  readonly moved: readonly Moved[];
+  /** Preferred ports that were unavailable, with their replacements. */
+  readonly moved: readonly PortChange[];
 }
 
-export async function freePorts(
-  wanted: Readonly<Record<string, number>>,
+export async function assignPorts(
+  preferred: Readonly<Record<string, number>>,
   isFree: (port: number) => Promise<boolean> = isPortFree,
-): Promise<FreePorts> {
+): Promise<PortAssignment> {
   const ports: Record<string, number> = {};
-  const moved: Moved[] = [];
-  // A port that another daemon is about to have is no way out for one that was taken.
-  const reserved = new Set(Object.values(wanted));
-  const given = new Set<number>();
-  for (const [what, from] of Object.entries(wanted)) {
-    let port = from === 0 ? anyPort() : from;
-    for (let left = ATTEMPTS_MAX; ; left--) {
-      const isOthers = port === from ? given.has(port) : reserved.has(port);
-      if (!isOthers && (await isFree(port))) break;
-      if (left === 0) throw new ClusterError("UNREACHABLE", `no port is free on ${HOST}`);
-      port = port === PORT_MAX ? ANY_MIN : port + 1;
+  const moved: PortChange[] = [];
+  // Never fall back to a port that another daemon prefers.
+  const reserved = new Set(Object.values(preferred));
+  const assigned = new Set<number>();
+  for (const [listener, from] of Object.entries(preferred)) {
+    let port = from === 0 ? randomPort() : from;
+    for (let left = MAX_ATTEMPTS; ; left--) {
+      const isReserved = port === from ? assigned.has(port) : reserved.has(port);
+      if (!isReserved && (await isFree(port))) break;
+      if (left === 0) throw new ClusterError("UNREACHABLE", `no free port on ${HOST}`);
+      port = port === MAX_PORT ? MIN_RANDOM_PORT : port + 1;
     }
     reserved.add(port);
-    given.add(port);
-    ports[what] = port;
-    if (from !== 0 && port !== from) moved.push({ what, from, to: port });
+    assigned.add(port);
+    ports[listener] = port;
+    if (from !== 0 && port !== from) moved.push({ listener, from, to: port });
   }
   return { ports, moved };
 }
 
-function anyPort(): number {
-  return randomInt(ANY_MIN, ANY_MAX);
+function randomPort(): number {
+  return randomInt(MIN_RANDOM_PORT, MAX_RANDOM_PORT);
 }
 
 export function isPortFree(port: number): Promise<boolean> {

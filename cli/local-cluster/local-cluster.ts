@@ -1,90 +1,110 @@
 /**
- * A whole cluster on this machine, from its data directory to a gateway that serves. All daemons start at once and wait for each
- * other by themselves: reading their code takes longer than anything that they do then.
+ * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
+ * retry until their dependencies are up, because module loading dominates their startup time.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { openTree } from "../../cluster/coordination/identity.ts";
-import { tcpNetwork } from "../../cluster/net/tcp.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
+import type { ClusterStatus } from "../../cluster/message/query.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { withControllerClient } from "../connect/controller-client.ts";
+import { withControllerClient } from "../connect/messenger.ts";
+import { listDaemons, SESSION_MS } from "../data-directory/daemons.ts";
+import { addressOf, connectStringOf, hostCount, type Layout } from "../data-directory/layout.ts";
 import type { Agent } from "./agent.ts";
-import { daemonsOf, SESSION_MS } from "./daemons.ts";
-import { addressOf, coordinatorOf, hostCount, type Layout } from "./layout.ts";
-import { prepareCluster } from "./prepare-cluster.ts";
-import { whyNotReady } from "./readiness.ts";
-import type { Ready } from "./ready-report.ts";
+import type { ConnectionInfo } from "./banner.ts";
+import { bootstrapCluster } from "./bootstrap.ts";
 import type { Supervisor } from "./supervisor.ts";
 
-/** Between two questions whether all PGs are clean: nobody announces it. */
-const LOOK_MS = 100;
-/** Longer than that only what went wrong before takes, and S3 serves meanwhile. */
-const CLEAN_MS_MAX = 30_000;
+/**
+ * Returns the reason that the cluster is not ready, or undefined. If an OSD was deliberately
+ * stopped, PGs only need to be active, not clean.
+ */
+export function whyNotReady(
+  { osds, pgCount, pgStates }: Pick<ClusterStatus, "osds" | "pgCount" | "pgStates">,
+  expected: { readonly osds: number; readonly requireClean: boolean },
+): string | undefined {
+  if (osds.up < expected.osds) return `${osds.up} of ${expected.osds} OSDs are up`;
+  if (pgCount === 0) return "no PGs exist yet";
+  const isReady = (state: number): boolean =>
+    isInState(state, "active") && (!expected.requireClean || isInState(state, "clean"));
+  const others = pgStates.filter(({ state, count }) => count > 0 && !isReady(state));
+  if (others.length === 0) return undefined;
+  return others.map(({ state, count }) => `${count} PGs are ${formatPgState(state)}`).join(", ");
+}
+
+/** Interval for polling PG states. */
+const POLL_INTERVAL_MS = 100;
+/** How long to wait for clean PGs before reporting ready anyway; they may be recovering. */
+const CLEAN_TIMEOUT_MS = 30_000;
 
 export interface LocalClusterOptions {
   readonly directory: string;
   readonly layout: Layout;
   readonly key: Uint8Array;
-  readonly supervisor: Pick<Supervisor, "run" | "serving">;
-  readonly tell: (text: string) => void;
+  readonly supervisor: Pick<Supervisor, "run" | "waitUntilReady">;
+  readonly notify: (text: string) => void;
   readonly agent: Pick<Agent, "register">;
 }
 
 export class LocalCluster {
   readonly #options: LocalClusterOptions;
-  readonly #tree: ZooKeeperClient;
+  readonly #zookeeper: ZooKeeperClient;
 
   constructor(options: LocalClusterOptions) {
     const { layout, key } = options;
     this.#options = options;
-    this.#tree = openTree({
-      coordinator: coordinatorOf(layout),
+    this.#zookeeper = openCoordinator({
+      coordinator: connectStringOf(layout),
       key,
-      clock: realClock,
-      network: tcpNetwork,
+      ...DEFAULT_MACHINE,
       sessionTimeoutMs: SESSION_MS,
     });
   }
 
-  /** Resolves when S3 serves and every PG is active and clean. */
-  async start(): Promise<Ready> {
+  /**
+   * Resolves when the gateway is listening and all PGs are active+clean, or the wait for them times
+   * out.
+   */
+  async start(): Promise<ConnectionInfo> {
     const { directory, layout, key, supervisor, agent } = this.#options;
-    const daemons = daemonsOf(layout, directory);
+    const daemons = listDaemons(layout, directory);
     for (const daemon of daemons) supervisor.run(daemon);
-    await this.#tree.connected();
-    const about = { id: layout.id, key, hostCount: hostCount(layout) };
-    const { accessKey, secretKey } = await prepareCluster(this.#tree, about);
-    agent.register(this.#tree);
-    await Promise.all(daemons.map(({ name }) => supervisor.serving(name)));
-    await this.#untilClean();
+    await this.#zookeeper.connected();
+    const options = { id: layout.id, key, hostCount: hostCount(layout) };
+    const { accessKey, secretKey } = await bootstrapCluster(this.#zookeeper, options);
+    agent.register(this.#zookeeper);
+    await Promise.all(daemons.map(({ name }) => supervisor.waitUntilReady(name)));
+    await this.#waitForClean();
     const endpoint = `http://${addressOf(layout, "gateway.1")}`;
     return {
       s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
-      zookeeper: coordinatorOf(layout),
+      zookeeper: connectStringOf(layout),
       admin: `http://${addressOf(layout, "gateway.1 admin")}`,
       dir: directory,
     };
   }
 
   async close(): Promise<void> {
-    await this.#tree.close();
+    await this.#zookeeper.close();
   }
 
-  async #untilClean(): Promise<void> {
-    const { layout, key, tell } = this.#options;
+  async #waitForClean(): Promise<void> {
+    const { layout, key, notify } = this.#options;
     const running = layout.osds.filter(({ isKilled }) => !isKilled);
-    const wanted = { osds: running.length, isWhole: running.length === layout.osds.length };
-    const endMs = performance.now() + CLEAN_MS_MAX;
-    await withControllerClient({ client: this.#tree, key }, async (controller) => {
+    const expected = { osds: running.length, requireClean: running.length === layout.osds.length };
+    const endMs = performance.now() + CLEAN_TIMEOUT_MS;
+    await withControllerClient({ client: this.#zookeeper, key }, async (controller) => {
       for (;;) {
-        const answer = await controller.request({ type: "askStatus" });
-        const why = answer.type === "status" ? whyNotReady(answer.status, wanted) : answer.type;
+        const response = await controller.request({ type: "queryStatus" });
+        const why =
+          response.type === "status" ? whyNotReady(response.status, expected) : response.type;
         if (why === undefined) return;
         if (performance.now() > endMs) {
-          tell(`not all is well yet: ${why}; kelp status shows how it goes on`);
+          notify(`the cluster is not yet clean: ${why}; see kelp status`);
           return;
         }
-        await delay(LOOK_MS);
+        await delay(POLL_INTERVAL_MS);
       }
     });
   }

@@ -1,53 +1,56 @@
 /**
- * What is to run, and what is done when something ends. Pure: the shell (supervisor.ts) tells what happened, and does what
- * comes out. Handlers note facts; `decide` looks at the whole and says what is missing.
+ * Restart and shutdown policy for the daemons of `kelp up`, as a pure state machine. supervisor.ts
+ * feeds it events and performs the effects.
  *
- * - Whatever ends without having been told to starts again: at once, and later each time that it ends soon after.
- * - What an operator stopped or killed stays down until it is started.
- * - At the end the layers close from the top: whoever closes may still need those below.
- * - Whoever does not close in time is killed.
+ * - A daemon that exits unexpectedly is restarted, with exponential backoff if it keeps crashing.
+ * - A daemon that an operator stopped or killed stays down until it is started again.
+ * - Shutdown proceeds from the highest layer down, because a stopping daemon may need those below.
+ * - A daemon that does not stop in time is killed.
  */
 import { assert } from "../../cluster/base/assert.ts";
-import { SHUTDOWN_MS } from "../../cluster/runtime/shutdown.ts";
+import { SHUTDOWN_TIMEOUT_MS } from "../../cluster/runtime/shutdown.ts";
 
-const PAUSE_MS = 500;
-const PAUSE_MS_MAX = 30_000;
-/** Who ran for so long has recovered from whatever it was. */
-const STEADY_MS = 60_000;
-/** A daemon gives itself so long to close; one that was stopped by a signal does not even hear that it should. */
-const CLOSE_MS_MAX = SHUTDOWN_MS + 2_000;
+const INITIAL_BACKOFF_MS = 500;
+const MAX_BACKOFF_MS = 30_000;
+/** The backoff resets after a daemon has run this long. */
+const BACKOFF_RESET_MS = 60_000;
+/**
+ * Time from SIGTERM to SIGKILL. Slightly longer than a daemon's own shutdown deadline, which a
+ * suspended process cannot enforce.
+ */
+const STOP_TIMEOUT_MS = SHUTDOWN_TIMEOUT_MS + 2_000;
 
-interface Watched {
+interface DaemonState {
   readonly layer: number;
-  isWanted: boolean;
+  shouldRun: boolean;
   isRunning: boolean;
   startedMs: number;
-  /** Not started before. */
+  /** Earliest time of the next start. */
   dueMs: number;
-  /** Of endings, each soon after a start, that nobody had asked for. */
-  endingCount: number;
-  /** Since when it has been told to close. */
-  closingMs: number | undefined;
+  /** Consecutive unexpected exits, for backoff. */
+  crashCount: number;
+  /** When the last signal was sent to stop the daemon. */
+  signalledMs: number | undefined;
 }
 
 export interface Supervision {
-  readonly daemons: Map<string, Watched>;
+  readonly daemons: Map<string, DaemonState>;
   isClosing: boolean;
 }
 
 export type SupervisionEvent =
-  | { readonly type: "wanted"; readonly name: string; readonly layer: number }
-  /** By an operator: told to close, or ended at once. */
+  | { readonly type: "startRequested"; readonly name: string; readonly layer: number }
+  /** Operator requests: SIGTERM for "stopped", SIGKILL for "killed". */
   | { readonly type: "stopped" | "killed"; readonly name: string }
-  /** `how` as in "SIGKILL" or "exit code 1". */
-  | { readonly type: "ended"; readonly name: string; readonly how: string }
+  /** `reason` is e.g. "SIGKILL" or "exit code 1". */
+  | { readonly type: "exited"; readonly name: string; readonly reason: string }
   | { readonly type: "closing" }
   | { readonly type: "tick" };
 
 export type SupervisionEffect =
   | { readonly type: "start"; readonly name: string }
   | { readonly type: "signal"; readonly name: string; readonly signal: "SIGTERM" | "SIGKILL" }
-  | { readonly type: "tell"; readonly text: string };
+  | { readonly type: "notify"; readonly text: string };
 
 export function createSupervision(): Supervision {
   return { daemons: new Map(), isClosing: false };
@@ -58,15 +61,15 @@ export function stepSupervision(
   event: SupervisionEvent,
   nowMs: number,
 ): SupervisionEffect[] {
-  const effects = note(state, event, nowMs);
-  return [...effects, ...starting(state, nowMs), ...closing(state, nowMs)];
+  const effects = applyEvent(state, event, nowMs);
+  return [...effects, ...startDueDaemons(state, nowMs), ...signalDaemons(state, nowMs)];
 }
 
-/** When there is something to do although nothing happens. */
+/** Returns the time at which the next tick is needed, if any. */
 export function nextDueMs({ daemons, isClosing }: Supervision): number | undefined {
-  const times = [...daemons.values()].flatMap(({ isWanted, isRunning, dueMs, closingMs }) => {
-    if (isRunning) return closingMs === undefined ? [] : [closingMs + CLOSE_MS_MAX];
-    return isWanted && !isClosing ? [dueMs] : [];
+  const times = [...daemons.values()].flatMap(({ shouldRun, isRunning, dueMs, signalledMs }) => {
+    if (isRunning) return signalledMs === undefined ? [] : [signalledMs + STOP_TIMEOUT_MS];
+    return shouldRun && !isClosing ? [dueMs] : [];
   });
   return times.length === 0 ? undefined : Math.min(...times);
 }
@@ -75,22 +78,26 @@ export function isAnyRunning({ daemons }: Supervision): boolean {
   return [...daemons.values()].some(({ isRunning }) => isRunning);
 }
 
-function note(state: Supervision, event: SupervisionEvent, nowMs: number): SupervisionEffect[] {
+function applyEvent(
+  state: Supervision,
+  event: SupervisionEvent,
+  nowMs: number,
+): SupervisionEffect[] {
   switch (event.type) {
-    case "wanted":
-      want(state, event, nowMs);
+    case "startRequested":
+      handleStartRequest(state, event, nowMs);
       return [];
     case "stopped":
-      watched(state, event.name).isWanted = false;
+      requireDaemon(state, event.name).shouldRun = false;
       return [];
     case "killed": {
-      const daemon = watched(state, event.name);
-      daemon.isWanted = false;
-      daemon.closingMs = nowMs;
+      const daemon = requireDaemon(state, event.name);
+      daemon.shouldRun = false;
+      daemon.signalledMs = nowMs;
       return daemon.isRunning ? [{ type: "signal", name: event.name, signal: "SIGKILL" }] : [];
     }
-    case "ended":
-      return ended(state, event, nowMs);
+    case "exited":
+      return handleExit(state, event, nowMs);
     case "closing":
       state.isClosing = true;
       return [];
@@ -99,42 +106,44 @@ function note(state: Supervision, event: SupervisionEvent, nowMs: number): Super
   }
 }
 
-function want(
+function handleStartRequest(
   { daemons }: Supervision,
   { name, layer }: { readonly name: string; readonly layer: number },
   nowMs: number,
 ): void {
   const { isRunning = false, startedMs = nowMs } = daemons.get(name) ?? {};
-  const fresh = { isWanted: true, dueMs: nowMs, endingCount: 0, closingMs: undefined };
+  const fresh = { shouldRun: true, dueMs: nowMs, crashCount: 0, signalledMs: undefined };
   daemons.set(name, { layer, isRunning, startedMs, ...fresh });
 }
 
-function ended(
+function handleExit(
   state: Supervision,
-  { name, how }: { readonly name: string; readonly how: string },
+  { name, reason }: { readonly name: string; readonly reason: string },
   nowMs: number,
 ): SupervisionEffect[] {
-  const daemon = watched(state, name);
-  assert(daemon.isRunning, `${name} ends once for each start`);
+  const daemon = requireDaemon(state, name);
+  assert(daemon.isRunning, `${name} must be running when it exits`);
   daemon.isRunning = false;
-  if (!daemon.isWanted || state.isClosing) return [];
-  if (nowMs - daemon.startedMs >= STEADY_MS) daemon.endingCount = 0;
-  const pauseMs = pauseAfter(daemon.endingCount);
-  daemon.endingCount += 1;
-  daemon.dueMs = nowMs + pauseMs;
-  const when = pauseMs === 0 ? "" : ` in ${pauseMs / 1_000} s`;
-  return [{ type: "tell", text: `${name} ended by ${how} and starts again${when}` }];
+  if (!daemon.shouldRun || state.isClosing) return [];
+  if (nowMs - daemon.startedMs >= BACKOFF_RESET_MS) daemon.crashCount = 0;
+  const backoffMs = backoffFor(daemon.crashCount);
+  daemon.crashCount += 1;
+  daemon.dueMs = nowMs + backoffMs;
+  const when = backoffMs === 0 ? "" : ` in ${backoffMs / 1_000} s`;
+  return [{ type: "notify", text: `${name} exited with ${reason}; restarting${when}` }];
 }
 
-function pauseAfter(endingCount: number): number {
-  return endingCount === 0 ? 0 : Math.min(PAUSE_MS * 2 ** (endingCount - 1), PAUSE_MS_MAX);
+function backoffFor(crashCount: number): number {
+  return crashCount === 0
+    ? 0
+    : Math.min(INITIAL_BACKOFF_MS * 2 ** (crashCount - 1), MAX_BACKOFF_MS);
 }
 
-function starting({ daemons, isClosing }: Supervision, nowMs: number): SupervisionEffect[] {
+function startDueDaemons({ daemons, isClosing }: Supervision, nowMs: number): SupervisionEffect[] {
   const effects: SupervisionEffect[] = [];
   if (isClosing) return effects;
   for (const [name, daemon] of daemons) {
-    if (!daemon.isWanted || daemon.isRunning || nowMs < daemon.dueMs) continue;
+    if (!daemon.shouldRun || daemon.isRunning || nowMs < daemon.dueMs) continue;
     daemon.isRunning = true;
     daemon.startedMs = nowMs;
     effects.push({ type: "start", name });
@@ -142,25 +151,25 @@ function starting({ daemons, isClosing }: Supervision, nowMs: number): Supervisi
   return effects;
 }
 
-function closing({ daemons, isClosing }: Supervision, nowMs: number): SupervisionEffect[] {
+function signalDaemons({ daemons, isClosing }: Supervision, nowMs: number): SupervisionEffect[] {
   const running = [...daemons].filter(([, { isRunning }]) => isRunning);
   const top = Math.max(...running.map(([, { layer }]) => layer));
   const effects: SupervisionEffect[] = [];
   for (const [name, daemon] of running) {
-    if (daemon.isWanted && !(isClosing && daemon.layer === top)) continue;
-    if (daemon.closingMs === undefined) {
-      daemon.closingMs = nowMs;
+    if (daemon.shouldRun && !(isClosing && daemon.layer === top)) continue;
+    if (daemon.signalledMs === undefined) {
+      daemon.signalledMs = nowMs;
       effects.push({ type: "signal", name, signal: "SIGTERM" });
-    } else if (nowMs - daemon.closingMs >= CLOSE_MS_MAX) {
-      daemon.closingMs = nowMs;
+    } else if (nowMs - daemon.signalledMs >= STOP_TIMEOUT_MS) {
+      daemon.signalledMs = nowMs;
       effects.push({ type: "signal", name, signal: "SIGKILL" });
     }
   }
   return effects;
 }
 
-function watched({ daemons }: Supervision, name: string): Watched {
+function requireDaemon({ daemons }: Supervision, name: string): DaemonState {
   const daemon = daemons.get(name);
-  assert(daemon !== undefined, `${name} is watched`);
+  assert(daemon !== undefined, `${name} must be supervised`);
   return daemon;
 }

@@ -1,4 +1,4 @@
-/** Shell: the processes of `kelp up`. supervision.ts decides which of them run; here they are started, and end. */
+/** Spawns and signals the daemon processes of `kelp up`, following the policy in supervision.ts. */
 import { type ChildProcess, spawn } from "node:child_process";
 import {
   appendFileSync,
@@ -11,10 +11,10 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import type { Daemon } from "./daemons.ts";
+import type { Daemon } from "../data-directory/daemons.ts";
 import {
   createSupervision,
   isAnyRunning,
@@ -24,17 +24,16 @@ import {
   stepSupervision,
 } from "./supervision.ts";
 
-/** A log that is longer at a start is set aside, and the one that was aside is gone. */
-const LOG_BYTES_MAX = 8 << 20;
-/** For its owner alone. */
+/** Size above which a log is rotated when its daemon starts. One old log is kept. */
+const MAX_LOG_BYTES = 8 << 20;
 const LOG_MODE = 0o600;
 
 export interface SupervisorOptions {
-  /** What runs instead of `node dist/cli/main.js`. */
+  /** The executable and leading arguments, normally `node dist/cli/main.js`. */
   readonly program: readonly [string, ...string[]];
   readonly logDirectory: string;
   readonly clock: Clock;
-  readonly tell: (text: string) => void;
+  readonly notify: (text: string) => void;
 }
 
 export class Supervisor {
@@ -42,65 +41,67 @@ export class Supervisor {
   readonly #state = createSupervision();
   readonly #daemons = new Map<string, Daemon>();
   readonly #children = new Map<string, ChildProcess>();
-  /** What those said that serve. */
-  readonly #lines = new Map<string, string>();
-  /** How those ended last that have ended since somebody wanted them. */
-  readonly #endings = new Map<string, string>();
+  /** The first stdout line of each daemon, which signals that it is ready. */
+  readonly #readyLines = new Map<string, string>();
+  /** The last exit reason of each daemon since `run` was called for it. */
+  readonly #exitReasons = new Map<string, string>();
   readonly #changes = new Waiters();
   #timer: Timer | undefined;
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
     mkdirSync(options.logDirectory, { recursive: true });
-    // Whatever ends this process at once takes the others along.
+    // Do not leave daemons behind if this process exits abruptly.
     process.once("exit", () => {
       for (const child of this.#children.values()) child.kill("SIGKILL");
     });
   }
 
-  /** From now on it runs. */
+  /** Starts the daemon and keeps it running. */
   run(daemon: Daemon): void {
     this.#daemons.set(daemon.name, daemon);
-    this.#endings.delete(daemon.name);
-    this.#step({ type: "wanted", name: daemon.name, layer: daemon.layer });
+    this.#exitReasons.delete(daemon.name);
+    this.#step({ type: "startRequested", name: daemon.name, layer: daemon.layer });
   }
 
   isRunning(name: string): boolean {
     return this.#children.has(name);
   }
 
-  /** Of this life; undefined while it does not run. */
+  /** Returns undefined if the daemon is not running. */
   pidOf(name: string): number | undefined {
     return this.#children.get(name)?.pid;
   }
 
-  /** Lets it close. Resolves when it is gone; it stays so until it is run again. */
+  /** Stops the daemon gracefully and resolves when it has exited. It is not restarted. */
   async stop(name: string): Promise<void> {
     this.#step({ type: "stopped", name });
-    await this.#until(() => !this.#children.has(name));
+    await this.#waitFor(() => !this.#children.has(name));
   }
 
-  /** The same, at once. */
+  /** Like `stop`, but with SIGKILL. */
   async kill(name: string): Promise<void> {
     this.#step({ type: "killed", name });
-    await this.#until(() => !this.#children.has(name));
+    await this.#waitFor(() => !this.#children.has(name));
   }
 
-  /** Resolves with what it says then. */
-  async serving(name: string): Promise<string> {
-    await this.#until(() => this.#lines.has(name));
-    return present(this.#lines.get(name), "the line of a daemon that serves");
+  /** Resolves with the daemon's ready line. */
+  async waitUntilReady(name: string): Promise<string> {
+    await this.#waitFor(() => this.#readyLines.has(name));
+    return assertDefined(this.#readyLines.get(name), "the ready line of a daemon");
   }
 
-  /** Undefined once it serves; how it ended, if it did so first. It is tried again all the same. */
-  async failure(name: string): Promise<string | undefined> {
-    await this.#until(() => this.#lines.has(name) || this.#endings.has(name));
-    return this.#lines.has(name) ? undefined : this.#endings.get(name);
+  /**
+   * Resolves with undefined once the daemon is ready, or with the exit reason if it exits first.
+   */
+  async waitForStartup(name: string): Promise<string | undefined> {
+    await this.#waitFor(() => this.#readyLines.has(name) || this.#exitReasons.has(name));
+    return this.#readyLines.has(name) ? undefined : this.#exitReasons.get(name);
   }
 
   async close(): Promise<void> {
     this.#step({ type: "closing" });
-    await this.#until(() => !isAnyRunning(this.#state));
+    await this.#waitFor(() => !isAnyRunning(this.#state));
   }
 
   #step(event: SupervisionEvent): void {
@@ -116,63 +117,65 @@ export class Supervisor {
   #perform(effect: SupervisionEffect): void {
     switch (effect.type) {
       case "start":
-        this.#start(present(this.#daemons.get(effect.name), effect.name));
+        this.#start(assertDefined(this.#daemons.get(effect.name), effect.name));
         return;
       case "signal":
         this.#children.get(effect.name)?.kill(effect.signal);
         return;
-      case "tell":
-        this.#options.tell(effect.text);
+      case "notify":
+        this.#options.notify(effect.text);
         return;
     }
   }
 
-  #start({ name, words }: Daemon): void {
+  #start({ name, args }: Daemon): void {
     const { program, logDirectory } = this.#options;
     const [command, ...first] = program;
     const logPath = join(logDirectory, `${name}.log`);
     const log = this.#openLog(logPath);
-    const child = spawn(command, [...first, ...words], {
-      // In a group of its own: Ctrl-C is for this process, which closes the others in their order. Each ends when the channel
-      // to this one does (foreground.ts).
+    const child = spawn(command, [...first, ...args], {
+      // Use a separate process group, so that Ctrl-C reaches only this process, which stops the
+      // daemons in order. A daemon exits when its IPC channel closes (see foreground.ts).
       detached: true,
       stdio: ["ignore", "pipe", log, "ipc"],
     });
     if (log !== "ignore") closeSync(log);
     this.#children.set(name, child);
-    const served = (line: string): void => {
+    const onReady = (line: string): void => {
       if (this.#children.get(name) !== child) return;
-      this.#lines.set(name, line);
-      this.#changes.wake();
+      this.#readyLines.set(name, line);
+      this.#changes.wakeAll();
     };
     // A spawn that fails for lack of file descriptors leaves stdout undefined.
     if (child.stdout) {
       createInterface({ input: child.stdout })
-        .once("line", served)
+        .once("line", onReady)
         .on("error", () => child.kill());
     }
-    const ended = (reason: string, hint = ""): void => {
+    const onExit = (reason: string, hint = ""): void => {
       if (this.#children.get(name) !== child) return;
       this.#children.delete(name);
-      this.#lines.delete(name);
-      this.#logEnd(logPath, { name, pid: child.pid, msg: `ended by ${reason}` });
-      const how = `${reason}${hint}`;
-      this.#endings.set(name, how);
-      this.#step({ type: "ended", name, how });
-      this.#changes.wake();
+      this.#readyLines.delete(name);
+      this.#logExit(logPath, { name, pid: child.pid, msg: `exited with ${reason}` });
+      const description = `${reason}${hint}`;
+      this.#exitReasons.set(name, description);
+      this.#step({ type: "exited", name, reason: description });
+      this.#changes.wakeAll();
     };
     child.once("exit", (code, signal) => {
-      if (signal === null) ended(`exit code ${code}`, ` (${logPath})`);
-      else ended(signal);
+      if (signal === null) onExit(`exit code ${code}`, ` (${logPath})`);
+      else onExit(signal);
     });
-    child.on("error", (error) => ended(error.message));
+    child.on("error", (error) => onExit(error.message));
   }
 
-  /** Somebody may have deleted the directory. What has no log runs all the same, and so do the others. */
+  /**
+   * Recreates a deleted log directory. If the log cannot be opened, the daemon runs without one.
+   */
   #openLog(path: string): number | "ignore" {
     const { logDirectory } = this.#options;
     try {
-      // Alone: where all of the cluster is deleted nothing comes back.
+      // Not recursive, so that a deleted data directory is not recreated.
       if (!existsSync(logDirectory)) mkdirSync(logDirectory);
       return openLog(path);
     } catch {
@@ -180,25 +183,25 @@ export class Supervisor {
     }
   }
 
-  /** Whom a signal ends cannot write that down itself. In the form of its own lines. */
-  #logEnd(path: string, fields: Readonly<Record<string, unknown>>): void {
+  /** Appends the exit reason to the daemon's log; a killed process cannot log that itself. */
+  #logExit(path: string, fields: Readonly<Record<string, unknown>>): void {
     const time = new Date(this.#options.clock.wallMs()).toISOString();
     try {
       const line = `${JSON.stringify({ level: "info", time, ...fields })}\n`;
       appendFileSync(path, line, { mode: LOG_MODE });
     } catch {
-      // A full disk under the logs must not end what keeps the others running.
+      // A full log disk must not crash the supervisor.
     }
   }
 
-  async #until(holds: () => boolean): Promise<void> {
-    while (!holds()) await this.#changes.next();
+  async #waitFor(condition: () => boolean): Promise<void> {
+    while (!condition()) await this.#changes.wait();
   }
 }
 
-/** To add to it. */
+/** Opens a log for appending, rotating it first if it is too large. */
 export function openLog(path: string): number {
   const size = statSync(path, { throwIfNoEntry: false })?.size ?? 0;
-  if (size > LOG_BYTES_MAX) renameSync(path, `${path}.1`);
+  if (size > MAX_LOG_BYTES) renameSync(path, `${path}.1`);
   return openSync(path, "a", LOG_MODE);
 }

@@ -1,23 +1,118 @@
-/** How commands print: lines for people, and one line of JSON for programs. */
+/** Writes command output as text or JSON, with backpressure and, on a terminal, through a pager. */
 
-import { type Paint, paintFor } from "./color.ts";
-import { pageOut } from "./pager.ts";
+import { type ChildProcessByStdio, spawn } from "node:child_process";
+import { once } from "node:events";
+import type { Writable } from "node:stream";
 import type { TableOptions } from "./table.ts";
-import { writeOut } from "./write-out.ts";
+import { type Paint, paintFor } from "./text.ts";
+
+/**
+ * With these options, less exits if the output fits on one screen and does not clear it, as in git.
+ */
+const DEFAULT_PAGER = "less";
+const LESS_OPTIONS = "FRX";
+
+type Pager = ChildProcessByStdio<Writable, null, null>;
+
+interface PagerOptions {
+  readonly isTerminal: boolean;
+  readonly env: Readonly<Record<string, string | undefined>>;
+  readonly output: Writable;
+}
+
+export async function pageOut(
+  pieces: AsyncIterable<string>,
+  { isTerminal, env, output }: PagerOptions = {
+    isTerminal: process.stdout.isTTY === true,
+    env: process.env,
+    output: process.stdout,
+  },
+): Promise<void> {
+  const { PAGER: chosen } = env;
+  const pager = isTerminal && chosen !== "" && chosen !== "cat" ? await startPager(env) : undefined;
+  if (pager === undefined) {
+    await writeOutAsync(output, pieces);
+    return;
+  }
+  // EPIPE only means that the user quit the pager.
+  pager.stdin.on("error", () => {});
+  const closed = once(pager, "close");
+  await writeOutAsync(pager.stdin, pieces);
+  pager.stdin.end();
+  await closed;
+}
+
+/** Returns undefined if the pager cannot be started. $PAGER is run as a shell command. */
+async function startPager(env: PagerOptions["env"]): Promise<Pager | undefined> {
+  const { PAGER: chosen } = env;
+  const child = spawn(chosen ?? DEFAULT_PAGER, {
+    shell: chosen !== undefined,
+    stdio: ["pipe", "inherit", "inherit"],
+    env: { LESS: LESS_OPTIONS, ...env },
+  });
+  try {
+    await once(child, "spawn");
+    return child;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Output is batched into writes of about this size. */
+const CHUNK_SIZE = 64 * 1024;
+
+/** Writes with backpressure. Stops early if the reader closes the stream. */
+export async function writeOut(output: Writable, pieces: Iterable<string>): Promise<void> {
+  let chunk = "";
+  for (const piece of pieces) {
+    chunk += piece;
+    if (chunk.length < CHUNK_SIZE) continue;
+    if (!(await writeChunk(output, chunk))) return;
+    chunk = "";
+  }
+  await writeChunk(output, chunk);
+}
+
+/** Like `writeOut`, but writes each piece as soon as it is produced. */
+export async function writeOutAsync(
+  output: Writable,
+  pieces: AsyncIterable<string>,
+): Promise<void> {
+  for await (const piece of pieces) {
+    if (!(await writeChunk(output, piece))) return;
+  }
+}
+
+async function writeChunk(output: Writable, chunk: string): Promise<boolean> {
+  if (output.destroyed || output.errored) return false;
+  if (output.write(chunk)) return true;
+  const waiting = new AbortController();
+  const { signal } = waiting;
+  try {
+    // A pipe to an exited process emits close and never drains.
+    await Promise.race([once(output, "drain", { signal }), once(output, "close", { signal })]);
+    return !output.destroyed;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EPIPE") return false;
+    throw error;
+  } finally {
+    waiting.abort();
+  }
+}
 
 export interface OutputFlags {
   readonly json?: true;
 }
 
-/** For standard output as it is now. */
-export function screen(): TableOptions & { readonly paint: Paint } {
+/** Returns the color and width settings for stdout. */
+export function terminalOptions(): TableOptions & { readonly paint: Paint } {
   const { stdout, env } = process;
   const paint = paintFor(stdout, env);
-  return stdout.isTTY === true ? { paint, widthMax: stdout.columns } : { paint };
+  return stdout.isTTY === true ? { paint, maxWidth: stdout.columns } : { paint };
 }
 
-/** One line. Undefined fields are left out, and 64-bit numbers are texts, since JSON has no numbers for them. */
-export function jsonText(value: unknown): string {
+/** Serializes a value as one line. Bigints become decimal strings. */
+export function formatJsonLine(value: unknown): string {
   const text = JSON.stringify(value, (_, field: unknown) =>
     typeof field === "bigint" ? field.toString() : field,
   );
@@ -25,10 +120,10 @@ export function jsonText(value: unknown): string {
 }
 
 export async function printJson(value: unknown): Promise<void> {
-  await writeOut(process.stdout, [jsonText(value)]);
+  await writeOut(process.stdout, [formatJsonLine(value)]);
 }
 
-/** Whichever of both was asked for; lines through the pager if they do not fit. */
+/** Prints `value` with --json and `lines` otherwise. Only the selected callback is evaluated. */
 export async function print(
   { json }: OutputFlags,
   { value, lines }: { readonly value: () => unknown; readonly lines: () => Iterable<string> },

@@ -1,6 +1,6 @@
 /**
- * How far a long command is, on stderr: one line that is written over again on a terminal, and one
- * plain line for each tenth of the work elsewhere, so that a log file stays short.
+ * Progress indicator on stderr. On a terminal it redraws one line; otherwise it prints a line for
+ * every 10%, to keep logs short.
  */
 
 export interface ProgressOutput {
@@ -22,24 +22,24 @@ export class Progress {
     this.#output = output;
   }
 
-  show({ done, total, what }: { done: number; total: number; what: string }): void {
-    const part = total === 0 ? 1 : done / total;
-    const percent = `${Math.floor(part * 100)} %`.padStart(5);
+  show({ done, total, label }: { done: number; total: number; label: string }): void {
+    const fraction = total === 0 ? 1 : done / total;
+    const percent = `${Math.floor(fraction * 100)} %`.padStart(5);
     if (this.#output.isTTY) {
-      const filled = Math.floor(part * BAR_WIDTH);
+      const filled = Math.floor(fraction * BAR_WIDTH);
       const bar = `[${"#".repeat(filled)}${"-".repeat(BAR_WIDTH - filled)}]`;
-      const line = `${this.#title} ${bar} ${percent}  ${what}`;
-      // A line that reaches the last column would wrap, and the next one could not overwrite it.
+      const line = `${this.#title} ${bar} ${percent}  ${label}`;
+      // Stay short of the last column: a wrapped line could not be overwritten.
       this.#output.write(`\r\x1b[2K${line.slice(0, (this.#output.columns ?? 80) - 1)}`);
       return;
     }
-    const tenth = Math.floor(part * TENTHS);
+    const tenth = Math.floor(fraction * TENTHS);
     if (tenth === this.#tenth) return;
     this.#tenth = tenth;
-    this.#output.write(`${this.#title} ${percent}  ${what}\n`);
+    this.#output.write(`${this.#title} ${percent}  ${label}\n`);
   }
 
-  /** Leaves the terminal as if nothing had been shown. */
+  /** Erases the progress line. */
   clear(): void {
     if (this.#output.isTTY) this.#output.write("\r\x1b[2K");
   }

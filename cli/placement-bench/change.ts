@@ -1,34 +1,34 @@
 /**
- * What happens to a cluster: at each level of its tree, from devices up, one item is picked by the
- * seed, and is cloned beside itself, removed, marked out, or brought down to half of its weight.
+ * The topology changes that the benchmark applies. At each level of the hierarchy, the seed picks
+ * one item, which is cloned, removed, marked out, and reweighted to half.
  */
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { createPrng, type Prng, randomPick } from "../../cluster/base/prng.ts";
 import { unlinkItem } from "../../crush/map/builder.ts";
 import { shadowIdsOf } from "../../crush/map/classes.ts";
 import { editMap } from "../../crush/map/edit.ts";
 import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
 import { bucketOf, type CrushBucket, type CrushMap } from "../../crush/map/types.ts";
-import { type Cluster, clusterOf, shapeOfRule, WHOLE } from "./cluster.ts";
+import { analyzeRule, type Cluster, createCluster, FULL_WEIGHT } from "./cluster.ts";
 
-export const CHANGE_KINDS = ["added", "removed", "marked out", "reweighted"] as const;
+const CHANGE_KINDS = ["added", "removed", "marked out", "reweighted"] as const;
 export type ChangeKind = (typeof CHANGE_KINDS)[number];
 
 export interface Change {
-  /** "host removed" */
+  /** For example "host removed". */
   readonly name: string;
   readonly kind: ChangeKind;
-  /** The type of the item; 0 is a device. */
+  /** CRUSH type of the item; 0 is a device. */
   readonly type: number;
   apply(cluster: Cluster): Cluster;
 }
 
-export function changesOf({ map, ruleId }: Cluster, seed: number): Change[] {
+export function generateChanges({ map, ruleId }: Cluster, seed: number): Change[] {
   const prng = createPrng(seed);
-  return levelsBelow(map, shapeOfRule(map, ruleId).root).flatMap(({ type, items }) => {
-    // Nothing could take over from an only item.
+  return levelsBelow(map, analyzeRule(map, ruleId).root).flatMap(({ type, items }) => {
+    // Skip levels with a single item: its data would have nowhere to go.
     if (items.length < 2) return [];
-    const victim = originalOf(map, pickFilled(map, items, prng));
+    const victim = originalOf(map, pickWeighted(map, items, prng));
     const level = map.typeNames.get(type) ?? `type ${type}`;
     return CHANGE_KINDS.map((kind) => ({
       name: `${level} ${kind}`,
@@ -40,24 +40,24 @@ export function changesOf({ map, ruleId }: Cluster, seed: number): Change[] {
 }
 
 const EDITS: Readonly<Record<ChangeKind, (cluster: Cluster, item: number) => Cluster>> = {
-  added: (cluster, item) => withMap(cluster, cloned(cluster.map, item)),
-  removed: (cluster, item) => withMap(cluster, unlinked(cluster.map, item)),
+  added: (cluster, item) => withMap(cluster, cloneItem(cluster.map, item)),
+  removed: (cluster, item) => withMap(cluster, removeItem(cluster.map, item)),
   "marked out": (cluster, item) => {
     const deviceWeights = cluster.deviceWeights.slice();
     for (const device of devicesBelow(cluster.map, item)) deviceWeights[device] = 0;
-    return clusterOf(cluster.map, cluster, deviceWeights);
+    return createCluster(cluster.map, cluster, deviceWeights);
   },
-  reweighted: (cluster, item) => withMap(cluster, halved(cluster.map, item)),
+  reweighted: (cluster, item) => withMap(cluster, halveWeight(cluster.map, item)),
 };
 
-/** Devices that an edit brought with it take all of their data. */
+/** Devices added by the edit are fully in. */
 function withMap(cluster: Cluster, map: CrushMap): Cluster {
-  const deviceWeights = new Uint32Array(map.maxDevices).fill(WHOLE);
+  const deviceWeights = new Uint32Array(map.maxDevices).fill(FULL_WEIGHT);
   deviceWeights.set(cluster.deviceWeights.subarray(0, map.maxDevices));
-  return clusterOf(map, cluster, deviceWeights);
+  return createCluster(map, cluster, deviceWeights);
 }
 
-/** By ascending type, which in a map that tools made is from devices up. */
+/** Groups the items below `root` by type, in ascending order (normally devices first). */
 function levelsBelow(map: CrushMap, root: number): { type: number; items: number[] }[] {
   const levels = new Map<number, Set<number>>();
   const visit = (bucket: CrushBucket): void => {
@@ -68,19 +68,19 @@ function levelsBelow(map: CrushMap, root: number): { type: number; items: number
       if (child !== undefined) visit(child);
     }
   };
-  visit(present(bucketOf(map, root), `bucket ${root} that the rule takes`));
+  visit(assertDefined(bucketOf(map, root), `bucket ${root} that the rule takes`));
   return [...levels]
     .map(([type, items]) => ({ type, items: [...items] }))
     .sort((left, right) => left.type - right.type);
 }
 
-/** Of a level, one of the items with weight: whatever happens to another one moves nothing. */
-function pickFilled(map: CrushMap, items: readonly number[], prng: Prng): number {
-  const filled = items.filter((item) => item >= 0 || (bucketOf(map, item)?.weight ?? 0) > 0);
-  return randomPick(prng, filled.length > 0 ? filled : items);
+/** Prefers items with nonzero weight, because changing an empty item moves no data. */
+function pickWeighted(map: CrushMap, items: readonly number[], prng: Prng): number {
+  const weighted = items.filter((item) => item >= 0 || (bucketOf(map, item)?.weight ?? 0) > 0);
+  return randomPick(prng, weighted.length > 0 ? weighted : items);
 }
 
-/** Shadow trees are made anew after each edit, so what is edited is the tree that they follow. */
+/** Maps a shadow bucket to its original. Shadow trees are rebuilt after each edit. */
 function originalOf(map: CrushMap, item: number): number {
   for (const [original, shadows] of map.classBuckets) {
     for (const shadow of shadows.values()) if (shadow === item) return original;
@@ -88,8 +88,8 @@ function originalOf(map: CrushMap, item: number): number {
   return item;
 }
 
-/** Buckets and devices get new names and ids; everything else about them is the same. */
-function cloned(map: CrushMap, item: number): CrushMap {
+/** Adds a copy of the item's subtree next to it, with new names and IDs. */
+function cloneItem(map: CrushMap, item: number): CrushMap {
   const shadowIds = shadowIdsOf(map);
   return editMap(map, (edit) => {
     const { draft } = edit;
@@ -98,7 +98,7 @@ function cloned(map: CrushMap, item: number): CrushMap {
       const bucket = bucketOf(map, original);
       const items = bucket?.items.map(clone) ?? [];
       const id =
-        bucket === undefined ? device++ : draft.freeBucketId((free) => shadowIds.has(free));
+        bucket === undefined ? device++ : draft.findFreeBucketId((free) => shadowIds.has(free));
       if (bucket !== undefined) draft.addBucket({ ...bucket, id, items });
       const deviceClass = map.itemClasses.get(original);
       if (deviceClass !== undefined) draft.itemClasses.set(id, deviceClass);
@@ -110,12 +110,12 @@ function cloned(map: CrushMap, item: number): CrushMap {
   });
 }
 
-function unlinked(map: CrushMap, item: number): CrushMap {
+function removeItem(map: CrushMap, item: number): CrushMap {
   const parent = nameOf(map, parentOf(map, item).id);
   return unlinkItem(map, { item: nameOf(map, item), parent });
 }
 
-function halved(map: CrushMap, item: number): CrushMap {
+function halveWeight(map: CrushMap, item: number): CrushMap {
   return editMap(map, (edit) => {
     const devices = edit.devicesBelow(item);
     for (const bucket of edit.draft.buckets) {
@@ -133,13 +133,13 @@ function devicesBelow(map: CrushMap, item: number): number[] {
   return bucket === undefined ? [item] : bucket.items.flatMap((child) => devicesBelow(map, child));
 }
 
-/** The first of them, and not a shadow of it. */
+/** Returns the first parent that is not a shadow bucket. */
 function parentOf(map: CrushMap, item: number): CrushBucket {
   const shadows = shadowIdsOf(map);
   const parent = map.buckets.find(
     (bucket) => bucket?.items.includes(item) && !shadows.has(bucket.id),
   );
-  return present(parent, `the bucket that holds ${item}`);
+  return assertDefined(parent, `the bucket that holds ${item}`);
 }
 
 function weightIn(bucket: CrushBucket, item: number): number {
@@ -147,5 +147,5 @@ function weightIn(bucket: CrushBucket, item: number): number {
 }
 
 function nameOf(map: CrushMap, item: number): string {
-  return present(map.itemNames.get(item), `the name of item ${item}`);
+  return assertDefined(map.itemNames.get(item), `the name of item ${item}`);
 }

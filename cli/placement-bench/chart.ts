@@ -1,13 +1,12 @@
 /**
- * The charts of the HTML report, as SVG: pure strings, drawn for a light and a dark page alike,
- * because every colour is a variable of the page's style.
+ * SVG charts for the HTML report. Colors come from CSS variables, so they work in light and dark
+ * mode.
  */
-import type { Balance } from "./balance.ts";
-import type { Chance } from "./chance.ts";
-import { excess, figure, percent } from "./figure.ts";
-import type { ChangeBound, PlacementReport, SchemeFigures } from "./report.ts";
+import type { Balance, RandomBaseline } from "./balance.ts";
+import { figure, movementRatio, percent } from "./figure.ts";
+import type { OptimalMovement, PlacementReport, SchemeResult } from "./report.ts";
 
-/** Made for text and attributes alike: names come from the map that is measured. */
+/** Escapes text and attribute values. Names come from user-supplied maps. */
 export function escapeHtml(text: string): string {
   const entities: Readonly<Record<string, string>> = { "&": "&amp;", "<": "&lt;", '"': "&quot;" };
   return text.replaceAll(/[&<"]/g, (character) => entities[character] ?? character);
@@ -16,37 +15,37 @@ export function escapeHtml(text: string): string {
 const BALANCE = { width: 260, height: 120, top: 8, bottom: 20 } as const;
 
 /**
- * How many devices have which load, and, as a line, how many would if PGs were thrown at random.
- * All panels have the same scales. Loads beyond the scale stand at its ends.
+ * Draws a histogram of device loads, with a curve for random placement. All panels share the same
+ * scales.
  */
 export function balanceChart(
   { histogram: { span, counts } }: Balance,
-  chance: Chance,
-  deviceCountMax: number,
+  baseline: RandomBaseline,
+  maxDeviceCount: number,
 ): string {
   const { width, height, top, bottom } = BALANCE;
-  const floor = height - bottom;
+  const axisY = height - bottom;
   const binWidth = (2 * span) / counts.length;
   const xOf = (load: number): number => ((load - 1 + span) / (2 * span)) * width;
   const yOf = (deviceCount: number): number =>
-    Math.max(floor - (deviceCount / deviceCountMax) * (floor - top), 0);
+    Math.max(axisY - (deviceCount / maxDeviceCount) * (axisY - top), 0);
   const bars = counts.map((deviceCount, bin) => {
     if (deviceCount === 0) return "";
     const load = 1 - span + bin * binWidth;
     const y = yOf(deviceCount);
     const title = `${percent(load)} to ${percent(load + binWidth)} of the fair share: ${deviceCount} devices`;
-    return `<rect class="bar" x="${fixed(xOf(load))}" y="${fixed(y)}" width="${fixed(width / counts.length - 0.8)}" height="${fixed(floor - y)}"><title>${title}</title></rect>`;
+    return `<rect class="bar" x="${fixed(xOf(load))}" y="${fixed(y)}" width="${fixed(width / counts.length - 0.8)}" height="${fixed(axisY - y)}"><title>${title}</title></rect>`;
   });
   const area = counts.reduce((sum, deviceCount) => sum + deviceCount, 0) * binWidth;
   const curve = Array.from({ length: CURVE_STEPS + 1 }, (_, step) => {
     const load = 1 - span + (2 * span * step) / CURVE_STEPS;
-    return `${fixed(xOf(load))},${fixed(yOf(area * density(load, chance)))}`;
+    return `${fixed(xOf(load))},${fixed(yOf(area * density(load, baseline)))}`;
   });
   const end = (load: number): string => `${Math.round(load * 100)} %`;
-  return svg(width, height, "How many devices have which load", [
+  return svg(width, height, "Histogram of device load", [
     ...bars,
     `<polyline class="ideal" points="${curve.join(" ")}"/>`,
-    `<line class="axis" x1="0" x2="${width}" y1="${floor}" y2="${floor}"/>`,
+    `<line class="axis" x1="0" x2="${width}" y1="${axisY}" y2="${axisY}"/>`,
     label(0, height - 6, end(1 - span), "start"),
     label(xOf(1), height - 6, "fair share", "middle"),
     label(width, height - 6, end(1 + span), "end"),
@@ -55,23 +54,23 @@ export function balanceChart(
 
 const CURVE_STEPS = 100;
 
-/** A binomial distribution of many PGs is a normal one, near enough for a line of two pixels. */
-function density(load: number, { loadStddev }: Chance): number {
+/** Normal approximation of the binomial load distribution. */
+function density(load: number, { loadStddev }: RandomBaseline): number {
   if (loadStddev === 0) return 0;
   const spread = Math.sqrt(2 * Math.PI) * loadStddev;
   return Math.exp(-(((load - 1) / loadStddev) ** 2) / 2) / spread;
 }
 
 /**
- * The scale that all panels share: that of the line and of the bars between the outer two, which
- * hold whatever is beyond. What the balancer has evened out may leave the panel at its top.
+ * Returns the shared y-axis maximum. It ignores the outlier bins and the balancer's results, which
+ * may be clipped.
  */
-export function tallestBar(schemes: readonly SchemeFigures[], chance: Chance): number {
+export function tallestBar(schemes: readonly SchemeResult[], baseline: RandomBaseline): number {
   const heights = schemes.flatMap(({ balance }) => {
     if (balance === undefined) return [];
     const { span, counts } = balance.histogram;
     const total = counts.reduce((sum, deviceCount) => sum + deviceCount, 0);
-    const peak = total * ((2 * span) / counts.length) * density(1, chance);
+    const peak = total * ((2 * span) / counts.length) * density(1, baseline);
     return [peak, ...counts.slice(1, -1)];
   });
   return Math.max(1, ...heights);
@@ -80,12 +79,12 @@ export function tallestBar(schemes: readonly SchemeFigures[], chance: Chance): n
 const MOVEMENT = { width: 330, row: 18, left: 116, right: 44, top: 4, bottom: 20 } as const;
 
 /**
- * For each change, a tick at the part that has to move and a dot at the part that does, on a
- * logarithmic scale: the line between them is as long as the excess is great.
+ * For each change, draws a tick at the optimal movement (`least`) and a dot at the actual movement,
+ * on a logarithmic scale.
  */
-export function movementChart(scheme: SchemeFigures, changes: readonly ChangeBound[]): string {
+export function movementChart(scheme: SchemeResult, changes: readonly OptimalMovement[]): string {
   const { width, row, left, right, top, bottom } = MOVEMENT;
-  const floor = top + row * changes.length;
+  const axisY = top + row * changes.length;
   const scale = movementScale(changes);
   const xOf = (part: number): number =>
     left + (Math.log10(clamp(part, scale) / scale.least) / scale.decades) * (width - left - right);
@@ -93,20 +92,20 @@ export function movementChart(scheme: SchemeFigures, changes: readonly ChangeBou
     const part = scale.least * 10 ** decade;
     const x = fixed(xOf(part));
     const text = `${Number((part * 100).toPrecision(1))} %`;
-    return `<line class="grid" x1="${x}" x2="${x}" y1="${top}" y2="${floor}"/>${label(xOf(part), floor + 14, text, "middle")}`;
+    return `<line class="grid" x1="${x}" x2="${x}" y1="${top}" y2="${axisY}"/>${label(xOf(part), axisY + 14, text, "middle")}`;
   });
   const rows = changes.map(({ name, least }, index) => {
     const y = top + row * (index + 0.5);
     const moved = scheme.changes[index]?.moved;
     const title = label(left - 10, y + 4, escapeHtml(name), "end");
-    const ratio = label(width, y + 4, excess(moved, least), "end", "ratio");
+    const ratio = label(width, y + 4, movementRatio(moved, least), "end", "ratio");
     const tick = `<line class="least" x1="${fixed(xOf(least))}" x2="${fixed(xOf(least))}" y1="${y - 5}" y2="${y + 5}"/>`;
     if (moved === undefined) return title + tick + ratio;
-    const tone = toneOf(moved, least);
-    const shown = `${percent(moved)} moved, ${percent(least)} has to`;
-    return `${title}${tick}<line class="link ${tone}" x1="${fixed(xOf(least))}" x2="${fixed(xOf(moved))}" y1="${y}" y2="${y}"/><circle class="dot ${tone}" cx="${fixed(xOf(moved))}" cy="${y}" r="4.5"><title>${shown}</title></circle>${ratio}`;
+    const rating = rateMovement(moved, least);
+    const shown = `${percent(moved)} moved, optimal ${percent(least)}`;
+    return `${title}${tick}<line class="link ${rating}" x1="${fixed(xOf(least))}" x2="${fixed(xOf(moved))}" y1="${y}" y2="${y}"/><circle class="dot ${rating}" cx="${fixed(xOf(moved))}" cy="${y}" r="4.5"><title>${shown}</title></circle>${ratio}`;
   });
-  return svg(width, floor + bottom, "What moved against what has to", [...grid, ...rows]);
+  return svg(width, axisY + bottom, "Actual and optimal data movement", [...grid, ...rows]);
 }
 
 interface LogScale {
@@ -114,8 +113,8 @@ interface LogScale {
   readonly decades: number;
 }
 
-/** Whole decades up to everything, from the smallest change on. */
-function movementScale(changes: readonly ChangeBound[]): LogScale {
+/** Covers whole decades, from the smallest change up to 100%. */
+function movementScale(changes: readonly OptimalMovement[]): LogScale {
   const smallest = Math.min(1, ...changes.map(({ least }) => least).filter((least) => least > 0));
   const decades = Math.max(1, Math.ceil(-Math.log10(smallest)));
   return { least: 10 ** -decades, decades };
@@ -125,15 +124,15 @@ function clamp(part: number, { least }: LogScale): number {
   return Math.min(Math.max(part, least), 1);
 }
 
-/** Up to a quarter more than must is the noise of a small change, and more than twice is much. */
-export function toneOf(moved: number, least: number): "good" | "fair" | "poor" {
-  if (moved <= 1.25 * least) return "good";
-  return moved <= 2 * least ? "fair" : "poor";
+/** Up to 1.25 times the optimum is within sampling noise; more than twice is poor. */
+export function rateMovement(moved: number, optimal: number): "good" | "fair" | "poor" {
+  if (moved <= 1.25 * optimal) return "good";
+  return moved <= 2 * optimal ? "fair" : "poor";
 }
 
 const RATE = { width: 720, row: 26, left: 76, right: 80, top: 4, bottom: 20 } as const;
 
-/** Mappings in a second, on a logarithmic scale; a ring marks the vectorized mapper. */
+/** Draws mappings per second on a logarithmic scale. A ring marks the SIMD mapper. */
 export function rateChart({ schemes }: PlacementReport): string {
   const { width, row, left, right, top, bottom } = RATE;
   const shown = schemes.filter(({ mappingsPerSecond }) => mappingsPerSecond !== undefined);
@@ -145,11 +144,11 @@ export function rateChart({ schemes }: PlacementReport): string {
   const high = Math.max(low + 1, Math.ceil(Math.log10(Math.max(...rates))));
   const xOf = (rate: number): number =>
     left + ((Math.log10(rate) - low) / (high - low)) * (width - left - right);
-  const floor = top + row * shown.length;
+  const axisY = top + row * shown.length;
   const grid = Array.from({ length: high - low + 1 }, (_, step) => {
     const x = fixed(xOf(10 ** (low + step)));
     const text = `${new Intl.NumberFormat("en").format(10 ** (low + step))}/s`;
-    return `<line class="grid" x1="${x}" x2="${x}" y1="${top}" y2="${floor}"/>${label(Number(x), floor + 14, text, "middle")}`;
+    return `<line class="grid" x1="${x}" x2="${x}" y1="${top}" y2="${axisY}"/>${label(Number(x), axisY + 14, text, "middle")}`;
   });
   const rows = shown.map(({ name, mappingsPerSecond = 1, simdMappingsPerSecond: simd }, index) => {
     const y = top + row * (index + 0.5);
@@ -162,7 +161,7 @@ export function rateChart({ schemes }: PlacementReport): string {
       label(xOf(best) + 12, y + 4, figure(best), "start", "ratio"),
     ].join("");
   });
-  return svg(width, floor + bottom, "Mappings in a second", [...grid, ...rows]);
+  return svg(width, axisY + bottom, "Mappings per second", [...grid, ...rows]);
 }
 
 export function svg(

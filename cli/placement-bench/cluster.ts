@@ -1,21 +1,20 @@
 /**
- * A cluster as every scheme sees it: a CRUSH map with one of its rules, and, read off them, the
- * flat list of devices that the schemes without a tree work on. The map is the truth; whatever
- * changes the cluster changes the map and takes the list from it anew.
+ * The benchmark's cluster model: a CRUSH map with one rule, and a flat device list derived from
+ * them for the non-hierarchical schemes. Changes edit the map and then derive the list again.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
 import { bucketOf, type CrushMap, OPCODE, type RuleStep } from "../../crush/map/types.ts";
 
-/** The weight of a device that takes all of its data. */
-export const WHOLE = 0x10000;
+/** The reweight of a device that is fully in: 1.0 in 16.16 fixed point. */
+export const FULL_WEIGHT = 0x10000;
 
 export interface Device {
   readonly id: number;
-  /** 16.16, and only the part of it that the device still takes. */
+  /** CRUSH weight multiplied by the reweight, in 16.16 fixed point. */
   readonly weight: number;
-  /** Two replicas never share one. It is the id of a bucket, or of the device itself. */
+  /** Failure domain: the ID of a bucket, or of the device itself. */
   readonly domain: number;
 }
 
@@ -23,53 +22,57 @@ export interface Cluster {
   readonly map: CrushMap;
   readonly ruleId: number;
   readonly replicas: number;
-  /** By device id, 16.16: 0 is marked out. */
+  /** Reweights by device ID, in 16.16 fixed point. 0 means out. */
   readonly deviceWeights: Uint32Array;
-  /** What the rule can reach, in ascending order of ids. */
+  /** The devices that the rule can reach, sorted by ID. */
   readonly devices: readonly Device[];
 }
 
 export interface RuleShape {
-  /** The bucket below which all replicas stand. */
+  /** The bucket in the rule's take step. */
   readonly root: number;
-  /** The type of the failure domain; 0 if it is the device. */
+  /** CRUSH type of the failure domain; 0 for devices. */
   readonly domainType: number;
-  /** Whether a replica that changes its place in the list has moved, as shards of erasure codes do. */
+  /**
+   * True for indep rules, where a replica that changes position counts as moved, like an EC shard.
+   */
   readonly isPositional: boolean;
 }
 
-export function clusterOf(
+export function createCluster(
   map: CrushMap,
   { ruleId, replicas }: { ruleId: number; replicas: number },
-  deviceWeights: Uint32Array = new Uint32Array(map.maxDevices).fill(WHOLE),
+  deviceWeights: Uint32Array = new Uint32Array(map.maxDevices).fill(FULL_WEIGHT),
 ): Cluster {
-  const devices = devicesOf(map, shapeOfRule(map, ruleId), deviceWeights);
+  const devices = listDevices(map, analyzeRule(map, ruleId), deviceWeights);
   return { map, ruleId, replicas, deviceWeights, devices };
 }
 
-/** The cluster; throws CrushError where there is nothing to place data on. */
+/** Returns the cluster, or throws CrushError if no reachable device has weight. */
 export function requireDevices(cluster: Cluster): Cluster {
   const { devices, map, ruleId } = cluster;
   if (devices.some(({ weight }) => weight > 0)) return cluster;
   const name = map.ruleNames.get(ruleId) ?? ruleId;
-  throw new CrushError("MISPLACED", `rule "${name}" reaches no device that has weight`);
+  throw new CrushError("MISPLACED", `rule "${name}" reaches no device with nonzero weight`);
 }
 
 /**
- * Of a rule with several levels of choices, only the lowest bucket type is a failure domain here:
- * the schemes that CRUSH is compared with have no others.
+ * For a rule with several choose steps, only the lowest bucket type is used as the failure domain,
+ * because the other schemes support only one level.
  */
-export function shapeOfRule(map: CrushMap, ruleId: number): RuleShape {
+export function analyzeRule(map: CrushMap, ruleId: number): RuleShape {
   const rule = map.rules[ruleId];
   if (rule === undefined) throw new CrushError("UNKNOWN", `the map has no rule ${ruleId}`);
   const taken = rule.steps.filter(({ op }) => op === OPCODE.take);
-  const choices = rule.steps.filter(isChoice);
+  const choices = rule.steps.filter(isChooseStep);
   const [root] = taken;
   const last = choices.findLast(({ arg2 }) => arg2 > 0) ?? choices.at(-1);
   if (root === undefined || root.arg1 >= 0 || last === undefined || taken.length > 1) {
     const name = map.ruleNames.get(ruleId) ?? ruleId;
-    const message = `rule "${name}" cannot be measured: it does not take one bucket and choose below it`;
-    throw new CrushError("MISPLACED", message);
+    throw new CrushError(
+      "MISPLACED",
+      `rule "${name}" cannot be measured: it must take exactly one bucket and choose from it`,
+    );
   }
   return {
     root: root.arg1,
@@ -78,7 +81,7 @@ export function shapeOfRule(map: CrushMap, ruleId: number): RuleShape {
   };
 }
 
-function isChoice({ op }: RuleStep): boolean {
+function isChooseStep({ op }: RuleStep): boolean {
   return (
     op === OPCODE.chooseFirstn ||
     op === OPCODE.chooseIndep ||
@@ -87,7 +90,7 @@ function isChoice({ op }: RuleStep): boolean {
   );
 }
 
-function devicesOf(
+function listDevices(
   map: CrushMap,
   { root, domainType }: RuleShape,
   deviceWeights: Uint32Array,
@@ -95,7 +98,7 @@ function devicesOf(
   const devices = new Map<number, Device>();
   const visit = (bucketId: number, domainAbove: number | undefined): void => {
     const bucket = bucketOf(map, bucketId);
-    assert(bucket !== undefined, `the rule's tree has a bucket ${bucketId}`);
+    assert(bucket !== undefined, `bucket ${bucketId} below the rule's root must exist`);
     const domain = bucket.type === domainType ? bucketId : domainAbove;
     const weights = itemWeightsOf(bucket);
     for (const [index, id] of bucket.items.entries()) {
@@ -103,11 +106,11 @@ function devicesOf(
         visit(id, domain);
         continue;
       }
-      const itsDomain = domainType === 0 ? id : domain;
-      // A device outside of every failure domain is one that the rule never reaches.
-      if (itsDomain === undefined) continue;
-      const share = (deviceWeights[id] ?? 0) / WHOLE;
-      devices.set(id, { id, weight: (weights[index] ?? 0) * share, domain: itsDomain });
+      const deviceDomain = domainType === 0 ? id : domain;
+      // The rule never selects a device that is outside every failure domain.
+      if (deviceDomain === undefined) continue;
+      const share = (deviceWeights[id] ?? 0) / FULL_WEIGHT;
+      devices.set(id, { id, weight: (weights[index] ?? 0) * share, domain: deviceDomain });
     }
   };
   visit(root, undefined);

@@ -1,41 +1,113 @@
-/** CRUSH with each of its bucket algorithms: the same tree and rule, every bucket made anew. */
+/** CRUSH schemes: the same hierarchy and rule, rebuilt with each bucket algorithm. */
 
+import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
+import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
+import { poolId } from "../../cluster/base/ids.ts";
+import { pgTable } from "../../cluster/map/pg-table.ts";
+import {
+  CrushMapper,
+  Placement as PgPlacement,
+  type PlacementMap,
+} from "../../cluster/map/placement.ts";
+import { type PlacementPool, ruleIdOf } from "../../cluster/map/pool.ts";
 import { itemWeightsOf, makeBucket } from "../../crush/map/make-bucket.ts";
 import {
   type Algorithm,
   type CrushBucket,
   type CrushMap,
   chooseArgsFor,
+  RULE_TYPE,
 } from "../../crush/map/types.ts";
 import { compile } from "../../crush/mapper/compiled.ts";
+import { STRING_HASH } from "../../crush/mapper/hash.ts";
 import { simdMapper } from "../../crush/simd/simd.ts";
-import { balancedPool } from "./balancer.ts";
-import type { Cluster } from "./cluster.ts";
-import type { Placement, Scheme } from "./scheme.ts";
+import { type Cluster, FULL_WEIGHT } from "./cluster.ts";
+import type { BalancedPool, Placement, Pool, Scheme } from "./scheme.ts";
 
-const ABOUT = {
-  straw2: "Each item draws by its weight alone. What Ceph uses.",
-  straw: "straw2's predecessor: the length of a straw depends on the other weights too.",
-  tree: "A binary tree of weights in each bucket, of at most 64 items.",
-  list: "Newest first: keeps its data or passes it on. Made for clusters that only grow.",
-  uniform: "A permutation of the items. Cannot express weights, and a change reshuffles a bucket.",
+/**
+ * Runs Kelp's upmap balancer on the pool. Returns undefined if a pool of this type and size would
+ * not select the cluster's rule.
+ */
+export function balancePool(cluster: Cluster, pool: Pool): BalancedPool | undefined {
+  const map = toPlacementMap(cluster, pool);
+  if (map === undefined) return undefined;
+  const { changes, movedCount } = balanceUpmaps(map);
+  const id = poolId(pool.id);
+  const { osds } = new PgPlacement(withUpmapChanges(map, changes)).mapPool(id, "upmap");
+  const mapping = { devices: osds, replicas: cluster.replicas };
+  return { mapping, movedCount, pgCount: changes.set.length };
+}
+
+function toPlacementMap(cluster: Cluster, { id, pgCount }: Pool): PlacementMap | undefined {
+  const { map, ruleId, replicas, deviceWeights } = cluster;
+  const rule = map.rules[ruleId];
+  if (rule === undefined) return undefined;
+  const pool: PlacementPool = {
+    id: poolId(id),
+    type: rule.type === RULE_TYPE.erasure ? "erasure" : "replicated",
+    size: replicas,
+    pgNum: pgCount,
+    pgpNum: pgCount,
+    rule: rule.ruleset,
+    hashpspool: true,
+    objectHash: STRING_HASH.rjenkins,
+  };
+  if (ruleIdOf(map, pool) !== ruleId) return undefined;
+  return {
+    crush: new CrushMapper(map),
+    osds: Array.from(deviceWeights, (weight) => ({
+      exists: true,
+      up: true,
+      weight,
+      primaryAffinity: FULL_WEIGHT,
+    })),
+    pools: new Map([[pool.id, pool]]),
+    pgUpmap: pgTable(),
+    pgUpmapItems: pgTable(),
+    pgTemp: pgTable(),
+    primaryTemp: pgTable(),
+  };
+}
+
+const DESCRIPTIONS = {
+  straw2: "Each item's draw depends only on its own weight. Ceph's default.",
+  straw: "Predecessor of straw2: straw lengths depend on the other items' weights.",
+  tree: "A binary tree of weights in each bucket; at most 64 items.",
+  list: "Tries items from newest to oldest. Designed for clusters that only grow.",
+  uniform: "Permutes the items. Ignores weights, and any change reshuffles the bucket.",
 } as const satisfies Record<Algorithm, string>;
 
 const ALGORITHMS: readonly Algorithm[] = ["straw2", "straw", "tree", "list", "uniform"];
 
 /**
- * A map that is not all straw2, or whose choose_args replace weights, is measured as it is too;
- * the other schemes leave choose_args out.
+ * If the map uses other algorithms than straw2 or has choose_args, it is also measured unmodified.
+ * The per-algorithm schemes drop choose_args.
  */
 export function crushSchemes(map: CrushMap): Scheme[] {
-  const schemes = ALGORITHMS.map((alg) => schemeOf(alg, ABOUT[alg], (from) => withAll(from, alg)));
+  const schemes = ALGORITHMS.map((alg) =>
+    createScheme(alg, DESCRIPTIONS[alg], (from) => withAlgorithm(from, alg)),
+  );
   if (isPlainStraw2(map)) return schemes;
-  const asItIs = schemeOf("map", "The map as it is, with its own algorithms.", (from) => from);
-  return [asItIs, ...schemes];
+  const unmodified = createScheme(
+    "map",
+    "The unmodified map, with its own bucket algorithms.",
+    (from) => from,
+  );
+  return [unmodified, ...schemes];
 }
 
-function schemeOf(name: string, about: string, formOf: (map: CrushMap) => CrushMap): Scheme {
-  return { name, about, ignoresWeights: name === "uniform", formOf, place: crushPlacement };
+function createScheme(
+  name: string,
+  about: string,
+  convertMap: (map: CrushMap) => CrushMap,
+): Scheme {
+  return {
+    name,
+    about,
+    ignoresWeights: name === "uniform",
+    convertMap,
+    createPlacement: crushPlacement,
+  };
 }
 
 function crushPlacement(cluster: Cluster): Placement {
@@ -45,14 +117,14 @@ function crushPlacement(cluster: Cluster): Placement {
   const request = { map, chooseArgs, ruleId, resultMax: replicas, deviceWeights };
   return {
     mapInto: (x, result, at) => compiled.mapInto(ruleId, x, replicas, deviceWeights, result, at),
-    // Other buckets would be chosen from by the plain code, called for each of them.
-    vectorized: () => (hasStraw2(map) ? simdMapper(request, compiled) : undefined),
-    balanced: (pool) => balancedPool(cluster, pool),
-    next: crushPlacement,
+    // Only straw2 is vectorized; other buckets would call back into the scalar mapper.
+    createSimdMapper: () => (hasStraw2(map) ? simdMapper(request, compiled) : undefined),
+    balance: (pool) => balancePool(cluster, pool),
+    withCluster: crushPlacement,
   };
 }
 
-/** No pool has this key, so it stands for the choose_args that serve all pools. */
+/** A choose_args key that matches no pool, and so selects the defaults. */
 const NO_POOL = -2;
 
 function isPlainStraw2({ buckets, chooseArgs }: CrushMap): boolean {
@@ -63,21 +135,21 @@ function hasStraw2({ buckets }: CrushMap): boolean {
   return buckets.some((bucket) => bucket?.alg === "straw2");
 }
 
-/** Throws CrushError where a bucket has more items than the algorithm can hold. */
-export function withAll(map: CrushMap, alg: Algorithm): CrushMap {
+/** Rebuilds every bucket with `alg`. Throws CrushError if a bucket has too many items for it. */
+export function withAlgorithm(map: CrushMap, alg: Algorithm): CrushMap {
   if (alg === "straw2" && isPlainStraw2(map)) return map;
   const { strawCalcVersion } = map.tunables;
   const buckets = map.buckets.map((bucket) => {
     if (bucket === undefined) return undefined;
     const { id, type, hash, items } = bucket;
-    const weights = alg === "uniform" ? evenedWeights(bucket) : itemWeightsOf(bucket);
+    const weights = alg === "uniform" ? uniformWeights(bucket) : itemWeightsOf(bucket);
     return makeBucket({ id, type, hash, items, alg, weights }, strawCalcVersion);
   });
   return { ...map, buckets, chooseArgs: new Map() };
 }
 
-/** A uniform bucket has one weight for all its items: the mean keeps the sum, but for rounding. */
-function evenedWeights(bucket: CrushBucket): number[] {
+/** A uniform bucket has one item weight. Using the mean preserves the total, up to rounding. */
+function uniformWeights(bucket: CrushBucket): number[] {
   const weights = itemWeightsOf(bucket);
   const sum = weights.reduce((total, weight) => total + weight, 0);
   return weights.map(() => Math.round(sum / weights.length));

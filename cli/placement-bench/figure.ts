@@ -1,10 +1,10 @@
-/** Figures as people read them: three digits, because the next one is noise. */
+/** Formats benchmark results to three significant digits. */
 
 const THREE_DIGITS = new Intl.NumberFormat("en", {
   minimumSignificantDigits: 3,
   maximumSignificantDigits: 3,
 });
-const WHOLE_NUMBER = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const INTEGER = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 
 /** 435,912 -> "436,000"; 2.5471 -> "2.55"; 0 -> "0". */
 export function figure(value: number): string {
@@ -12,7 +12,7 @@ export function figure(value: number): string {
 }
 
 export function count(value: number): string {
-  return WHOLE_NUMBER.format(value);
+  return INTEGER.format(value);
 }
 
 /** 67 -> "67.0 ms"; 2871 -> "2.87 s". */
@@ -20,23 +20,23 @@ export function duration(ms: number): string {
   return ms < 1000 ? `${figure(ms)} ms` : `${figure(ms / 1000)} s`;
 }
 
-const PERCENT_MIN = 0.001;
+const MIN_PERCENT = 0.001;
 
 /** 0.0999 -> "9.99 %"; 1.26 -> "126 %". */
-export function percent(part: number): string {
-  const value = part * 100;
-  return value > 0 && value < PERCENT_MIN ? `<${PERCENT_MIN} %` : `${figure(value)} %`;
+export function percent(fraction: number): string {
+  const value = fraction * 100;
+  return value > 0 && value < MIN_PERCENT ? `<${MIN_PERCENT} %` : `${figure(value)} %`;
 }
 
-/** More than this is no better and no worse, and would make a column wide. */
-const EXCESS_MAX = 999;
+/** Larger ratios are capped to keep columns narrow. */
+const MAX_RATIO = 999;
 
-/** What moved over what had to: "–" if the scheme cannot say, "∞" if nothing had to. */
-export function excess(moved: number | undefined, least: number): string {
+/** Formats actual over optimal movement: "–" if not applicable, "∞" if the optimum is zero. */
+export function movementRatio(moved: number | undefined, optimal: number): string {
   if (moved === undefined) return "–";
-  if (least === 0 && moved > 0) return "∞";
-  const ratio = least === 0 ? 1 : moved / least;
-  if (ratio > EXCESS_MAX) return `>${EXCESS_MAX}`;
-  // From here on two decimals would be a fourth digit.
+  if (optimal === 0 && moved > 0) return "∞";
+  const ratio = optimal === 0 ? 1 : moved / optimal;
+  if (ratio > MAX_RATIO) return `>${MAX_RATIO}`;
+  // From 9.995 up, two decimals would give four significant digits.
   return ratio < 9.995 ? ratio.toFixed(2) : figure(ratio);
 }

@@ -1,20 +1,20 @@
-/** Where all PGs of a pool are, and how two such states differ. */
+/** The device mapping of every PG in a pool, and comparisons between mappings. */
 
 import { NONE } from "../../crush/map/types.ts";
 import { hash2 } from "../../crush/mapper/hash.ts";
 
 export interface Mapping {
   readonly replicas: number;
-  /** `replicas` ids for each PG, NONE where one was not placed. */
+  /** `replicas` device IDs per PG, with NONE for unplaced replicas. */
   readonly devices: Int32Array;
 }
 
 export interface Mapper {
-  /** Writes the ids of at most `replicas` devices to `result` from index `at`; returns their number. */
+  /** Writes up to `replicas` device IDs to `result`, starting at `at`. Returns how many. */
   mapInto(x: number, result: Int32Array, at: number): number;
 }
 
-/** What a pool's PGs are to a placement, as in a pool with hashpspool. */
+/** Returns each PG's placement seed, as in a pool with the hashpspool flag. */
 export function pgInputs(pgCount: number, poolId: number): Uint32Array {
   return Uint32Array.from({ length: pgCount }, (_, seed) => hash2(seed, poolId));
 }
@@ -23,7 +23,7 @@ export function emptyMapping(pgCount: number, replicas: number): Mapping {
   return { replicas, devices: new Int32Array(pgCount * replicas).fill(NONE) };
 }
 
-/** Maps the inputs from `start` to before `end`. */
+/** Maps the inputs in [start, end). */
 export function mapRange(
   mapper: Mapper,
   inputs: Uint32Array,
@@ -36,22 +36,22 @@ export function mapRange(
   }
 }
 
-/** By device id. */
-export function replicaCounts({ devices }: Mapping): Map<number, number> {
+/** Counts replicas by device ID. */
+export function countReplicas({ devices }: Mapping): Map<number, number> {
   const counts = new Map<number, number>();
   for (const id of devices) if (id !== NONE) counts.set(id, (counts.get(id) ?? 0) + 1);
   return counts;
 }
 
-export function missingReplicas({ devices }: Mapping): number {
+export function countMissing({ devices }: Mapping): number {
   return devices.reduce((count, id) => (id === NONE ? count + 1 : count), 0);
 }
 
 /**
- * How many replicas have to be copied: those on devices that did not have the PG before, or, where
- * each place holds another shard, that did not have that shard.
+ * Counts the replicas that must be copied: those on a device that did not hold the PG before or, if
+ * positions matter, did not hold that shard.
  */
-export function movedReplicas(
+export function countMoved(
   before: Mapping,
   after: Mapping,
   { isPositional }: { isPositional: boolean },
@@ -65,10 +65,10 @@ export function movedReplicas(
       moved++;
       continue;
     }
-    const row = at - (at % replicas);
-    let place = row;
-    while (place < row + replicas && before.devices[place] !== id) place++;
-    if (place === row + replicas) moved++;
+    const pgStart = at - (at % replicas);
+    let position = pgStart;
+    while (position < pgStart + replicas && before.devices[position] !== id) position++;
+    if (position === pgStart + replicas) moved++;
   }
   return moved;
 }

@@ -1,69 +1,126 @@
-/** What is shown and written: the figures, of what they are, and what they were compared with. */
-import type { Balance } from "./balance.ts";
-import type { Chance } from "./chance.ts";
-import type { PeerFigures } from "./peer.ts";
+/** Result types of the placement benchmark. Their fields are the `--json` output. */
+import type { Balance, RandomBaseline } from "./balance.ts";
+import { median, spread } from "./statistics.ts";
 
-export interface SchemeFigures {
-  readonly name: string;
-  readonly about: string;
-  /** Why there are no figures. */
-  readonly failure?: string;
-  readonly mappingsPerSecond?: number;
-  /** Of the vectorized mapper, where it can run the scheme. */
-  readonly simdMappingsPerSecond?: number;
-  readonly balance?: Balance;
-  readonly upmap?: UpmapFigures;
-  /** Replicas that found no device, before any change. */
-  readonly missing?: number;
-  /** The cost of a change of one device; larger ones are many edits of one map. */
-  readonly changeMs?: number;
-  readonly changes: readonly ChangeFigures[];
+/** CPU nanoseconds per mapping in one round. */
+export interface PeerRound {
+  readonly peerNs: number;
+  readonly scalarNs: number;
+  /** Set if the SIMD mapper supports the rule. */
+  readonly simdNs?: number;
 }
 
-/** What the balancer makes of it. */
-export interface UpmapFigures {
+/** Timings of Kelp's mapper against the peer, an external program such as crushtool. */
+export interface PeerComparison {
+  /** Name of the external program. */
+  readonly name: string;
+  /** Number of rounds. */
+  readonly turnCount: number;
+  readonly peerNs: TimingSummary;
+  readonly scalar: KelpTimings;
+  readonly simd?: KelpTimings;
+}
+
+export interface KelpTimings {
+  readonly ns: TimingSummary;
+  /** The external program's time divided by Kelp's. */
+  readonly speedup: TimingSummary;
+}
+
+/** Median and range over all rounds. */
+export interface TimingSummary {
+  readonly median: number;
+  readonly spread: readonly [min: number, max: number];
+}
+
+/**
+ * Speedups are computed per round, so that a temporary slowdown affects both sides of the ratio.
+ */
+export function summarizeRounds(name: string, rounds: readonly PeerRound[]): PeerComparison {
+  const summarizeKelp = (pairs: readonly { peerNs: number; ns: number }[]): KelpTimings => ({
+    ns: summarize(pairs.map(({ ns }) => ns)),
+    speedup: summarize(pairs.map(({ peerNs, ns }) => peerNs / ns)),
+  });
+  const simd = rounds.flatMap(({ peerNs, simdNs: ns }) =>
+    ns === undefined ? [] : [{ peerNs, ns }],
+  );
+  return {
+    name,
+    turnCount: rounds.length,
+    peerNs: summarize(rounds.map(({ peerNs }) => peerNs)),
+    scalar: summarizeKelp(rounds.map(({ peerNs, scalarNs: ns }) => ({ peerNs, ns }))),
+    ...(simd.length > 0 && { simd: summarizeKelp(simd) }),
+  };
+}
+
+function summarize(values: readonly number[]): TimingSummary {
+  return { median: median(values), spread: spread(values) };
+}
+
+export interface SchemeResult {
+  readonly name: string;
+  readonly about: string;
+  /** The reason that the scheme was skipped. */
+  readonly failure?: string;
+  readonly mappingsPerSecond?: number;
+  /** Set if the SIMD mapper supports the scheme. */
+  readonly simdMappingsPerSecond?: number;
+  readonly balance?: Balance;
+  readonly upmap?: UpmapResult;
+  /** Replicas that could not be placed, before any change. */
+  readonly missing?: number;
+  /** Median time to apply a single-device change. */
+  readonly changeMs?: number;
+  readonly changes: readonly ChangeResult[];
+}
+
+/** Results after running the upmap balancer. */
+export interface UpmapResult {
   readonly balance: Balance;
-  /** PGs that got exceptions of their own, and the replicas that these move. */
+  /**
+   * Number of PGs that received upmaps. `movedCount` is the number of replicas that those upmaps
+   * move.
+   */
   readonly pgCount: number;
   readonly movedCount: number;
   readonly ms: number;
 }
 
-export interface ChangeFigures {
+export interface ChangeResult {
   readonly name: string;
-  /** The part of all replicas that moved; nothing where the scheme cannot express the change. */
+  /** Fraction of all replicas that moved; undefined if the scheme cannot represent the change. */
   readonly moved?: number;
-  /** From the order to change until x can be mapped again. */
+  /** Time to apply the change before mapping can resume. */
   readonly ms?: number;
 }
 
-export interface ChangeBound {
+export interface OptimalMovement {
   readonly name: string;
-  /** The part of all replicas that has to move. */
+  /** Optimal movement, as a fraction of all replicas. */
   readonly least: number;
 }
 
-export interface PlacementFigures {
+export interface PlacementResults {
   readonly deviceCount: number;
   readonly pgCount: number;
   readonly replicas: number;
-  readonly chance: Chance;
-  readonly changes: readonly ChangeBound[];
-  readonly schemes: readonly SchemeFigures[];
+  /** The expected balance of random placement. */
+  readonly chance: RandomBaseline;
+  readonly changes: readonly OptimalMovement[];
+  readonly schemes: readonly SchemeResult[];
 }
 
-export interface PlacementReport extends PlacementFigures {
-  /** "10 racks x 10 hosts x 10 OSDs, equal weights" */
+export interface PlacementReport extends PlacementResults {
+  /** For example "10 racks x 10 hosts x 10 OSDs, equal weights". */
   readonly cluster: string;
-  /** The name of the type of which no two replicas share one. */
+  /** Name of the failure domain type. */
   readonly domain: string;
   readonly seed: number;
-  readonly peer?: PeerFigures;
+  readonly peer?: PeerComparison;
 }
 
 /**
- * By how much chance alone makes the movement of the smallest change larger or smaller: replicas
- * that move are few, and the device may have held more or less than its share.
+ * Relative sampling error of the movement for the smallest change, which moves the fewest replicas.
  */
 export function movementNoise({ pgCount, replicas, changes }: PlacementReport): number {
   const least = Math.min(...changes.map((change) => change.least).filter((part) => part > 0));

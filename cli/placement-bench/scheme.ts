@@ -1,50 +1,54 @@
-/** What the bench compares: ways to say where the replicas of x are, without a table of all x. */
+/**
+ * The interface of a placement scheme: a function from an input x to devices, with no lookup table.
+ */
 import { CrushError } from "../../crush/map/error.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import type { BulkMapper } from "../../crush/simd/simd.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Mapper, Mapping } from "./mapping.ts";
 
-/** The PGs that are placed: those of one pool. */
 export interface Pool {
   readonly id: number;
   readonly pgCount: number;
 }
 
-/** A pool after the balancer. */
+/** A pool's mapping after the upmap balancer has run. */
 export interface BalancedPool {
   readonly mapping: Mapping;
-  /** PGs that got exceptions of their own, and the replicas that these move. */
+  /**
+   * Number of PGs that received upmaps. `movedCount` is the number of replicas that those upmaps
+   * move.
+   */
   readonly pgCount: number;
   readonly movedCount: number;
 }
 
 export interface Placement extends Mapper {
-  /** The same for many x at once, by vector instructions, where the engine and the scheme have them. */
-  vectorized?(): BulkMapper | undefined;
-  /** The PGs once they are evened out, where Kelp's balancer can do that. */
-  balanced?(pool: Pool): BalancedPool | undefined;
-  /** The placement once the cluster, in the scheme's form, has changed to this. */
-  next(cluster: Cluster): Placement;
+  /** Returns a SIMD bulk mapper, if the runtime and the scheme support one. */
+  createSimdMapper?(): BulkMapper | undefined;
+  /** Returns the mapping after balancing, if Kelp's balancer supports the scheme. */
+  balance?(pool: Pool): BalancedPool | undefined;
+  /** Returns the placement for a changed cluster, whose map has passed through `convertMap`. */
+  withCluster(cluster: Cluster): Placement;
 }
 
 export interface Scheme {
   readonly name: string;
-  /** What it is, and what it cannot express; one sentence each. */
+  /** A description of the scheme and its limitations, for the report. */
   readonly about: string;
-  /** Counts all devices the same, so that reweighting one means nothing to it. */
+  /** True if all devices are treated equally, so reweighting does not apply. */
   readonly ignoresWeights: boolean;
   /**
-   * The map as the scheme needs it, where it works on a map: then editing the map is part of what a
-   * change costs. Throws CrushError where the scheme cannot hold it.
+   * Converts the map to the form that the scheme uses. If defined, editing the map counts toward
+   * the cost of a change. Throws CrushError if the scheme cannot represent the map.
    */
-  formOf?(map: CrushMap): CrushMap;
-  /** Of a cluster with a map in the scheme's form. */
-  place(cluster: Cluster): Placement;
+  convertMap?(map: CrushMap): CrushMap;
+  /** Builds the initial placement. The cluster's map must have passed through `convertMap`. */
+  createPlacement(cluster: Cluster): Placement;
 }
 
-/** A scheme may be unable to hold a cluster; that is a result, and the only error that is one. */
-export function unlessImpossible<T>(body: () => T): T | CrushError {
+/** Returns a CrushError instead of throwing it: an unsupported map is a result, not a failure. */
+export function catchCrushError<T>(body: () => T): T | CrushError {
   try {
     return body();
   } catch (error) {

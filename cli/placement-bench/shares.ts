@@ -1,11 +1,10 @@
 /**
- * What placement would be if it were perfect: each device holds replicas in proportion to its
- * weight, as far as no failure domain has to hold two replicas of one PG. No scheme knows these
- * figures; all are measured against them.
+ * The ideal placement that schemes are measured against: each device holds replicas in proportion
+ * to its weight, with at most one replica of a PG per failure domain.
  */
 import type { Device } from "./cluster.ts";
 
-/** By device id, how many replicas of an average PG it holds: the probability that it has one. */
+/** For each device ID, the probability that the device holds a replica of a given PG. */
 export type Shares = ReadonlyMap<number, number>;
 
 export function fairShares(devices: readonly Device[], replicas: number): Shares {
@@ -13,7 +12,7 @@ export function fairShares(devices: readonly Device[], replicas: number): Shares
   for (const { domain, weight } of devices) {
     weightOfDomain.set(domain, (weightOfDomain.get(domain) ?? 0) + weight);
   }
-  const shareOfDomain = sharesOfDomains(weightOfDomain, replicas);
+  const shareOfDomain = domainShares(weightOfDomain, replicas);
   return new Map(
     devices.map(({ id, domain, weight }) => {
       const part = weight === 0 ? 0 : weight / (weightOfDomain.get(domain) ?? weight);
@@ -23,10 +22,10 @@ export function fairShares(devices: readonly Device[], replicas: number): Shares
 }
 
 /**
- * From the heaviest down: a domain that would hold more than one replica of each PG holds exactly
- * one, and the lighter ones share the rest. Once a domain can hold its part, so can all lighter.
+ * Visits domains from heaviest to lightest. A domain's share is capped at one replica per PG, and
+ * the excess is distributed among the lighter domains.
  */
-function sharesOfDomains(
+function domainShares(
   weightOfDomain: ReadonlyMap<number, number>,
   replicas: number,
 ): Map<number, number> {
@@ -44,20 +43,22 @@ function sharesOfDomains(
   return shares;
 }
 
-/** Replicas of an average PG: fewer than were asked for, where there are too few domains. */
-export function heldReplicas(shares: Shares): number {
-  let held = 0;
-  for (const share of shares.values()) held += share;
-  return held;
+/**
+ * Returns the replicas per PG, which is less than requested if there are too few failure domains.
+ */
+export function placeableReplicas(shares: Shares): number {
+  let total = 0;
+  for (const share of shares.values()) total += share;
+  return total;
 }
 
 /**
- * The part of all replicas that has to move however cleverly it is done: what some devices must
- * gain, others lose, and each replica that moves is one gained.
+ * Returns the smallest fraction of replicas that any scheme must move: the sum of all share
+ * increases.
  */
-export function leastMovement(before: Shares, after: Shares): number {
-  const held = heldReplicas(before);
+export function optimalMovement(before: Shares, after: Shares): number {
+  const total = placeableReplicas(before);
   let gained = 0;
   for (const [id, share] of after) gained += Math.max(0, share - (before.get(id) ?? 0));
-  return held === 0 ? 0 : gained / held;
+  return total === 0 ? 0 : gained / total;
 }

@@ -1,4 +1,4 @@
-/** Figures of repeated measurements. */
+/** Summary statistics for repeated measurements. */
 
 export function median(values: readonly number[]): number {
   const sorted = values.toSorted((left, right) => left - right);

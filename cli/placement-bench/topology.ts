@@ -1,8 +1,8 @@
-/** Maps from a description: racks of hosts of OSDs below one root, with one rule. */
+/** Generates CRUSH maps with one root, one rule, and a hierarchy of racks, hosts and OSDs. */
 import { createPrng, randomPick } from "../../cluster/base/prng.ts";
+import { addRule } from "../../crush/map/builder.ts";
 import { makeBucket } from "../../crush/map/make-bucket.ts";
 import { MapDraft } from "../../crush/map/map-draft.ts";
-import { addRule } from "../../crush/map/rule-builder.ts";
 import { OPTIMAL_TUNABLES } from "../../crush/map/tunables.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../crush/map/weight.ts";
@@ -13,9 +13,9 @@ export const DOMAINS = ["osd", "host", "rack"] as const;
 
 export interface Topology {
   readonly racks: number;
-  /** In each rack. */
+  /** Hosts per rack. */
   readonly hosts: number;
-  /** In each host. */
+  /** OSDs per host. */
   readonly osds: number;
   readonly weights: (typeof WEIGHTS)[number];
   readonly domain: (typeof DOMAINS)[number];
@@ -24,7 +24,7 @@ export interface Topology {
 
 export const RULE_ID = 0;
 
-/** What an OSD weighs in an uneven cluster, in TB: the generations of drives that one lives with. */
+/** Drive sizes in TB for uneven weights. */
 const UNEVEN = [4, 8, 12, 16] as const;
 
 export function buildMap({ racks, hosts, osds, weights, domain, seed }: Topology): CrushMap {
@@ -33,7 +33,7 @@ export function buildMap({ racks, hosts, osds, weights, domain, seed }: Topology
   for (const [id, name] of TYPES.entries()) draft.typeNames.set(id, name);
   const prng = createPrng(seed);
   const addBucket = (name: string, type: number, items: readonly Item[]): Item => {
-    const id = draft.freeBucketId();
+    const id = draft.findFreeBucketId();
     const content = { items: items.map((item) => item.id), weights: items.map(weightOf) };
     const bucket = makeBucket({ id, type, alg: "straw2", hash: 0, ...content }, 1);
     draft.addBucket(bucket);

@@ -1,56 +1,56 @@
 /**
- * The testing library, `kelp/testing`: a whole cluster inside the process that calls it. It says nothing, listens on loopback only,
- * and once it is stopped nothing of it keeps the process.
+ * `kelp/testing`: runs a complete cluster inside the calling process. The cluster logs nothing,
+ * listens only on loopback, and leaves no open handles after `stop()`.
  */
 import { ClusterError } from "../../cluster/base/error.ts";
 import { LocalDaemons } from "./local-daemons.ts";
-import { directoryPlace, memoryPlace } from "./place.ts";
+import { createMemoryStorage, openDirectoryStorage } from "./storage.ts";
 
-const CLEAN_MS_MAX = 30_000;
+const CLEAN_TIMEOUT_MS = 30_000;
 
 export interface ClusterOptions {
   /**
-   * How many OSDs there are: 0, 1, 2 and so on, each on a host of its own. Three by default, and then there are three copies; as many as
-   * there were in a directory that has a cluster.
+   * Number of OSDs, with IDs from 0, each on its own host. Defaults to 3, which gives three
+   * replicas, or to the existing number if `directory` already has a cluster.
    */
   readonly osds?: number;
-  /** 1 by default, which starts soonest. Three agree with each other, as those of a real cluster do. */
+  /** Number of monitors. Defaults to 1, which starts fastest; 3 form a real quorum. */
   readonly monitors?: 1 | 3;
-  /** Where the data is, so that another start goes on with it. Without one it is in memory, and gone when the cluster stops. */
+  /** Data directory, which can be reused by a later start. By default data is kept in memory. */
   readonly directory?: string;
-  /** "us-east-1" by default. */
+  /** S3 region. Defaults to "us-east-1". */
   readonly region?: string;
 }
 
 export interface Cluster {
-  /** Of S3: `http://127.0.0.1:port`. */
+  /** S3 endpoint: `http://127.0.0.1:port`. */
   readonly endpoint: string;
   readonly region: string;
   readonly accessKey: string;
   readonly secretKey: string;
-  /** `host:port` of each monitor, with commas between them, for any ZooKeeper client. */
+  /** ZooKeeper connect string of the monitors. */
   readonly zookeeper: string;
-  /** Ends an OSD at once, as a crash does. Its data stays. */
+  /** Kills an OSD, simulating a crash. Its data is kept. */
   killOsd(osd: number): Promise<void>;
-  /** Resolves when it serves again. */
+  /** Restarts a killed OSD and resolves when it is up. */
   startOsd(osd: number): Promise<void>;
-  /** Resolves when all OSDs are up and every object has all its copies; rejects after 30 seconds, and says what is missing. */
+  /** Resolves when every PG is active+clean. Rejects with the reason after 30 seconds. */
   waitForClean(): Promise<void>;
-  /** Resolves when nothing of it is left. Calling it again is fine. */
+  /** Stops all daemons and releases their resources. Idempotent. */
   stop(): Promise<void>;
 }
 
-/** Resolves when S3 serves. */
+/** Starts a cluster and resolves when its S3 endpoint is ready. */
 export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
   const { directory, region = "us-east-1" } = options;
-  requirePossible(options);
-  const place = await (directory === undefined
-    ? memoryPlace(options)
-    : directoryPlace(directory, options));
-  const daemons = new LocalDaemons(place);
+  validateOptions(options);
+  const storage = await (directory === undefined
+    ? createMemoryStorage(options)
+    : openDirectoryStorage(directory, options));
+  const daemons = new LocalDaemons(storage);
   let stopped: Promise<void> | undefined;
   const stop = (): Promise<void> => {
-    stopped ??= daemons.stop().finally(place.release);
+    stopped ??= daemons.stop().finally(storage.release);
     return stopped;
   };
   try {
@@ -63,7 +63,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
       zookeeper,
       killOsd: (osd) => daemons.killOsd(osd),
       startOsd: (osd) => daemons.startOsd(osd),
-      waitForClean: () => daemons.waitForClean(CLEAN_MS_MAX),
+      waitForClean: () => daemons.waitForClean(CLEAN_TIMEOUT_MS),
       stop,
     };
   } catch (error) {
@@ -72,14 +72,15 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
   }
 }
 
-/** What types do not say, or nobody checked. */
-function requirePossible({ osds = 1, monitors = 1, directory }: ClusterOptions): void {
-  const refuse = (problem: string): never => {
+/** Validates options at run time, for callers without type checking. */
+function validateOptions({ osds = 1, monitors = 1, directory }: ClusterOptions): void {
+  const reject = (problem: string): never => {
     throw new ClusterError("CONFIG_INVALID", problem);
   };
   if (!Number.isSafeInteger(osds) || osds < 1) {
-    refuse(`osds is ${osds}, expected a whole number from 1 up`);
+    reject(`osds is ${osds}, expected a positive integer`);
   }
-  if (monitors !== 1 && monitors !== 3) refuse(`monitors is ${monitors}, expected 1 or 3`);
-  if (directory === "") refuse("directory is empty, expected a path, or none to be in memory");
+  if (monitors !== 1 && monitors !== 3) reject(`monitors is ${monitors}, expected 1 or 3`);
+  if (directory === "")
+    reject("directory is empty; pass a path, or omit it to keep data in memory");
 }

@@ -1,13 +1,12 @@
-/** The daemons of one cluster, all in this process: those that `kelp up` starts as processes of their own. */
+/** Runs the monitors, controller, OSDs and gateway of one cluster inside this process. */
 import { setTimeout as delay } from "node:timers/promises";
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError, combineErrors } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
-import { openTree } from "../../cluster/coordination/identity.ts";
-import { tcpNetwork } from "../../cluster/net/tcp.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { runGateway } from "../../gateway/daemon/gateway-process.ts";
@@ -15,94 +14,129 @@ import { POOLS, readRecordedPools } from "../../gateway/store/pools.ts";
 import type { UserKey } from "../../gateway/users/user.ts";
 import { runController } from "../../monitor/controller/daemon/controller-process.ts";
 import { runMonitor } from "../../monitor/daemon/monitor-process.ts";
+import { osdConfig } from "../../osd/config/osd-config.ts";
 import type { Osd } from "../../osd/daemon/osd.ts";
-import { osdConfig } from "../../osd/daemon/osd-config.ts";
 import type { OsdDisk } from "../../osd/daemon/osd-disk.ts";
 import { runOsd } from "../../osd/daemon/osd-process.ts";
 import type { ObjectStore } from "../../osd/store/object-store.ts";
-import { withControllerClient } from "../connect/controller-client.ts";
-import { HOST, hostCount, type OsdPlace } from "../local-cluster/layout.ts";
-import { prepareCluster } from "../local-cluster/prepare-cluster.ts";
-import { whyNotClean } from "./clean.ts";
-import { LentMachine } from "./lent-machine.ts";
-import type { Place } from "./place.ts";
+import { withControllerClient } from "../connect/messenger.ts";
+import { HOST, hostCount, type OsdEntry } from "../data-directory/layout.ts";
+import { bootstrapCluster } from "../local-cluster/bootstrap.ts";
+import { KillableMachine } from "./killable-machine.ts";
+import type { ClusterStorage } from "./storage.ts";
+
+export interface OsdStates {
+  readonly running: readonly Pick<Osd, "isUp" | "map" | "pgs">[];
+  readonly killed: readonly OsdId[];
+}
+
+/**
+ * Returns the reason that the cluster is not clean, or undefined. Inspects the OSDs directly,
+ * because the controller's PG statistics lag by up to a second.
+ */
+export function whyNotClean({ running, killed }: OsdStates): string | undefined {
+  const newest = running.reduce((epoch, { map }) => Math.max(epoch, map.epoch), 0);
+  let pgCount = 0;
+  let cleanCount = 0;
+  for (const { isUp, map, pgs } of running) {
+    if (map.epoch < newest || !isUp) return "not all OSDs are up in the latest map";
+    const stillUp = killed.find((osd) => map.osds.get(osd)?.up === true);
+    if (stillUp !== undefined) return `osd.${stillUp} is not marked down yet`;
+    pgCount = 0;
+    for (const { pgNum } of map.pools.values()) pgCount += pgNum;
+    // A primary's state is recreated for each interval, so `isClean` is never left over from an
+    // earlier one.
+    for (const { primary: primaryState } of pgs)
+      if (primaryState?.isClean === true) cleanCount += 1;
+  }
+  if (running.length === 0) return "no OSD is running";
+  if (cleanCount === pgCount) return undefined;
+  const killedNote = killed.length === 0 ? "" : `; killed: ${killed.join(", ")}`;
+  return `${pgCount - cleanCount} of ${pgCount} PGs are not clean${killedNote}`;
+}
 
 const SESSION_MS = 4_000;
-const LOOK_MS = 5;
+const POLL_INTERVAL_MS = 5;
 const DAY_MS = 86_400_000;
 const ANY_PORT = `${HOST}:0`;
 const VERSION = "testing";
-/** A PG costs as much to begin with as an object to write, and few objects need few of them. */
+/**
+ * PGs per pool. A small number keeps startup fast: creating a PG costs about as much as writing an
+ * object.
+ */
 const PGS_PER_POOL = 16;
 
-/** Elsewhere an OSD that goes down again and again is kept out for a while; here that is what tests do. */
+/** Effectively disables flap damping, because tests restart OSDs repeatedly. */
 const SETTINGS = [{ who: "controller", name: "markdown-count-max", text: "1000" }] as const;
 
 interface LocalOsd {
-  readonly machine: LentMachine;
+  readonly machine: KillableMachine;
   readonly shutdown: Shutdown;
   store: ObjectStore | undefined;
-  /** Once it serves. */
+  /** The OSD daemon. Set once it has started. */
   shell: Osd | undefined;
 }
 
-export interface Serving {
+export interface Endpoints {
   readonly address: string;
   readonly user: UserKey;
   readonly zookeeper: string;
 }
 
 export class LocalDaemons {
-  readonly #place: Place;
+  readonly #storage: ClusterStorage;
   readonly #disks = new Map<OsdId, OsdDisk>();
   readonly #osds = new Map<OsdId, LocalOsd>();
-  /** The monitors and the controller, and then the gateway. */
-  readonly #others: Shutdown[] = [];
+  /** Shutdown handles in start order: monitors, controller, gateway. */
+  readonly #shutdowns: Shutdown[] = [];
   readonly #failures: unknown[] = [];
-  #tree: ZooKeeperClient | undefined;
+  #zookeeper: ZooKeeperClient | undefined;
   #coordinator = "";
   #isStopped = false;
 
-  constructor(place: Place) {
-    this.#place = place;
-    for (const { id } of place.layout.osds) {
-      this.#disks.set(osdId(id), place.diskOf(`osd.${id}`));
+  constructor(storage: ClusterStorage) {
+    this.#storage = storage;
+    for (const { id } of storage.layout.osds) {
+      this.#disks.set(osdId(id), storage.diskOf(`osd.${id}`));
     }
   }
 
-  /** Resolves when S3 is served. Each step needs the one before, and waits for it as short as it can. */
-  async start(region: string): Promise<Serving> {
-    const { layout, key, monitors, listen } = this.#place;
+  /** Starts the daemons in dependency order and resolves when the gateway is listening. */
+  async start(region: string): Promise<Endpoints> {
+    const { layout, key, monitors, listen } = this.#storage;
     const running = await Promise.all(
       monitors.map((monitor) =>
-        runMonitor({ ...monitor, ...this.#daemon(), clusterKey: this.#place.key }),
+        runMonitor({ ...monitor, ...this.#daemonOptions(), clusterKey: this.#storage.key }),
       ),
     );
     this.#coordinator = running.map(({ clientAddress }) => clientAddress).join(",");
-    await this.#until(() => running.every(({ monitor }) => monitor.whyNotServing === undefined));
-    this.#tree = openTree({
+    await this.#waitFor(() => running.every(({ monitor }) => monitor.whyNotServing === undefined));
+    this.#zookeeper = openCoordinator({
       coordinator: this.#coordinator,
       key,
-      clock: realClock,
-      network: tcpNetwork,
+      ...DEFAULT_MACHINE,
       sessionTimeoutMs: SESSION_MS,
     });
-    await this.#tree.connected();
-    const user = await prepareCluster(this.#tree, {
+    await this.#zookeeper.connected();
+    const user = await bootstrapCluster(this.#zookeeper, {
       id: layout.id,
       key,
       hostCount: hostCount(layout),
       settings: SETTINGS,
     });
-    const place = this.#client();
-    const about = { name: "testing", listen: ANY_PORT };
-    const { controller } = await runController({ ...this.#daemon(), ...place, ...about });
-    await this.#until(() => controller.isLeading);
+    const storage = this.#clientOptions();
+    const identity = { name: "testing", listen: ANY_PORT };
+    const { controller } = await runController({
+      ...this.#daemonOptions(),
+      ...storage,
+      ...identity,
+    });
+    await this.#waitFor(() => controller.isLeading);
     await Promise.all(layout.osds.map((osd) => this.#startOsd(osd)));
     await this.#createPools();
     const { address } = await runGateway({
-      ...this.#daemon(),
-      ...place,
+      ...this.#daemonOptions(),
+      ...storage,
       listen,
       admin: undefined,
       http: undefined,
@@ -116,25 +150,25 @@ export class LocalDaemons {
   }
 
   async startOsd(id: number): Promise<void> {
-    const osd = this.#placeOf(id);
+    const osd = this.#requireOsd(id);
     this.#requireRunning();
-    assert(!this.#osds.has(osdId(id)), `osd.${id} runs already`);
+    assert(!this.#osds.has(osdId(id)), `osd.${id} is already running`);
     await this.#startOsd(osd);
   }
 
   async killOsd(id: number): Promise<void> {
-    this.#placeOf(id);
+    this.#requireOsd(id);
     const running = this.#osds.get(osdId(id));
     if (running === undefined) return;
     this.#osds.delete(osdId(id));
-    await running.machine.cutPower();
+    await running.machine.kill();
     await running.store?.close();
   }
 
   async waitForClean(timeoutMs: number): Promise<void> {
     const endMs = performance.now() + timeoutMs;
     let why: string | undefined;
-    await this.#until(() => {
+    await this.#waitFor(() => {
       why = this.#whyNotClean();
       return why === undefined || performance.now() > endMs;
     });
@@ -142,46 +176,46 @@ export class LocalDaemons {
     throw new ClusterError("TIMEOUT", `the cluster is not clean after ${timeoutMs} ms: ${why}`);
   }
 
-  /** Whoever stands on others ends first. */
+  /** Stops the daemons in reverse dependency order. Throws if any of them failed. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    const others = this.#others.splice(0);
-    const monitors = others.splice(0, this.#place.monitors.length);
+    const others = this.#shutdowns.splice(0);
+    const monitors = others.splice(0, this.#storage.monitors.length);
     const [controller, gateway] = others;
-    const closing = async (shutdown: Shutdown | undefined): Promise<void> => {
+    const closeDaemon = async (shutdown: Shutdown | undefined): Promise<void> => {
       await shutdown?.close().catch((error: unknown) => this.#failures.push(error));
     };
-    await closing(gateway);
+    await closeDaemon(gateway);
     const osds = [...this.#osds.values()];
     this.#osds.clear();
     await Promise.all(
       osds.map(async ({ shutdown, machine }) => {
-        await closing(shutdown);
-        await machine.cutPower();
+        await closeDaemon(shutdown);
+        await machine.kill();
       }),
     );
-    await closing(controller);
-    await this.#tree?.close();
-    await Promise.all(monitors.map(closing));
-    if (this.#failures.length > 0) throw combineErrors(this.#failures, "the cluster had failed");
+    await closeDaemon(controller);
+    await this.#zookeeper?.close();
+    await Promise.all(monitors.map(closeDaemon));
+    if (this.#failures.length > 0) throw combineErrors(this.#failures, "the cluster failed");
   }
 
-  async #startOsd({ id, host }: OsdPlace): Promise<void> {
+  async #startOsd({ id, host }: OsdEntry): Promise<void> {
     const disk = this.#disks.get(osdId(id));
-    assert(disk !== undefined, `a disk of osd.${id}`);
+    assert(disk !== undefined, `osd.${id} must have a disk`);
     const shutdown = new Shutdown(SILENT_LOG);
-    const machine = new LentMachine();
+    const machine = new KillableMachine();
     const running: LocalOsd = { machine, shutdown, store: undefined, shell: undefined };
     this.#osds.set(osdId(id), running);
     const starting = runOsd({
-      ...this.#client(),
+      ...this.#clientOptions(),
       machine,
       disk: {
         ...disk,
         open: async (identity) => {
           const store = await disk.open(identity);
-          // Whoever killed it meanwhile could not close what was not open.
-          if (machine.power.aborted) await store.close();
+          // If the OSD was killed during open(), `killOsd` had no store to close.
+          if (machine.killed.aborted) await store.close();
           running.store = store;
           return store;
         },
@@ -196,29 +230,29 @@ export class LocalDaemons {
       log: SILENT_LOG,
       shutdown,
       fail: (error) => {
-        // What was killed may find that out in any way; what must not go on is killed.
+        // Ignore errors from an OSD that was killed. Any other fatal error kills the OSD.
         if (this.#osds.get(osdId(id)) !== running) return;
         this.#failures.push(error);
         void this.killOsd(id);
       },
     });
-    running.shell = (await unlessKilled(id, machine, starting)).shell;
+    running.shell = (await unlessKilled(id, machine, starting)).daemon;
   }
 
   #whyNotClean(): string | undefined {
     const running: Osd[] = [];
-    for (const [id, { shell }] of this.#osds) {
-      if (shell === undefined) return `osd.${id} is starting`;
-      running.push(shell);
+    for (const [id, { shell: daemon }] of this.#osds) {
+      if (daemon === undefined) return `osd.${id} is starting`;
+      running.push(daemon);
     }
     const killed = [...this.#disks.keys()].filter((id) => !this.#osds.has(id));
     return whyNotClean({ running, killed });
   }
 
   async #createPools(): Promise<void> {
-    const { key } = this.#place;
-    const client = this.#tree;
-    assert(client !== undefined, "the tree is there");
+    const { key } = this.#storage;
+    const client = this.#zookeeper;
+    assert(client !== undefined, "the ZooKeeper client must be connected");
     if ((await readRecordedPools(client)) !== undefined) return;
     await withControllerClient({ client, key }, async (controller) => {
       const creating = Object.values(POOLS).map((name) =>
@@ -235,56 +269,56 @@ export class LocalDaemons {
           },
         }),
       );
-      // One that is refused is there already, or the gateway will say why.
+      // Ignore rejections: either the pool exists, or the gateway reports the problem.
       await Promise.all(creating);
     });
   }
 
-  /** Whoever asks too early asks again after a while, which takes longer than to look at what is in this process. */
-  async #until(isSo: () => boolean): Promise<void> {
+  /** Polls in-process state, which is faster than letting dependent daemons retry with backoff. */
+  async #waitFor(condition: () => boolean): Promise<void> {
     for (;;) {
       if (this.#failures.length > 0) throw this.#failures[0];
       this.#requireRunning();
-      if (isSo()) return;
-      await delay(LOOK_MS);
+      if (condition()) return;
+      await delay(POLL_INTERVAL_MS);
     }
   }
 
-  /** What waited for a cluster that is gone would keep the process. */
+  /** Prevents waits on a stopped cluster, which would keep the process alive. */
   #requireRunning(): void {
     if (this.#isStopped) throw new ClusterError("INTERRUPTED", "the cluster has stopped");
   }
 
-  #client() {
-    const { key } = this.#place;
+  #clientOptions() {
+    const { key } = this.#storage;
     return { coordinator: this.#coordinator, key, sessionTimeoutMs: SESSION_MS };
   }
 
-  #daemon() {
+  #daemonOptions() {
     const shutdown = new Shutdown(SILENT_LOG);
-    this.#others.push(shutdown);
+    this.#shutdowns.push(shutdown);
     const fail = (error: unknown): void => void this.#failures.push(error);
     return { shutdown, fail, log: SILENT_LOG, version: VERSION };
   }
 
-  #placeOf(id: number): OsdPlace {
-    const { osds } = this.#place.layout;
-    const place = osds.find((osd) => osd.id === id);
-    if (place !== undefined) return place;
+  #requireOsd(id: number): OsdEntry {
+    const { osds } = this.#storage.layout;
+    const storage = osds.find((osd) => osd.id === id);
+    if (storage !== undefined) return storage;
     const known = osds.map((osd) => osd.id).join(", ");
-    throw new ClusterError("CONFIG_INVALID", `there is no osd.${id}; there are ${known}`);
+    throw new ClusterError("CONFIG_INVALID", `osd.${id} does not exist; OSDs: ${known}`);
   }
 }
 
-/** What a killed daemon waits for never comes, which nobody else should have to wait for. */
+/** Rejects if the OSD is killed, because a killed daemon's promises never settle. */
 async function unlessKilled<T>(
   id: number,
-  { power }: LentMachine,
+  { killed: killedSignal }: KillableMachine,
   starting: Promise<T>,
 ): Promise<T> {
   return await new Promise<T>((resolve, reject) => {
-    power.addEventListener("abort", () => {
-      reject(new ClusterError("INTERRUPTED", `osd.${id} was killed while it started`));
+    killedSignal.addEventListener("abort", () => {
+      reject(new ClusterError("INTERRUPTED", `osd.${id} was killed during startup`));
     });
     starting.then(resolve, reject);
   });

@@ -1,41 +1,91 @@
-/** What a balancer or a cleaning does to a map's upmaps, as data. */
-import { formatPgId, type PgId } from "../map/pg-id.ts";
-import { changedPgTable } from "../map/pg-table.ts";
-import type { PlacementMap, UpmapPair } from "../map/placement-map.ts";
+/** Changes to the upmaps of an OSD map, and cleanup of obsolete upmaps. */
 
-/** What a PG's upmap items become. */
+import type { OsdId, PoolId } from "../base/ids.ts";
+import { formatPgId, type PgId } from "../map/pg-id.ts";
+import { pgEntries, updatePgTable } from "../map/pg-table.ts";
+import {
+  isOsd,
+  type OsdOrNone,
+  type Placement,
+  type PlacementMap,
+  type UpmapPair,
+} from "../map/placement.ts";
+import { analyzeRule, type RuleConstraints, satisfiesRule } from "../map/rule-constraints.ts";
+
+/** A PG and its new upmap items. */
 export type ItemsEntry = readonly [PgId, readonly UpmapPair[]];
 
 export interface UpmapChanges {
   readonly set: readonly ItemsEntry[];
-  /** PGs whose upmap items go away. */
+  /** PGs whose pg_upmap_items entry is removed. */
   readonly remove: readonly PgId[];
-  /** PGs whose pg_upmap, the one that names all OSDs, goes away. */
-  readonly removeWhole: readonly PgId[];
+  /** PGs whose pg_upmap entry is removed. */
+  readonly removeFull: readonly PgId[];
 }
 
 export function withUpmapChanges(map: PlacementMap, changes: UpmapChanges): PlacementMap {
-  const { set, remove, removeWhole } = changes;
-  const gone = (pg: PgId): readonly [PgId, undefined] => [pg, undefined];
+  const { set, remove, removeFull } = changes;
+  const toRemoval = (pg: PgId): readonly [PgId, undefined] => [pg, undefined];
   return {
     ...map,
-    pgUpmap: changedPgTable(map.pgUpmap, removeWhole.map(gone)),
-    pgUpmapItems: changedPgTable(map.pgUpmapItems, [...set, ...remove.map(gone)]),
+    pgUpmap: updatePgTable(map.pgUpmap, removeFull.map(toRemoval)),
+    pgUpmapItems: updatePgTable(map.pgUpmapItems, [...set, ...remove.map(toRemoval)]),
   };
 }
 
-/**
- * The changes with entries that overrule what they say about the same PGs; one without items
- * removes them.
- */
-export function withEntries(changes: UpmapChanges, entries: readonly ItemsEntry[]): UpmapChanges {
-  const overruled = new Set(entries.map(([pg]) => formatPgId(pg)));
-  const stands = (pg: PgId): boolean => !overruled.has(formatPgId(pg));
-  const filled = entries.filter(([, items]) => items.length > 0);
-  const emptied = entries.filter(([, items]) => items.length === 0);
+/** Overrides `changes` with `entries`. An entry without items becomes a removal. */
+export function overrideChanges(
+  changes: UpmapChanges,
+  entries: readonly ItemsEntry[],
+): UpmapChanges {
+  const overridden = new Set(entries.map(([pg]) => formatPgId(pg)));
+  const isKept = (pg: PgId): boolean => !overridden.has(formatPgId(pg));
+  const withItems = entries.filter(([, items]) => items.length > 0);
+  const withoutItems = entries.filter(([, items]) => items.length === 0);
   return {
-    set: [...changes.set.filter(([pg]) => stands(pg)), ...filled],
-    remove: [...changes.remove.filter(stands), ...emptied.map(([pg]) => pg)],
-    removeWhole: changes.removeWhole,
+    set: [...changes.set.filter(([pg]) => isKept(pg)), ...withItems],
+    remove: [...changes.remove.filter(isKept), ...withoutItems.map(([pg]) => pg)],
+    removeFull: changes.removeFull,
   };
+}
+
+/** Finds upmaps that have no effect or violate the CRUSH rule (Ceph's clean_pg_upmaps). */
+export function cleanUpmaps(placement: Placement): UpmapChanges {
+  const { map } = placement;
+  const byPool = new Map([...map.pools.keys()].map((id) => [id, poolConstraints(placement, id)]));
+  const isValidMapping = (pg: PgId, list: readonly OsdOrNone[]): boolean => {
+    const constraints = byPool.get(pg.pool);
+    return (
+      constraints !== undefined && satisfiesRule(constraints, list) && hasWeights(constraints, list)
+    );
+  };
+  const isOut = (osd: OsdId): boolean => map.osds[osd]?.weight === 0;
+  const set: [PgId, UpmapPair[]][] = [];
+  const remove: PgId[] = [];
+  for (const [pg, items] of pgEntries(map.pgUpmapItems)) {
+    const raw = placement.pgToRaw(pg).osds;
+    const kept = items.filter(({ from, to }) => from !== to && raw.includes(from) && !isOut(to));
+    if (kept.length === 0 || !isValidMapping(pg, placement.pgToUpmap(pg).osds)) remove.push(pg);
+    else if (kept.length < items.length) set.push([pg, kept]);
+  }
+  const removeFull: PgId[] = [];
+  for (const [pg, osds] of pgEntries(map.pgUpmap)) {
+    const raw = placement.pgToRaw(pg).osds;
+    const isSame = osds.length === raw.length && osds.every((osd, index) => osd === raw[index]);
+    if (isSame || osds.some(isOut) || !isValidMapping(pg, osds)) removeFull.push(pg);
+  }
+  return { set, remove, removeFull };
+}
+
+export function poolConstraints(placement: Placement, id: PoolId): RuleConstraints | undefined {
+  const { crush, osds, pools } = placement.map;
+  const ruleId = placement.ruleIdOf(id);
+  const size = pools.get(id)?.size;
+  if (ruleId === undefined || size === undefined) return undefined;
+  return analyzeRule(crush.map, ruleId, { size, reweights: osds.map(({ weight }) => weight) });
+}
+
+/** Whether every OSD in the list has a nonzero weight. */
+export function hasWeights({ blockAt }: RuleConstraints, list: readonly OsdOrNone[]): boolean {
+  return list.every((osd, index) => !isOsd(osd) || (blockAt[index]?.weights[osd] ?? 0) > 0);
 }

@@ -1,7 +1,7 @@
 /**
- * Assertions state what the program relies on. They are always on: a process that broke its own invariant
- * stops, because whatever it did next could reach a disk or a peer. They are never for input: what a peer,
- * a file or a person can get wrong is a ClusterError or a result value.
+ * Assertions are always enabled: a process that has violated an invariant must stop before bad
+ * state reaches a disk or a peer. Do not use them to validate input from peers, files or users;
+ * throw a ClusterError or return a result instead.
  */
 export class AssertionError extends Error {
   override readonly name = "AssertionError";
@@ -11,14 +11,14 @@ export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AssertionError(message);
 }
 
-/** For the branch that the types say cannot be reached: a new member of a union then fails to compile. */
+/** Exhaustiveness check: adding a member to the union makes the caller fail to compile. */
 export function unreachable(value: never, what: string): never {
   const shown = JSON.stringify(value, (_, part) => (typeof part === "bigint" ? `${part}n` : part));
   throw new AssertionError(`${what}: unexpected ${shown}`);
 }
 
-/** The value, where the caller knows that it is there and the type cannot say so. */
-export function present<T>(value: T | undefined, what: string): T {
+/** Returns `value`, asserting that it is not undefined. */
+export function assertDefined<T>(value: T | undefined, what: string): T {
   if (value === undefined) throw new AssertionError(`${what} is missing`);
   return value;
 }

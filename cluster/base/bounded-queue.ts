@@ -1,19 +1,22 @@
 /**
- * First in, first out, with a capacity. A full queue refuses: what happens then (drop, wait, answer
- * "overloaded") is the caller's decision, made where it is visible. A ring, so that shift is O(1).
+ * Bounded FIFO queue on a ring buffer. `push` fails when the queue is full, so the caller decides
+ * explicitly whether to drop, wait or report overload.
  */
 import { assert } from "./assert.ts";
 
-const SLOTS_MIN = 16;
+const MIN_SLOTS = 16;
 
 export class BoundedQueue<T> {
   readonly capacity: number;
-  #slots: (T | undefined)[] = new Array(SLOTS_MIN).fill(undefined);
+  #slots: (T | undefined)[] = new Array(MIN_SLOTS).fill(undefined);
   #head = 0;
   #size = 0;
 
   constructor(capacity: number) {
-    assert(Number.isSafeInteger(capacity) && capacity > 0, `capacity is at least 1: ${capacity}`);
+    assert(
+      Number.isSafeInteger(capacity) && capacity > 0,
+      `capacity must be at least 1, got ${capacity}`,
+    );
     this.capacity = capacity;
   }
 
@@ -25,7 +28,7 @@ export class BoundedQueue<T> {
     return this.#size === this.capacity;
   }
 
-  /** False, and nothing changed, if the queue is full. */
+  /** Returns false, without adding the item, if the queue is full. */
   push(item: T): boolean {
     if (this.#size === this.capacity) return false;
     if (this.#size === this.#slots.length) this.#grow();
@@ -48,7 +51,7 @@ export class BoundedQueue<T> {
   }
 
   clear(): void {
-    this.#slots = new Array(SLOTS_MIN).fill(undefined);
+    this.#slots = new Array(MIN_SLOTS).fill(undefined);
     this.#head = 0;
     this.#size = 0;
   }

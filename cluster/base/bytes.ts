@@ -1,4 +1,4 @@
-/** Byte strings. Order is unsigned and bytewise, as in LevelDB: a prefix comes before what it is a prefix of. */
+/** Byte string and text helpers. Byte strings are ordered lexicographically, as in LevelDB. */
 
 export const EMPTY_BYTES: Uint8Array = new Uint8Array(0);
 const ZERO = new Uint8Array(1);
@@ -7,7 +7,6 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const lossyDecoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** Negative, zero or positive, as left is before, equal to or after right. */
 export function compareBytes(left: Uint8Array, right: Uint8Array): number {
   return Buffer.compare(left, right);
 }
@@ -16,12 +15,12 @@ export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {
   return left.byteLength === right.byteLength && Buffer.compare(left, right) === 0;
 }
 
-/** The first byte string behind this one. */
+/** Returns the smallest byte string that sorts after `bytes`. */
 export function successorOf(bytes: Uint8Array): Uint8Array {
   return Buffer.concat([bytes, ZERO]);
 }
 
-/** A single part comes back as it is, not copied. */
+/** A single part is returned without copying. */
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   if (parts.length === 1) return parts[0] as Uint8Array;
   return Buffer.concat(parts);
@@ -31,23 +30,26 @@ export function utf8(text: string): Uint8Array {
   return encoder.encode(text);
 }
 
-/** Of the text in UTF-8, without making it. */
+/** Length of `text` in UTF-8 bytes. */
 export function utf8Size(text: string): number {
   return Buffer.byteLength(text);
 }
 
-/** The text with a replacement character for each half of a character, such as cutting leaves: others cannot be sent. */
-export function wellFormed(text: string): string {
+/**
+ * Replaces unpaired surrogates (left by truncation, for example) with U+FFFD, so that the text can
+ * be encoded.
+ */
+export function toWellFormed(text: string): string {
   return text.replace(/\p{Surrogate}/gu, "\ufffd");
 }
 
-/** Throws TypeError on bytes that are not UTF-8: a replacement character would hide the damage. */
-export function textOf(bytes: Uint8Array): string {
+/** Throws TypeError on invalid UTF-8, because replacement characters would hide corruption. */
+export function decodeUtf8(bytes: Uint8Array): string {
   return decoder.decode(bytes);
 }
 
-/** For protocols that take any bytes for a text: a replacement character stands for what is none. */
-export function lossyTextOf(bytes: Uint8Array): string {
+/** Decodes UTF-8, replacing invalid sequences with U+FFFD. */
+export function decodeUtf8Lossy(bytes: Uint8Array): string {
   return lossyDecoder.decode(bytes);
 }
 
@@ -55,21 +57,25 @@ export function toHex(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("hex");
 }
 
-/** The bytes, or undefined if the text is not an even number of hexadecimal digits. */
+/** Returns undefined unless `text` is an even number of hexadecimal digits. */
 export function fromHex(text: string): Uint8Array | undefined {
   if (text.length % 2 !== 0 || !/^[0-9a-fA-F]*$/.test(text)) return undefined;
   return Buffer.from(text, "hex");
 }
 
-/**
- * The least byte string that is after every string with this prefix, or undefined if there is none (the
- * prefix is all 0xff): the upper bound of a scan by prefix.
- */
+/** Returns the exclusive upper bound for a prefix scan, or undefined if the prefix is all 0xff. */
 export function prefixEnd(prefix: Uint8Array): Uint8Array | undefined {
   let size = prefix.byteLength;
   while (size > 0 && prefix[size - 1] === 0xff) size -= 1;
   if (size === 0) return undefined;
-  const end = Uint8Array.from(prefix.subarray(0, size)); // Not `slice`: a Buffer's is a view of it.
+  const end = Uint8Array.from(prefix.subarray(0, size)); // Buffer's `slice` would not copy.
   end[size - 1] = (end[size - 1] as number) + 1;
   return end;
+}
+
+/** Removes trailing characters in linear time. A pattern such as `/x+$/` takes quadratic time. */
+export function trimTrailing(text: string, characters: string): string {
+  let end = text.length;
+  while (end > 0 && characters.includes(text.charAt(end - 1))) end -= 1;
+  return text.slice(0, end);
 }

@@ -1,18 +1,18 @@
 /**
- * Time as the shells see it. Cores never do: they get `nowMs` with every event. The real clock is
- * cluster/runtime/real-clock.ts; the simulator has a virtual one.
+ * Injected source of time: cluster/runtime/real-clock.ts in production, virtual time in the
+ * simulator. Pure state machines do not use it; they receive `nowMs` with each event.
  */
 export interface Clock {
-  /** Milliseconds on a clock that never goes back, from an arbitrary start. For deadlines and leases. */
+  /** Monotonic time in milliseconds, from an arbitrary origin. Use it for deadlines and leases. */
   nowMs(): number;
-  /** Milliseconds since 1970, for people and protocols. It may jump; nothing safe rests on it. */
+  /** Unix time in milliseconds. It may jump, so safety must not depend on it. */
   wallMs(): number;
   /**
-   * Calls back once, no earlier than `delayMs` from now. What may as well come up to `slackMs` later shares its wake-up with others:
-   * a process with nothing to do costs what it is woken for.
+   * Calls `callback` once, no earlier than `delayMs` from now. The call may be delayed by up to
+   * `slackMs` to coalesce timers, which reduces the wakeups of an idle process.
    */
   after(delayMs: number, callback: () => void, slackMs?: number): Timer;
-  /** Calls back in a later turn, after what is already waiting: how a loop lets others go first. */
+  /** Calls `callback` in a later event loop iteration, after pending work, like `setImmediate`. */
   soon(callback: () => void): void;
 }
 
@@ -22,3 +22,6 @@ export interface Timer {
 
 /** The largest difference between the wall clocks of two daemons that the cluster tolerates. */
 export const MAX_CLOCK_SKEW_MS = 60_000;
+
+/** Timer lateness above which the process is considered to have stalled (invariant R6). */
+export const STALL_THRESHOLD_MS = 200;

@@ -1,32 +1,30 @@
 /**
- * What can go wrong outside the program: sockets, disks, other processes, settings. Callers compare codes,
- * never messages. Each code says, for a person, what it means and what to do; messages add the where.
+ * Errors caused by the environment: network, disks, other processes and configuration. Callers
+ * compare codes, never messages. Each description is shown to users after the specific message.
  */
 export const CLUSTER_ERRORS = {
-  CANCELLED: "the caller gave up; nothing is known about the effect",
-  CANNOT_LISTEN:
-    "the port is another process's, or the address not this machine's; choose another one",
-  CONFIG_INVALID:
-    "a setting is unknown or has an impossible value; correct it where the message says",
-  CONNECTION_LOST:
-    "the connection ended before the answer; the request may or may not have had an effect",
-  HANDSHAKE_REFUSED: "the peer is no member of this cluster or speaks no common version",
-  INTERRUPTED: "the process is shutting down; try another one or again later",
-  MAP_CORRUPT: "the coordinator holds an unreadable cluster map; OSD disks are not at fault",
+  CANCELLED: "the operation was cancelled; it may or may not have taken effect",
+  CANNOT_LISTEN: "the port is in use or the address is not local; choose another address",
+  CONFIG_INVALID: "a setting is unknown or has an invalid value",
+  CONNECTION_LOST: "the connection was lost; the request may or may not have taken effect",
+  HANDSHAKE_REFUSED: "the peer has a different cluster key or an incompatible protocol version",
+  INTERRUPTED: "the process is shutting down; retry later or connect to another daemon",
+  MAP_CORRUPT: "the cluster map stored in the coordinator is corrupt; OSD disks are not at fault",
   MAP_ROLLED_BACK:
     "the coordinator lost recent changes, for example by a restore from backup; do not wipe or replace OSD disks",
-  OVERLOADED: "a bounded queue is full; try again later, with fewer requests at once",
+  OVERLOADED: "too many requests are queued; retry later with lower concurrency",
   POOL_MISSING: "a pool that this daemon needs no longer exists",
-  PROGRAM_OUTDATED:
-    "a newer version of the program wrote what this one cannot read; upgrade this one",
-  REMOTE_FAILED: "the peer could not carry out the request; its message says why",
+  PROGRAM_OUTDATED: "the data was written by a newer version of Kelp; upgrade this program",
+  REMOTE_FAILED: "the request failed on the remote side",
   STORE_CLOSED: "the store is closed",
-  STORE_CORRUPT: "the store's files are damaged; do not write to them, restore from a peer",
-  STORE_FAILED: "the disk refused a read or write; check its health, space and permissions",
+  STORE_CORRUPT: "the store is corrupt; do not write to it, restore it from a peer",
+  STORE_FAILED: "a disk read or write failed; check the disk's health, free space and permissions",
   STORE_FULL: "the disk is full; free space or add capacity",
-  STORE_LOCKED: "another process uses this data directory; stop it or choose another directory",
-  TIMEOUT: "no answer before the deadline; the request may or may not have had an effect",
-  UNREACHABLE: "no connection to the peer; check that it runs and that its address is right",
+  STORE_LOCKED:
+    "the data directory is in use by another process; stop it or choose another directory",
+  TIMEOUT: "the request timed out; it may or may not have taken effect",
+  UNREACHABLE:
+    "cannot connect to the peer; check that it is running and that its address is correct",
 } as const;
 
 export type ClusterErrorCode = keyof typeof CLUSTER_ERRORS;
@@ -40,7 +38,7 @@ export class ClusterError extends Error {
     this.code = code;
   }
 
-  /** The message with the code's meaning, as a command prints it. */
+  /** The message followed by the code and its description, as printed by the CLI. */
   explain(): string {
     return `${this.message} (${this.code}: ${CLUSTER_ERRORS[this.code]})`;
   }
@@ -50,7 +48,7 @@ export function isClusterError(error: unknown, code?: ClusterErrorCode): error i
   return error instanceof ClusterError && (code === undefined || error.code === code);
 }
 
-/** One error from several: the first is the reason, none of the others is lost. */
+/** Returns the only error, or an AggregateError if there are several. */
 export function combineErrors(errors: readonly unknown[], message: string): unknown {
   return errors.length <= 1 ? errors[0] : new AggregateError(errors, message);
 }

@@ -1,4 +1,4 @@
-/** A binary min-heap. Elements that compare equal come out in no particular order: compare a sequence number too. */
+/** Binary min-heap. It is not stable: break ties with a sequence number if their order matters. */
 export class Heap<T> {
   readonly #items: T[] = [];
   readonly #isBefore: (left: T, right: T) => boolean;
@@ -21,9 +21,9 @@ export class Heap<T> {
     items.push(item);
     while (index > 0) {
       const parent = (index - 1) >> 1;
-      const above = items[parent] as T;
-      if (!this.#isBefore(item, above)) break;
-      items[index] = above;
+      const parentItem = items[parent] as T;
+      if (!this.#isBefore(item, parentItem)) break;
+      items[index] = parentItem;
       index = parent;
     }
     items[index] = item;
@@ -33,12 +33,12 @@ export class Heap<T> {
     const items = this.#items;
     const least = items[0];
     const last = items.pop();
-    if (items.length > 0) this.#sink(last as T);
+    if (items.length > 0) this.#siftDown(last as T);
     return least;
   }
 
-  /** Places `item` at the root and lets it sink to where nothing below it is smaller. */
-  #sink(item: T): void {
+  /** Places `item` at the root and sifts it down. */
+  #siftDown(item: T): void {
     const items = this.#items;
     const size = items.length;
     let index = 0;

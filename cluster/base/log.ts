@@ -1,7 +1,7 @@
 /**
- * Where a part says what happened. Log where a thing is handled, once. The level says who must act:
- * error = a person now, warn = a person when there is time, info = what an operator wants to have read
- * afterwards, debug = for the one who hunts a bug.
+ * Structured logging interface. Log an event once, where it is handled. Levels: error needs
+ * operator action now, warn needs it eventually, info records normal events, debug is for
+ * developers.
  */
 export type LogFields = Readonly<Record<string, unknown>>;
 
@@ -10,7 +10,7 @@ export interface Log {
   warn(message: string, fields?: LogFields): void;
   info(message: string, fields?: LogFields): void;
   debug(message: string, fields?: LogFields): void;
-  /** A log that adds these fields to every line. */
+  /** Returns a logger that adds `fields` to every line. */
   child(fields: LogFields): Log;
 }
 

@@ -1,12 +1,12 @@
 /**
- * Seeded random numbers: xoshiro128** (Blackman and Vigna, "Scrambled linear pseudorandom number generators",
- * 2018), seeded through SplitMix64 as its authors advise. 128 bits of state in four 32-bit words, because
- * 32-bit arithmetic is what a JavaScript engine does exactly and fast.
+ * Seeded PRNG: xoshiro128** (Blackman and Vigna, "Scrambled linear pseudorandom number generators",
+ * 2018), seeded with SplitMix64. It uses only 32-bit arithmetic, which is fast and exact in
+ * JavaScript. It is not cryptographically secure.
  *
- * A Prng is plain data, so that it can live in a core's state and be cloned with it. Not for secrets.
+ * A Prng is plain data, so it can be stored in a state machine's state and cloned with it.
  *
- * What a seed gives is the same on every machine. Numbers that are not whole are therefore made only with operations
- * whose every bit is defined (+ - * / and comparisons); ECMAScript leaves Math.log and its like to the engine.
+ * A seed produces the same sequence on every platform. Floating-point results therefore use only
+ * exactly specified operations (+ - * / and comparisons); Math.log is implementation-defined.
  */
 import { assert } from "./assert.ts";
 
@@ -60,11 +60,14 @@ export function randomFloat(prng: Prng): number {
   return (high * TWO_TO_26 + low) / TWO_TO_53;
 }
 
-/** A whole number in [0, bound), for bounds below 2^53. */
+/** Uniform integer in [0, bound), for bounds below 2^53. */
 export function randomInt(prng: Prng, bound: number): number {
-  assert(Number.isSafeInteger(bound) && bound > 0, `a bound is a whole number above 0: ${bound}`);
+  assert(
+    Number.isSafeInteger(bound) && bound > 0,
+    `bound must be a positive integer, got ${bound}`,
+  );
   if (bound > TWO_TO_32) return Math.floor(randomFloat(prng) * bound);
-  // Values past the last whole multiple of the bound would make small results likelier: draw again.
+  // Rejection sampling avoids modulo bias.
   const limit = TWO_TO_32 - (TWO_TO_32 % bound);
   for (;;) {
     const value = randomU32(prng);
@@ -72,7 +75,7 @@ export function randomInt(prng: Prng, bound: number): number {
   }
 }
 
-/** A whole number in [min, max], both included. */
+/** Uniform integer in [min, max], inclusive. */
 export function randomBetween(prng: Prng, min: number, max: number): number {
   return min + randomInt(prng, max - min + 1);
 }
@@ -88,20 +91,21 @@ export function randomExponential(prng: Prng, mean: number): number {
 }
 
 /**
- * Of a number above 0 and at most 1, within a few units of the last place. As value = part * 2^-halvings with a part
- * near 1, this is ln(part) - halvings * ln(2), and ln(part) = 2 atanh(slope) = 2 (slope + slope^3 / 3 + ...).
+ * Platform-independent ln(value) for value in (0, 1], accurate to a few ULPs. Writing value =
+ * mantissa * 2^-halvings with the mantissa near 1 gives ln(mantissa) - halvings * ln(2), where
+ * ln(mantissa) = 2 atanh(slope) = 2 (slope + slope^3 / 3 + ...).
  */
 export function naturalLog(value: number): number {
-  assert(value > 0 && value <= 1, "only logarithms of (0, 1] are known here");
-  let part = value;
+  assert(value > 0 && value <= 1, "naturalLog requires a value in (0, 1]");
+  let mantissa = value;
   let halvings = 0;
-  while (part < Math.SQRT1_2) {
-    part *= 2;
+  while (mantissa < Math.SQRT1_2) {
+    mantissa *= 2;
     halvings += 1;
   }
-  const slope = (part - 1) / (part + 1);
+  const slope = (mantissa - 1) / (mantissa + 1);
   const square = slope * slope;
-  // |slope| < 0.172: the first term left out is below 2^-55 of the sum.
+  // |slope| < 0.172, so the first omitted term is below 2^-55 of the sum.
   let series = 0;
   for (let power = 19; power > 0; power -= 2) series = series * square + 1 / power;
   return 2 * slope * series - halvings * Math.LN2;
@@ -134,7 +138,7 @@ export function randomBytes(prng: Prng, size: number): Uint8Array {
   return bytes;
 }
 
-/** An independent stream: what one part draws then does not shift what another part gets. */
+/** Derives an independent generator, so that draws by one component do not affect another. */
 export function forkPrng(prng: Prng): Prng {
   const high = BigInt(randomU32(prng)) << 32n;
   return createPrng(high | BigInt(randomU32(prng)));

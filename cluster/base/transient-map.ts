@@ -1,9 +1,10 @@
 /**
- * A map that lives long, of values that do not: requests that wait for an answer.
+ * A long-lived map of short-lived values, such as in-flight requests.
  *
- * As entries come and go, V8 moves a Map to a new table again and again, and leaves the old one as it was. Tables of a Map that has
- * lived for a while belong to the old generation, which counts as alive until the next full collection: and with it every request
- * that stood in one, its promise, and the megabytes that were its answer. So here a table has only cells, which are emptied.
+ * As entries come and go, V8 rehashes a Map into a new table and leaves the old table's contents
+ * intact. Old-generation tables count as live until the next full GC, so they would retain every
+ * request they held, including its response buffers. This map stores values in cells and clears the
+ * cell on deletion.
  */
 export class TransientMap<Key, Value extends object> {
   readonly #cells = new Map<Key, { value: Value | undefined }>();

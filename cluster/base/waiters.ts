@@ -1,42 +1,43 @@
 import type { Clock } from "./clock.ts";
 
-/** Those who wait for something to happen. Who gives up leaves nothing behind: others may ask again and again for days. */
+/**
+ * Condition variable. A cancelled wait is removed at once, so repeated waits do not leak memory.
+ */
 export class Waiters {
-  readonly #resumes = new Set<() => void>();
+  readonly #callbacks = new Set<() => void>();
 
   get count(): number {
-    return this.#resumes.size;
+    return this.#callbacks.size;
   }
 
-  /** Resolves when it happens next, or when the signal is aborted. */
-  next(signal?: AbortSignal): Promise<void> {
+  /** Resolves at the next `wakeAll`, or when the signal aborts. */
+  wait(signal?: AbortSignal): Promise<void> {
     if (signal?.aborted) return Promise.resolve();
     return new Promise((resolve) => {
       const resume = (): void => {
-        this.#resumes.delete(resume);
+        this.#callbacks.delete(resume);
         signal?.removeEventListener("abort", resume);
         resolve();
       };
-      this.#resumes.add(resume);
+      this.#callbacks.add(resume);
       signal?.addEventListener("abort", resume);
     });
   }
 
-  /** After that time, too, without anything, or a little later: many look again like this, and wake the process together. */
-  nextWithin(clock: Clock, durationMs: number): Promise<void> {
+  /** Resolves at the next `wakeAll`, or after `durationMs` plus up to 25% of timer slack. */
+  waitWithTimeout(clock: Clock, durationMs: number): Promise<void> {
     return new Promise((resolve) => {
       const resume = (): void => {
-        this.#resumes.delete(resume);
+        this.#callbacks.delete(resume);
         timer.cancel();
         resolve();
       };
       const timer = clock.after(durationMs, resume, durationMs / 4);
-      this.#resumes.add(resume);
+      this.#callbacks.add(resume);
     });
   }
 
-  /** It happens. */
-  wake(): void {
-    for (const resume of [...this.#resumes]) resume();
+  wakeAll(): void {
+    for (const resume of [...this.#callbacks]) resume();
   }
 }

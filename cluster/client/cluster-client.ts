@@ -1,8 +1,9 @@
 /**
- * How gateways, commands and tests reach objects: placement is computed from the map that this client follows, and every
- * operation goes straight to the OSD that leads its PG. What is sent again when, and in which order, is the objecter's.
+ * The client library for objects, the equivalent of librados. It follows the cluster map, computes
+ * placement, and sends each operation directly to the primary of its PG. This file supplies the
+ * clock and the connections; objecter.ts decides what to send and resend.
  */
-import { present } from "../base/assert.ts";
+import { assertDefined } from "../base/assert.ts";
 import type { Clock, Timer } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import type { PoolId } from "../base/ids.ts";
@@ -11,36 +12,40 @@ import { Waiters } from "../base/waiters.ts";
 import { MapSubscription } from "../coordination/map-subscription.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import type { PgId } from "../map/pg-id.ts";
-import type { ClientMessage, ObjectStep, PgOrder } from "../message/osd-op.ts";
-import { atEndOfTurn } from "../net/end-of-turn.ts";
-import { MESSAGE_OVERHEAD } from "../net/outgoing.ts";
+import type { ClientMessage, ObjectStep, PgCommand } from "../message/osd-op.ts";
 import type { Transport, TransportHandler } from "../net/transport.ts";
+import { MESSAGE_OVERHEAD } from "../net/transport.ts";
+import { afterMicrotasks } from "../runtime/after-microtasks.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { type ListCursor, type ListedPage, listPage } from "./list-page.ts";
-import { OBJECTER_TICK_MS, Objecter, type Send } from "./objecter.ts";
-import { excessOf, sizeOf } from "./operation-size.ts";
-import { OsdRoutes } from "./osd-routes.ts";
+import { OBJECTER_TICK_MS, Objecter, type SendRequest } from "./objecter.ts";
+import { measureOperation, validateOperation } from "./operation-size.ts";
 import type { OperationResult, Request } from "./pg-queue.ts";
-import { PgReader } from "./pg-reader.ts";
+import { PgRequester } from "./pg-requester.ts";
+import { OsdRoutes } from "./routing.ts";
 
-/** Nothing is sent again after it: OSDs remember for longer, but not for ever, what they did for a client (O4). */
-export const OPERATION_TIMEOUT_MS = 120_000;
-/** The transport gives up behind the objecter, which knows more to say. */
+/** Resending stops after this time, well before OSDs forget a request ID (invariant O4). */
+const OPERATION_TIMEOUT_MS = 120_000;
+/**
+ * Added to the transport's timeout, so that the objecter's timeout, which has a more informative
+ * error, fires first.
+ */
 const TRANSPORT_GRACE_MS = 1_000;
-/** Of operations that one process can begin in a millisecond, more than there ever are. */
+/** Request numbers reserved per millisecond: more than one process can use. */
 const NUMBERS_PER_MS = 1_000;
 
 export interface ClusterClientOptions {
-  /** A session with the tree, where the map is followed. */
+  /** The ZooKeeper session through which the cluster map is watched. */
   readonly client: ZooKeeperClient;
   readonly clock: Clock;
   readonly log: Log;
   /**
-   * Connections to OSDs; called once. Its name must be of this process alone, with something random in it: by it OSDs know
-   * which operations are the same, and one that starts again under its old name would be told what its predecessor did.
+   * Creates the transport to the OSDs. Called once. The transport's name must be unique to this
+   * process: OSDs detect duplicate requests by client name, so a restarted client with its old name
+   * could receive its predecessor's results.
    */
   readonly attach: (handler: TransportHandler<ClientMessage>) => Transport<ClientMessage>;
-  /** The map is not followed any more, so operations only reach who has not moved. */
+  /** Called if watching the map fails. Operations then reach only PGs that have not moved. */
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -50,18 +55,18 @@ export interface ObjectAddress {
 }
 
 export interface OperateOptions {
-  /** What the steps write, one after the other. It must not change until the operation has ended. */
+  /** The concatenated data of the write steps. Must not be modified until the operation ends. */
   readonly data?: Uint8Array | readonly Uint8Array[];
-  /** At most OPERATION_TIMEOUT_MS, which it is by default. */
+  /** Defaults to OPERATION_TIMEOUT_MS, which is also the maximum. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
 }
 
 export interface ListOptions {
-  /** Of the page before. */
+  /** The cursor returned with the previous page. */
   readonly cursor?: ListCursor;
   readonly limit?: number;
-  /** For each PG. */
+  /** Timeout for each PG. */
   readonly timeoutMs?: number;
 }
 
@@ -71,78 +76,79 @@ export class ClusterClient {
   readonly #subscription: MapSubscription;
   readonly #routes: OsdRoutes;
   readonly #objecter: Objecter;
-  readonly #reader: PgReader;
+  readonly #pgRequests: PgRequester;
   readonly #firstMap: Promise<OsdMap>;
-  #settleFirstMap: { resolve(map: OsdMap): void; reject(error: unknown): void } | undefined;
+  #firstMapResolvers: { resolve(map: OsdMap): void; reject(error: unknown): void } | undefined;
   readonly #mapChanged = new Waiters();
-  #isFlushPlanned = false;
+  #isFlushScheduled = false;
   #tick: Timer | undefined;
-  /** Why nothing is done any more. */
-  #end: ClusterError | undefined;
+  /** Set when the client is closed. */
+  #closeReason: ClusterError | undefined;
 
   constructor({ client, clock, log, attach, onFailure }: ClusterClientOptions) {
     this.#clock = clock;
     this.#firstMap = new Promise((resolve, reject) => {
-      this.#settleFirstMap = { resolve, reject };
+      this.#firstMapResolvers = { resolve, reject };
     });
-    // Nobody has to ask for it.
+    // Avoid an unhandled rejection if `ready` is never called.
     this.#firstMap.catch(() => {});
     this.#transport = attach({
       receive: () => {},
-      answer: async () => {
-        throw new ClusterError("REMOTE_FAILED", "a client answers nothing");
+      handleRequest: async () => {
+        throw new ClusterError("REMOTE_FAILED", "clients do not accept requests");
       },
     });
     this.#routes = new OsdRoutes(this.#transport);
-    // Should a name be used again after all, its numbers are at least others than before.
+    // Derive request numbers from the time, so that even a reused client name gets new IDs.
     this.#objecter = new Objecter(Math.floor(clock.wallMs()) * NUMBERS_PER_MS + 1, this.#send);
-    this.#reader = new PgReader({
+    this.#pgRequests = new PgRequester({
       transport: this.#transport,
       routes: this.#routes,
       clock,
-      map: () => this.#newestMap(),
+      map: () => this.#requireMap(),
     });
     this.#subscription = new MapSubscription({
       client,
       log,
-      onMap: (map, record) => this.#follow(map, record !== undefined),
+      onMap: (map, record) => this.#onMap(map, record !== undefined),
       onFailure: (error) => {
-        this.#settleFirstMap?.reject(error);
+        this.#firstMapResolvers?.reject(error);
         onFailure(error);
       },
     });
   }
 
-  /** Undefined until the first is there. */
+  /** Undefined until the first map arrives. */
   get map(): OsdMap | undefined {
     return this.#objecter.map;
   }
 
-  /** Resolves when a map is there; rejects if none will come. */
+  /** Resolves once a map is available. Rejects if the client fails or closes first. */
   ready(): Promise<OsdMap> {
     const { map } = this;
     return map === undefined ? this.#firstMap : Promise.resolve(map);
   }
 
-  /** When there is another map. */
+  /** Resolves when the next map arrives. */
   nextMap(): Promise<void> {
-    return this.#mapChanged.next();
+    return this.#mapChanged.wait();
   }
 
   /**
-   * Carries out the steps, all or none, once. Operations on one object happen in the order of these calls. Rejects with a
-   * ClusterError: after OVERLOADED nothing was sent; after any other code (TIMEOUT, CANCELLED, INTERRUPTED) it is not known
-   * whether it was carried out, unless the message says so.
+   * Executes the steps atomically and at most once. Operations on one object execute in call order.
+   *
+   * Rejects with a ClusterError. OVERLOADED means that nothing was sent. After TIMEOUT, CANCELLED
+   * or INTERRUPTED the outcome is unknown, unless the message says otherwise.
    */
   operate(
     { pool, object }: ObjectAddress,
     steps: readonly ObjectStep[],
     { data, timeoutMs = OPERATION_TIMEOUT_MS, signal }: OperateOptions = {},
   ): Promise<OperationResult> {
-    const size = sizeOf(steps, data);
-    const failure = excessOf(object, steps, size);
+    const size = measureOperation(steps, data);
+    const failure = validateOperation(object, steps, size);
     if (failure !== undefined) return Promise.resolve({ type: "failed", failure });
-    if (this.#end !== undefined) return Promise.reject(this.#end);
+    if (this.#closeReason !== undefined) return Promise.reject(this.#closeReason);
     return new Promise((resolve, reject) => {
       const deadlineMs = this.#clock.nowMs() + Math.min(timeoutMs, OPERATION_TIMEOUT_MS);
       const bytes = size.stepsSize + size.payloadSize + MESSAGE_OVERHEAD;
@@ -158,12 +164,12 @@ export class ClusterClient {
         reject,
       };
       if (signal === undefined) this.#objecter.operate(request);
-      else this.#operateUntil(signal, request);
-      this.#plan();
+      else this.#operateWithSignal(signal, request);
+      this.#schedule();
     });
   }
 
-  /** Objects in no order that means anything. A page may have fewer than `limit` although there are more behind its cursor. */
+  /** Lists a pool's objects in no useful order. A page can be short without being the last. */
   async list(
     pool: PoolId,
     { cursor, limit, timeoutMs = OPERATION_TIMEOUT_MS }: ListOptions = {},
@@ -174,46 +180,52 @@ export class ClusterClient {
       cursor,
       limit,
       pgNum: () => {
-        const pgNum = this.#newestMap().pools.get(pool)?.pgNum;
+        const pgNum = this.#requireMap().pools.get(pool)?.pgNum;
         if (pgNum !== undefined) return pgNum;
-        throw new ClusterError("REMOTE_FAILED", `there is no pool ${pool}`);
+        throw new ClusterError("REMOTE_FAILED", `pool ${pool} does not exist`);
       },
-      ask: async (pg, page) => {
-        const question = ({ epoch }: OsdMap) =>
+      listPg: async (pg, page) => {
+        const buildRequest = ({ epoch }: OsdMap) =>
           ({ type: "listObjects", pg, epoch, ...page }) as const;
-        const { objects, cursor: next } = await this.#ask(pg, question, "listed", timeoutMs);
+        const { objects, cursor: next } = await this.#requestPg(
+          pg,
+          buildRequest,
+          "listed",
+          timeoutMs,
+        );
         return { objects, cursor: next };
       },
     });
   }
 
-  /** What the primary of a PG knows of it, as JSON for people and their programs. */
+  /** Returns the primary's description of a PG as JSON, like `ceph pg query`. */
   async describePg(pg: PgId, timeoutMs = OPERATION_TIMEOUT_MS): Promise<string> {
-    const question = ({ epoch }: OsdMap) => ({ type: "describePg", pg, epoch }) as const;
+    const buildRequest = ({ epoch }: OsdMap) => ({ type: "describePg", pg, epoch }) as const;
     await this.ready();
-    return (await this.#ask(pg, question, "describedPg", timeoutMs)).json;
+    return (await this.#requestPg(pg, buildRequest, "describedPg", timeoutMs)).json;
   }
 
-  /** Has something done for a PG; the answer says what, in words. */
-  async orderPg(pg: PgId, order: PgOrder, timeoutMs = OPERATION_TIMEOUT_MS): Promise<string> {
-    const question = ({ epoch }: OsdMap) => ({ type: "orderPg", pg, epoch, order }) as const;
+  /** Sends a command to the primary of a PG and returns its human-readable response. */
+  async commandPg(pg: PgId, command: PgCommand, timeoutMs = OPERATION_TIMEOUT_MS): Promise<string> {
+    const buildRequest = ({ epoch }: OsdMap) =>
+      ({ type: "pgCommand", pg, epoch, order: command }) as const;
     await this.ready();
-    return (await this.#ask(pg, question, "orderedPg", timeoutMs)).text;
+    return (await this.#requestPg(pg, buildRequest, "pgCommandDone", timeoutMs)).text;
   }
 
-  /** Operations without an answer are given up. The session with the tree stays the caller's to close. */
+  /** Fails all pending operations. Does not close the ZooKeeper session. */
   async close(): Promise<void> {
-    if (this.#end !== undefined) return;
-    this.#end = new ClusterError("INTERRUPTED", "the client was closed");
+    if (this.#closeReason !== undefined) return;
+    this.#closeReason = new ClusterError("INTERRUPTED", "the client was closed");
     this.#tick?.cancel();
-    this.#objecter.failAll(this.#end);
-    this.#reader.close(this.#end);
-    this.#settleFirstMap?.reject(this.#end);
+    this.#objecter.failAll(this.#closeReason);
+    this.#pgRequests.close(this.#closeReason);
+    this.#firstMapResolvers?.reject(this.#closeReason);
     await this.#subscription.stop();
     await this.#transport.close(0);
   }
 
-  #operateUntil(signal: AbortSignal, request: Request): void {
+  #operateWithSignal(signal: AbortSignal, request: Request): void {
     if (signal.aborted) {
       request.reject(
         new ClusterError("CANCELLED", "the operation was cancelled before it was sent"),
@@ -222,86 +234,89 @@ export class ClusterClient {
     }
     const abort = (): void => {
       const { attempt = 0 } = operation ?? {};
-      const outcome = attempt === 0 ? "before it was sent" : "on its way";
+      const outcome = attempt === 0 ? "before it was sent" : "while in flight";
       const error = new ClusterError("CANCELLED", `the operation was cancelled ${outcome}`);
       if (operation !== undefined) this.#objecter.fail(operation, error);
     };
-    const forget = (): void => signal.removeEventListener("abort", abort);
+    const removeListener = (): void => signal.removeEventListener("abort", abort);
     signal.addEventListener("abort", abort, { once: true });
     const operation = this.#objecter.operate({
       ...request,
       resolve: (result) => {
-        forget();
+        removeListener();
         request.resolve(result);
       },
       reject: (error) => {
-        forget();
+        removeListener();
         request.reject(error);
       },
     });
   }
 
-  readonly #send: Send = (osd, message, operation) => {
+  readonly #send: SendRequest = (osd, message, operation) => {
     const { payload, deadlineMs, signal } = operation.request;
     const { attempt } = operation;
     const leftMs = Math.max(0, deadlineMs - this.#clock.nowMs());
     const outgoing = payload === undefined ? { message } : { message, payload };
     const options = { timeoutMs: leftMs + TRANSPORT_GRACE_MS, ...(signal && { signal }) };
-    this.#transport.request(this.#routes.peerOf(osd), outgoing, options).then(
-      ({ message: answer, payload: data }) => {
-        this.#objecter.answered(operation, attempt, answer, data);
-        this.#plan();
+    this.#transport.request(this.#routes.resolvePeer(osd), outgoing, options).then(
+      ({ message: response, payload: data }) => {
+        this.#objecter.onResponse(operation, attempt, response, data);
+        this.#schedule();
       },
       (error: unknown) => {
         if (!isClusterError(error)) throw error;
-        this.#objecter.lost(operation, attempt, error);
-        this.#plan();
+        this.#objecter.onError(operation, attempt, error);
+        this.#schedule();
       },
     );
   };
 
-  #follow(map: OsdMap, isNext: boolean): void {
-    this.#routes.follow(map);
-    this.#objecter.follow(map, isNext);
-    this.#settleFirstMap?.resolve(map);
-    this.#mapChanged.wake();
-    this.#plan();
+  #onMap(map: OsdMap, isNext: boolean): void {
+    this.#routes.onMap(map);
+    this.#objecter.onMap(map, isNext);
+    this.#firstMapResolvers?.resolve(map);
+    this.#mapChanged.wakeAll();
+    this.#schedule();
   }
 
-  /** After everything that happened: what is to be sent, and when to look again. */
-  #plan(): void {
-    if (this.#objecter.isAwake && !this.#isFlushPlanned) {
-      this.#isFlushPlanned = true;
-      atEndOfTurn(this.#flush);
+  /** Schedules a flush and the next tick as needed. Called after every event. */
+  #schedule(): void {
+    if (this.#objecter.needsFlush && !this.#isFlushScheduled) {
+      this.#isFlushScheduled = true;
+      afterMicrotasks(this.#flush);
     }
     if (this.#tick === undefined && !this.#objecter.isIdle) {
       this.#tick = this.#clock.after(OBJECTER_TICK_MS, () => {
         this.#tick = undefined;
         this.#objecter.tick(this.#clock.nowMs());
-        this.#plan();
+        this.#schedule();
       });
     }
   }
 
   readonly #flush = (): void => {
-    this.#isFlushPlanned = false;
+    this.#isFlushScheduled = false;
     this.#objecter.flush();
   };
 
-  async #ask<Type extends ClientMessage["type"]>(
+  async #requestPg<Type extends ClientMessage["type"]>(
     pg: PgId,
-    question: (map: OsdMap) => ClientMessage,
+    buildRequest: (map: OsdMap) => ClientMessage,
     type: Type,
     timeoutMs: number,
   ): Promise<Extract<ClientMessage, { readonly type: Type }>> {
-    const answer = await this.#reader.ask(pg, question, timeoutMs);
-    if (answer.type === type) return answer as Extract<ClientMessage, { readonly type: Type }>;
-    const what = answer.type === "failed" ? answer.detail : `an OSD answers with ${answer.type}`;
+    const response = await this.#pgRequests.request(pg, buildRequest, timeoutMs);
+    if (response.type === type) return response as Extract<ClientMessage, { readonly type: Type }>;
+    const what =
+      response.type === "failed"
+        ? response.detail
+        : `unexpected ${response.type} response from OSD`;
     throw new ClusterError("REMOTE_FAILED", what);
   }
 
-  #newestMap(): OsdMap {
-    if (this.#end !== undefined) throw this.#end;
-    return present(this.map, "the map of a client that is ready");
+  #requireMap(): OsdMap {
+    if (this.#closeReason !== undefined) throw this.#closeReason;
+    return assertDefined(this.map, "the cluster map (call ready() first)");
   }
 }

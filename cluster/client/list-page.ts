@@ -1,19 +1,20 @@
 /**
- * Objects of a pool, PG by PG. A page that ends within a PG goes on behind what that PG has told, whoever serves it by then.
- * What is made or removed meanwhile is listed or not; where PGs are split meanwhile, an object may be listed twice.
+ * Lists a pool's objects PG by PG. The cursor stays valid if a PG's primary changes. Objects that
+ * are created or removed during the listing may or may not appear, and a PG split can make an
+ * object appear twice.
  */
 import type { PoolId } from "../base/ids.ts";
 import type { PgId } from "../map/pg-id.ts";
-import { LIST_PAGE_MAX } from "../message/osd-op.ts";
+import { MAX_LIST_PAGE_SIZE } from "../message/osd-op.ts";
 
-/** PGs asked at once. */
-const PGS_MAX = 16;
+/** Maximum PGs queried concurrently. */
+const MAX_CONCURRENT_PGS = 16;
 
-/** How far a listing is. Only this file looks into it. */
+/** The position of a listing. Opaque outside this file. */
 export interface ListCursor {
   readonly seed: number;
-  /** Undefined: nothing of this PG has been listed. */
-  readonly behind: Uint8Array | undefined;
+  /** The cursor within the PG, or undefined at its start. */
+  readonly pgCursor: Uint8Array | undefined;
 }
 
 export interface ListedObject {
@@ -23,15 +24,15 @@ export interface ListedObject {
 
 export interface ListedPage<Cursor> {
   readonly objects: readonly ListedObject[];
-  /** Undefined at the end. */
+  /** Undefined on the last page. */
   readonly cursor: Cursor | undefined;
 }
 
 export interface ListPageOptions {
   readonly pool: PoolId;
-  /** As many as the pool has by now. */
+  /** Returns the pool's current PG count. */
   readonly pgNum: () => number;
-  readonly ask: (
+  readonly listPg: (
     pg: PgId,
     page: { readonly cursor: Uint8Array | undefined; readonly limit: number },
   ) => Promise<ListedPage<Uint8Array>>;
@@ -40,32 +41,37 @@ export interface ListPageOptions {
 }
 
 export async function listPage(options: ListPageOptions): Promise<ListedPage<ListCursor>> {
-  const { pool, pgNum, ask, limit = LIST_PAGE_MAX } = options;
-  const countMax = Math.min(limit, LIST_PAGE_MAX);
+  const { pool, pgNum, listPg, limit = MAX_LIST_PAGE_SIZE } = options;
+  const maxCount = Math.min(limit, MAX_LIST_PAGE_SIZE);
   const objects: ListedObject[] = [];
-  let { seed, behind }: ListCursor = options.cursor ?? { seed: 0, behind: undefined };
-  // The more PGs had little to tell, the more are asked at once: of one that fills the page the others would be in vain.
-  for (let asked = 1; seed < pgNum(); asked = Math.min(asked * 2, PGS_MAX)) {
+  let { seed, pgCursor }: ListCursor = options.cursor ?? { seed: 0, pgCursor: undefined };
+  // Start with one PG, which may fill the page on its own, and double the concurrency until the
+  // page is full.
+  for (
+    let concurrency = 1;
+    seed < pgNum();
+    concurrency = Math.min(concurrency * 2, MAX_CONCURRENT_PGS)
+  ) {
     const seeds = Array.from(
-      { length: Math.min(asked, pgNum() - seed) },
+      { length: Math.min(concurrency, pgNum() - seed) },
       (_, index) => seed + index,
     );
-    const left = countMax - objects.length;
+    const left = maxCount - objects.length;
     const pages = await Promise.all(
       seeds.map((each) =>
-        ask({ pool, seed: each }, { cursor: each === seed ? behind : undefined, limit: left }),
+        listPg({ pool, seed: each }, { cursor: each === seed ? pgCursor : undefined, limit: left }),
       ),
     );
     for (const page of pages) {
-      // It cannot be cut: only the PG knows a place in its order.
-      if (objects.length + page.objects.length > countMax)
-        return { objects, cursor: { seed, behind } };
+      // A PG's page cannot be truncated here, because only the PG can produce a cursor.
+      if (objects.length + page.objects.length > maxCount)
+        return { objects, cursor: { seed, pgCursor } };
       objects.push(...page.objects);
-      behind = page.cursor;
-      if (behind !== undefined) return { objects, cursor: { seed, behind } };
+      pgCursor = page.cursor;
+      if (pgCursor !== undefined) return { objects, cursor: { seed, pgCursor } };
       seed += 1;
     }
-    if (objects.length === countMax) break;
+    if (objects.length === maxCount) break;
   }
-  return { objects, cursor: seed < pgNum() ? { seed, behind } : undefined };
+  return { objects, cursor: seed < pgNum() ? { seed, pgCursor } : undefined };
 }

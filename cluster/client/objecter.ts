@@ -1,12 +1,13 @@
 /**
- * What a client does so that each of its operations is carried out once, by whoever serves the object when it comes to that.
- * Ceph's Objecter is the teacher. It decides only; the shell (cluster-client.ts) has the clock and the connections.
+ * Tracks a client's operations and resends them until each has executed exactly once, like Ceph's
+ * Objecter. It performs no I/O: cluster-client.ts supplies the clock and the connections.
  *
- * - Operations on one object are carried out in the order of their calls, and many are on their way at once. A connection keeps
- *   their order; whatever ends it, or the PG's interval, makes all of the PG's that have no answer be sent again, in order.
- * - A number belongs to an operation however often it is sent, so an OSD that has done it already only answers (O4).
- * - Nothing is sent while something happens, but by `flush` at the end of the turn: of the requests that a connection takes
- *   with it some have failed and others are about to, and nothing new may slip in between.
+ * - Operations on one object are pipelined and execute in call order. A connection preserves their
+ *   order. If it breaks or the PG's interval ends, all of the PG's pending operations are resent,
+ *   in order.
+ * - An operation keeps its number when it is resent, so the OSD detects duplicates (invariant O4).
+ * - Only `flush`, at the end of an event loop turn, sends anything. A broken connection fails its
+ *   requests one by one, and a new request must not overtake those that have yet to fail.
  */
 import { assert } from "../base/assert.ts";
 import { ClusterError, type ClusterErrorCode, isClusterError } from "../base/error.ts";
@@ -14,21 +15,22 @@ import type { OsdId } from "../base/ids.ts";
 import { TransientMap } from "../base/transient-map.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import type { ClientMessage, Operate, StepResult } from "../message/osd-op.ts";
-import { Operation, type OsdWindow, type PgQueue, type Request } from "./pg-queue.ts";
-import { PgQueues } from "./pg-queues.ts";
+import { Operation, type OsdWindow, type PgQueue, PgQueues, type Request } from "./pg-queue.ts";
 
-/** Operations without an answer, and what they take of memory; more are refused. */
-export const OPERATIONS_MAX = 10_000;
-export const OPERATION_BYTES_HELD_MAX = 256 << 20;
-/** How often `tick` is to be called while there are operations. */
+/** Limits on pending operations. Further ones fail with OVERLOADED. */
+export const MAX_PENDING_OPERATIONS = 10_000;
+const MAX_PENDING_BYTES = 256 << 20;
+/** How often to call `tick` while operations are pending. */
 export const OBJECTER_TICK_MS = 100;
 
-/** OSDs remember what a change answered to a request that comes again, but not the data that it read. */
-const DATA_LOST =
-  "the operation was carried out, and the answer with what it read was lost; read it again";
+/**
+ * Error for a resent mutation that also read data. OSDs keep a request's results for retries, but
+ * not the data that it read.
+ */
+const DATA_LOST = "the operation succeeded but the data that it read was lost; read it again";
 
-/** They pass, and say nothing about what became of an operation. */
-const PASSING: ReadonlySet<ClusterErrorCode> = new Set([
+/** Errors after which a request should be retried. Its outcome is unknown. */
+const TRANSIENT_CODES: ReadonlySet<ClusterErrorCode> = new Set([
   "CONNECTION_LOST",
   "INTERRUPTED",
   "OVERLOADED",
@@ -36,28 +38,28 @@ const PASSING: ReadonlySet<ClusterErrorCode> = new Set([
   "UNREACHABLE",
 ]);
 
-export function isPassing(error: unknown): error is ClusterError {
-  return isClusterError(error) && PASSING.has(error.code);
+export function isTransient(error: unknown): error is ClusterError {
+  return isClusterError(error) && TRANSIENT_CODES.has(error.code);
 }
 
-/** What comes of it is told by `answered` or `lost`, with the attempt that the operation has now. */
-export type Send = (osd: OsdId, message: Operate, operation: Operation) => void;
+/** Sends a request. Report the result to `onResponse` or `onError`, with the current `attempt`. */
+export type SendRequest = (osd: OsdId, message: Operate, operation: Operation) => void;
 
 export class Objecter {
-  readonly #send: Send;
-  /** Without an answer, by number. */
+  readonly #send: SendRequest;
+  /** Pending operations by number. */
   readonly #operations = new TransientMap<number, Operation>();
-  readonly #queues = new PgQueues((window) => this.#awake.add(window));
-  readonly #awake = new Set<OsdWindow>();
-  readonly #resting = new Set<PgQueue>();
+  readonly #queues = new PgQueues((window) => this.#readyWindows.add(window));
+  readonly #readyWindows = new Set<OsdWindow>();
+  readonly #pausedQueues = new Set<PgQueue>();
   #nextNumber: number;
-  #unanswered: number;
+  #lowestPending: number;
   #bytes = 0;
-  #tickedMs = Number.NEGATIVE_INFINITY;
+  #lastTickMs = Number.NEGATIVE_INFINITY;
 
-  constructor(firstNumber: number, send: Send) {
+  constructor(firstNumber: number, send: SendRequest) {
     this.#nextNumber = firstNumber;
-    this.#unanswered = firstNumber;
+    this.#lowestPending = firstNumber;
     this.#send = send;
   }
 
@@ -69,16 +71,16 @@ export class Objecter {
     return this.#operations.size === 0;
   }
 
-  /** `flush` has something to do. */
-  get isAwake(): boolean {
-    return this.#awake.size > 0;
+  /** Whether `flush` may have something to send. */
+  get needsFlush(): boolean {
+    return this.#readyWindows.size > 0;
   }
 
-  /** Undefined if it was refused. */
+  /** Queues an operation. Returns undefined if it was rejected with OVERLOADED. */
   operate(request: Request): Operation | undefined {
     const bytes = this.#bytes + request.bytes;
-    if (this.#operations.size >= OPERATIONS_MAX || bytes > OPERATION_BYTES_HELD_MAX) {
-      const text = `${this.#operations.size} operations wait for OSDs already; this one was not sent`;
+    if (this.#operations.size >= MAX_PENDING_OPERATIONS || bytes > MAX_PENDING_BYTES) {
+      const text = `too many pending operations (${this.#operations.size}); this one was not sent, retry later`;
       request.reject(new ClusterError("OVERLOADED", text));
       return undefined;
     }
@@ -86,69 +88,74 @@ export class Objecter {
     this.#nextNumber += 1;
     this.#operations.set(operation.number, operation);
     this.#bytes = bytes;
-    this.#place(operation);
+    this.#enqueue(operation);
     return operation;
   }
 
-  /** Sends what may leave. */
+  /** Sends as many operations as the windows allow. */
   flush(): void {
-    for (const window of this.#awake) {
-      this.#awake.delete(window);
+    for (const window of this.#readyWindows) {
+      this.#readyWindows.delete(window);
       for (let next = window.take(); next !== undefined; next = window.take()) {
         next.attempt += 1;
-        this.#send(window.osd, this.#messageOf(next), next);
+        this.#send(window.osd, this.#buildMessage(next), next);
       }
     }
   }
 
-  /** `isNext`: nothing is missing between this epoch and the one that was told before. */
-  follow(map: OsdMap, isNext: boolean): void {
-    for (const operation of this.#queues.follow(map, isNext)) this.#place(operation);
+  /** Handles a new map. `isNext` means that no epoch was skipped. */
+  onMap(map: OsdMap, isNext: boolean): void {
+    for (const operation of this.#queues.onMap(map, isNext)) this.#enqueue(operation);
   }
 
-  answered(operation: Operation, attempt: number, message: ClientMessage, data: Uint8Array): void {
+  onResponse(
+    operation: Operation,
+    attempt: number,
+    message: ClientMessage,
+    data: Uint8Array,
+  ): void {
     if (!this.#isCurrent(operation, attempt)) return;
     const { resolve, reject } = operation.request;
     switch (message.type) {
       case "operated": {
         const { version, results } = message;
-        operation.queue?.serves();
-        this.#forget(operation);
-        if (sizeRead(results) === data.byteLength) {
+        operation.queue?.clearStallReason();
+        this.#remove(operation);
+        if (countBytesRead(results) === data.byteLength) {
           resolve({ type: "done", version, results, data });
         } else reject(new ClusterError("REMOTE_FAILED", DATA_LOST));
         return;
       }
       case "failed": {
         const { code, step, detail } = message;
-        this.#forget(operation);
+        this.#remove(operation);
         resolve({ type: "failed", failure: { code, step, detail } });
         return;
       }
       case "retarget": {
         const { epoch = -1 } = this.map ?? {};
         const isAhead = message.epoch > epoch;
-        const trouble = `the OSD that was asked knows epoch ${message.epoch} and does not serve it`;
-        this.#pause(operation, isAhead ? "map" : "tick", trouble);
+        const reason = `the OSD is not the PG's primary in epoch ${message.epoch}`;
+        this.#pause(operation, isAhead ? "map" : "tick", reason);
         return;
       }
       default:
-        this.#forget(operation);
-        reject(new ClusterError("REMOTE_FAILED", `an OSD answers with ${message.type}`));
+        this.#remove(operation);
+        reject(new ClusterError("REMOTE_FAILED", `unexpected ${message.type} response from OSD`));
     }
   }
 
-  /** There will be no answer to that attempt. */
-  lost(operation: Operation, attempt: number, error: ClusterError): void {
+  /** Handles an attempt that ended without a response. */
+  onError(operation: Operation, attempt: number, error: ClusterError): void {
     if (!this.#isCurrent(operation, attempt)) return;
-    if (isPassing(error)) this.#pause(operation, "tick", error.message);
+    if (isTransient(error)) this.#pause(operation, "tick", error.message);
     else this.fail(operation, error);
   }
 
-  /** Nobody waits for it any more. */
+  /** Abandons an operation and rejects its promise. */
   fail(operation: Operation, error: ClusterError): void {
     if (!this.#operations.has(operation.number)) return;
-    this.#forget(operation);
+    this.#remove(operation);
     operation.request.reject(error);
   }
 
@@ -157,19 +164,20 @@ export class Objecter {
   }
 
   tick(nowMs: number): void {
-    // Only what was due at the tick before: a process that stood still first reads the answers that it has.
-    const dueMs = this.#tickedMs;
-    this.#tickedMs = nowMs;
+    // Compare deadlines with the previous tick's time, so that after a stall the process reads its
+    // queued responses before it times anything out.
+    const dueMs = this.#lastTickMs;
+    this.#lastTickMs = nowMs;
     for (const operation of this.#operations.values()) {
-      if (operation.request.deadlineMs <= dueMs) this.fail(operation, tooLate(operation));
+      if (operation.request.deadlineMs <= dueMs) this.fail(operation, timeoutError(operation));
     }
-    for (const queue of this.#resting) queue.resume();
-    this.#resting.clear();
+    for (const queue of this.#pausedQueues) queue.resume();
+    this.#pausedQueues.clear();
   }
 
-  #place(operation: Operation): void {
+  #enqueue(operation: Operation): void {
     const { pool, object } = operation.request;
-    const queue = this.#queues.of(pool, object);
+    const queue = this.#queues.queueFor(pool, object);
     if (queue !== undefined) {
       queue.push(operation);
       return;
@@ -178,52 +186,61 @@ export class Objecter {
     this.fail(operation, new ClusterError("REMOTE_FAILED", `pool ${pool} was deleted`));
   }
 
-  #messageOf({ number, queue, request }: Operation): Operate {
+  #buildMessage({ number, queue, request }: Operation): Operate {
     const { pg } = queue ?? {};
     const epoch = this.map?.epoch;
-    assert(pg !== undefined, "what is sent has a PG");
-    assert(epoch !== undefined, "what is sent was placed by a map");
+    assert(pg !== undefined, "cannot send an operation without a PG");
+    assert(epoch !== undefined, "cannot send an operation without a map");
     const { object, steps } = request;
-    return { type: "operate", pg, epoch, object, number, unanswered: this.#lowestNumber(), steps };
+    return {
+      type: "operate",
+      pg,
+      epoch,
+      object,
+      number,
+      unanswered: this.#findLowestPending(),
+      steps,
+    };
   }
 
-  /** Numbers are passed over once, and only those of the operations that are here take memory. */
-  #lowestNumber(): number {
-    while (this.#unanswered < this.#nextNumber && !this.#operations.has(this.#unanswered)) {
-      this.#unanswered += 1;
+  /**
+   * Returns the lowest pending request number, below which OSDs may forget this client's requests.
+   */
+  #findLowestPending(): number {
+    while (this.#lowestPending < this.#nextNumber && !this.#operations.has(this.#lowestPending)) {
+      this.#lowestPending += 1;
     }
-    return this.#unanswered;
+    return this.#lowestPending;
   }
 
   #isCurrent(operation: Operation, attempt: number): boolean {
     return operation.attempt === attempt && this.#operations.has(operation.number);
   }
 
-  /** Unless it is to be sent again anyway. */
-  #pause(operation: Operation, until: "tick" | "map", trouble: string): void {
+  /** Pauses the operation's PG queue, unless the operation is already waiting to be resent. */
+  #pause(operation: Operation, until: "tick" | "map", reason: string): void {
     const { queue } = operation;
     if (queue?.isSent(operation) !== true) return;
-    queue.pause(until, trouble);
-    if (until === "tick") this.#resting.add(queue);
+    queue.pause(until, reason);
+    if (until === "tick") this.#pausedQueues.add(queue);
   }
 
-  #forget(operation: Operation): void {
+  #remove(operation: Operation): void {
     this.#operations.delete(operation.number);
     this.#bytes -= operation.request.bytes;
     operation.queue?.remove(operation);
   }
 }
 
-function sizeRead(results: readonly StepResult[]): number {
+function countBytesRead(results: readonly StepResult[]): number {
   let size = 0;
   for (const result of results) if (result.type === "data") size += result.length;
   return size;
 }
 
-function tooLate({ attempt, queue, request }: Operation): ClusterError {
-  const outcome =
-    attempt === 0 ? "it was never sent" : "whether it was carried out or not is not known";
-  const why = queue?.trouble ? `: ${queue.trouble}` : "";
-  const what = `an operation on ${JSON.stringify(request.object)} in pool ${request.pool}`;
-  return new ClusterError("TIMEOUT", `${what} got no answer in time; ${outcome}${why}`);
+function timeoutError({ attempt, queue, request }: Operation): ClusterError {
+  const outcome = attempt === 0 ? "it was never sent" : "its outcome is unknown";
+  const why = queue?.stallReason ? `: ${queue.stallReason}` : "";
+  const what = `operation on ${JSON.stringify(request.object)} in pool ${request.pool}`;
+  return new ClusterError("TIMEOUT", `${what} timed out; ${outcome}${why}`);
 }

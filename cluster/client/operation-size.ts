@@ -1,28 +1,28 @@
-/** What an operation weighs: for bounds, and to refuse what no message can carry before anything is sent. */
-import { utf8Size, wellFormed } from "../base/bytes.ts";
+/** Estimates an operation's size from its steps (sub-operations), and rejects an oversized one. */
+import { toWellFormed, utf8Size } from "../base/bytes.ts";
 import {
-  ATTRIBUTES_MAX,
   type Failure,
-  OBJECT_NAME_SIZE_MAX,
+  MAX_ATTRIBUTES,
+  MAX_OBJECT_NAME_SIZE,
+  MAX_OMAP_ENTRIES,
+  MAX_OPERATION_BYTES,
+  MAX_OPERATION_STEPS,
   type ObjectStep,
-  OMAP_ROWS_MAX,
-  OPERATION_BYTES_MAX,
-  STEPS_MAX,
 } from "../message/osd-op.ts";
-import { MESSAGE_LIMITS, MESSAGE_OVERHEAD } from "../net/outgoing.ts";
+import { MESSAGE_LIMITS, MESSAGE_OVERHEAD } from "../net/transport.ts";
 
-/** More than any step has of numbers and sizes, and a row of one. */
+/** Upper bounds on the encoding overhead of a step and of each item in it. */
 const STEP_OVERHEAD = 64;
 const ROW_OVERHEAD = 8;
-/** For what else is in the message: the object's name, the PG. */
-const STEPS_SIZE_MAX = MESSAGE_LIMITS.controlSizeMax - OBJECT_NAME_SIZE_MAX - MESSAGE_OVERHEAD;
+/** Maximum encoded size of the steps. Leaves room for the object name and the other fields. */
+const MAX_STEPS_SIZE = MESSAGE_LIMITS.maxControlSize - MAX_OBJECT_NAME_SIZE - MESSAGE_OVERHEAD;
 
 export interface OperationSize {
   readonly stepsSize: number;
   readonly payloadSize: number;
 }
 
-export function sizeOf(
+export function measureOperation(
   steps: readonly ObjectStep[],
   payload: Uint8Array | readonly Uint8Array[] | undefined,
 ): OperationSize {
@@ -30,69 +30,70 @@ export function sizeOf(
   for (const step of steps) stepsSize += STEP_OVERHEAD + stepSize(step);
   let payloadSize = 0;
   if (payload instanceof Uint8Array) payloadSize = payload.byteLength;
-  else if (payload !== undefined) for (const piece of payload) payloadSize += piece.byteLength;
+  else if (payload !== undefined) for (const chunk of payload) payloadSize += chunk.byteLength;
   return { stepsSize, payloadSize };
 }
 
-/** Undefined if it can be sent. */
-export function excessOf(
+/** Returns the failure to report, or undefined if the operation can be sent. */
+export function validateOperation(
   object: string,
   steps: readonly ObjectStep[],
   { stepsSize, payloadSize }: OperationSize,
 ): Failure | undefined {
   const problem =
-    excess("the object's name has", nameSize(object), OBJECT_NAME_SIZE_MAX, "bytes") ??
-    noText("the object's name", [object]) ??
-    excess("the operation has", steps.length, STEPS_MAX, "steps") ??
-    excess("the operation writes", payloadSize, OPERATION_BYTES_MAX, "bytes") ??
-    excess("the steps of the operation take", stepsSize, STEPS_SIZE_MAX, "bytes");
+    checkLimit("object name too long", nameSize(object), MAX_OBJECT_NAME_SIZE, "bytes") ??
+    checkWellFormed("object name", [object]) ??
+    checkLimit("operation too long", steps.length, MAX_OPERATION_STEPS, "steps") ??
+    checkLimit("write too large", payloadSize, MAX_OPERATION_BYTES, "bytes") ??
+    checkLimit("steps too large", stepsSize, MAX_STEPS_SIZE, "bytes");
   if (problem !== undefined) return { code: "INVALID", step: 0, detail: problem };
   for (const [step, each] of steps.entries()) {
-    const detail = stepProblem(each);
+    const detail = validateStep(each);
     if (detail !== undefined) return { code: "INVALID", step, detail };
   }
   return undefined;
 }
 
-/** To encode what does not fit its declaration is taken for a bug, which ends the process. */
-function stepProblem(step: ObjectStep): string | undefined {
+/** Checks a step's limits. The codec treats an out-of-range value as a bug and would crash. */
+function validateStep(step: ObjectStep): string | undefined {
   switch (step.type) {
     case "getRows":
     case "removeRows":
-      return excess("the step names", step.keys.length, OMAP_ROWS_MAX, "rows");
+      return checkLimit("step too large", step.keys.length, MAX_OMAP_ENTRIES, "omap entries");
     case "setRows":
-      return excess("the step sets", step.rows.length, OMAP_ROWS_MAX, "rows");
+      return checkLimit("step too large", step.rows.length, MAX_OMAP_ENTRIES, "omap entries");
     case "setAttributes":
       return (
-        excess("the step sets", step.attributes.size, ATTRIBUTES_MAX, "attributes") ??
-        noText("an attribute's name", step.attributes.keys())
+        checkLimit("step too large", step.attributes.size, MAX_ATTRIBUTES, "xattrs") ??
+        checkWellFormed("xattr name", step.attributes.keys())
       );
     case "removeAttributes":
       return (
-        excess("the step names", step.names.length, ATTRIBUTES_MAX, "attributes") ??
-        noText("an attribute's name", step.names)
+        checkLimit("step too large", step.names.length, MAX_ATTRIBUTES, "xattrs") ??
+        checkWellFormed("xattr name", step.names)
       );
     case "compareAttribute":
-      return noText("an attribute's name", [step.name]);
+      return checkWellFormed("xattr name", [step.name]);
     case "call":
-      return noText("the name of a class or method", [step.class, step.method]);
+      return checkWellFormed("class or method name", [step.class, step.method]);
     default:
       return undefined;
   }
 }
 
-function noText(what: string, texts: Iterable<string>): string | undefined {
-  for (const text of texts) if (wellFormed(text) !== text) return `${what} has half a character`;
+function checkWellFormed(what: string, texts: Iterable<string>): string | undefined {
+  for (const text of texts)
+    if (toWellFormed(text) !== text) return `${what} contains an unpaired surrogate`;
   return undefined;
 }
 
-/** A character takes three bytes at most, so short names need not be measured. */
+/** A UTF-16 code unit takes at most three bytes, so short names need not be measured. */
 function nameSize(name: string): number {
-  return name.length * 3 <= OBJECT_NAME_SIZE_MAX ? name.length : utf8Size(name);
+  return name.length * 3 <= MAX_OBJECT_NAME_SIZE ? name.length : utf8Size(name);
 }
 
-function excess(what: string, amount: number, max: number, unit: string): string | undefined {
-  return amount > max ? `${what} ${amount} ${unit}; at most ${max} are allowed` : undefined;
+function checkLimit(what: string, amount: number, max: number, unit: string): string | undefined {
+  return amount > max ? `${what}: ${amount} ${unit} (limit ${max})` : undefined;
 }
 
 function stepSize(step: ObjectStep): number {
@@ -132,7 +133,7 @@ function keysSize(keys: readonly Uint8Array[]): number {
   return keys.reduce((size, key) => size + ROW_OVERHEAD + key.byteLength, 0);
 }
 
-/** At most. */
+/** An upper bound on the size in UTF-8. */
 function textSize(text: string): number {
   return text.length * 3;
 }

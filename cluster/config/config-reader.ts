@@ -1,166 +1,210 @@
 /**
- * Turns entries (a name, a text, a place) into values of a table, layer by layer, and says what is
- * wrong with them in words that an operator can act on. What was written for a secret never appears
- * in those words.
+ * Reads settings from flags, the environment and the central configuration, and validates them
+ * against a table. Error messages name the location of the invalid entry.
  */
+
 import { assert } from "../base/assert.ts";
-import { isClusterError } from "../base/error.ts";
-import { closestName, nameOfKey, variableOfName } from "./config-names.ts";
-import { type ConfigSources, type Entry, SOURCES, type Source } from "./config-sources.ts";
 import type { ConfigTable, Setting } from "./config-value.ts";
 
-/** A value that some source gave. */
-export interface Given {
+/** In order of decreasing precedence. */
+const SOURCES = ["flag", "environment", "central", "default"] as const;
+export type Source = (typeof SOURCES)[number];
+
+export interface Entry {
+  readonly source: Source;
+  readonly name: string;
+  readonly text: string;
+  /** "--listen", "KELP_LISTEN", "central configuration, listen" */
+  readonly where: string;
+}
+
+export interface ConfigSources {
+  /** By name: `{ "down-out-interval": "10m" }`. */
+  readonly flags?: Readonly<Record<string, string>>;
+  readonly environment?: Readonly<Record<string, string | undefined>>;
+}
+
+export function flagEntries(flags: Readonly<Record<string, string>>): Entry[] {
+  return Object.entries(flags).map(([name, text]) => {
+    return { source: "flag", name, text, where: `--${name}` };
+  });
+}
+
+/**
+ * Returns the KELP_ variables. An empty value counts as unset, because Compose files and systemd
+ * units cannot always remove a variable.
+ */
+export function environmentEntries(
+  environment: Readonly<Record<string, string | undefined>>,
+): Entry[] {
+  const entries: Entry[] = [];
+  for (const [variable, text] of Object.entries(environment)) {
+    if (!variable.startsWith(ENVIRONMENT_PREFIX) || text === undefined || text === "") continue;
+    entries.push({
+      source: "environment",
+      name: variableToName(variable),
+      text,
+      where: variable,
+    });
+  }
+  return entries;
+}
+
+export function centralEntries(central: Readonly<Record<string, string>>): Entry[] {
+  return Object.entries(central).map(([name, text]) => {
+    return { source: "central", name, text, where: `central configuration, ${name}` };
+  });
+}
+
+// A setting has three spellings: `downOutInterval` in code, `down-out-interval` in flags and
+// the central configuration, and `KELP_DOWN_OUT_INTERVAL` in the environment.
+
+const ENVIRONMENT_PREFIX = "KELP_";
+
+export function keyToName(key: string): string {
+  return key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+}
+
+export function nameToVariable(name: string): string {
+  return ENVIRONMENT_PREFIX + name.replaceAll("-", "_").toUpperCase();
+}
+
+export function variableToName(variable: string): string {
+  return variable.slice(ENVIRONMENT_PREFIX.length).replaceAll("_", "-").toLowerCase();
+}
+
+/** Maximum edit distance for a "did you mean" suggestion. */
+const MAX_EDIT_DISTANCE = 2;
+const MAX_SUGGESTION_LENGTH = 64;
+
+/** Returns the known name that `name` is probably a misspelling of, if any. */
+export function closestName(name: string, known: Iterable<string>): string | undefined {
+  if (name.length > MAX_SUGGESTION_LENGTH) return undefined;
+  let closest: string | undefined;
+  let fewest = Math.min(MAX_EDIT_DISTANCE, Math.floor(name.length / 3)) + 1;
+  for (const candidate of known) {
+    const edits = editDistance(name, candidate);
+    if (edits < fewest) {
+      closest = candidate;
+      fewest = edits;
+    }
+  }
+  return closest;
+}
+
+/** Levenshtein distance. */
+export function editDistance(left: string, right: string): number {
+  let row = Array.from({ length: right.length + 1 }, (_, index) => index);
+  for (let i = 1; i <= left.length; i++) {
+    const next = [i];
+    for (let j = 1; j <= right.length; j++) {
+      const replaced = (row[j - 1] as number) + (left[i - 1] === right[j - 1] ? 0 : 1);
+      next.push(Math.min(replaced, (row[j] as number) + 1, (next[j - 1] as number) + 1));
+    }
+    row = next;
+  }
+  return row[right.length] as number;
+}
+
+/** A parsed value and its origin. */
+export interface SourcedValue {
   readonly source: Source;
   readonly where: string;
   readonly value: unknown;
 }
 
-/** What the sources say of one setting. The default is always there. */
-export type Layers = Map<Source, Given>;
+/** The values of one setting, by source. The default is always present. */
+export type Layers = Map<Source, SourcedValue>;
 
-/** What a name stands for: a setting, or the path of a file with a secret. */
-interface Meaning {
+/** The setting that a name refers to. */
+interface NameBinding {
   readonly key: string;
   readonly setting: Setting<unknown>;
-  readonly isPath: boolean;
 }
 
-const QUOTED_LENGTH_MAX = 100;
-/** Others may neither read nor write it. */
-const SECRET_MODE_REFUSED = 0o006;
+const MAX_QUOTED_LENGTH = 100;
 
-/** Why an entry cannot be taken, after its place and a colon. */
-class Refusal extends Error {}
+/** An invalid entry. The caller prefixes the message with the entry's location. */
+class EntryError extends Error {}
 
-export function strongest(layers: Layers): Given {
+export function topLayer(layers: Layers): SourcedValue {
   const source = SOURCES.find((candidate) => layers.has(candidate));
-  assert(source !== undefined, "a setting has at least its default");
-  return layers.get(source) as Given;
+  assert(source !== undefined, "setting has no default layer");
+  return layers.get(source) as SourcedValue;
 }
 
 export class ConfigReader {
   readonly #table: ConfigTable;
-  readonly #readSecret: ConfigSources["readSecret"];
-  readonly #meanings = new Map<string, Meaning>();
+  readonly #bindings = new Map<string, NameBinding>();
 
-  constructor(table: ConfigTable, readSecret: ConfigSources["readSecret"]) {
+  constructor(table: ConfigTable) {
     this.#table = table;
-    this.#readSecret = readSecret;
     for (const [key, setting] of Object.entries(table)) {
-      assert(/^[a-z][a-zA-Z0-9]*$/.test(key), `a setting is named in camelCase, not ${key}`);
-      this.#define(nameOfKey(key), { key, setting, isPath: false });
-      if (setting.isSecret) this.#define(fileName(key), { key, setting, isPath: true });
+      assert(/^[a-z][a-zA-Z0-9]*$/.test(key), `setting key must be camelCase, got ${key}`);
+      this.#bindings.set(keyToName(key), { key, setting });
     }
   }
 
   defaults(): Map<string, Layers> {
     const layersOf = ([key, setting]: [string, Setting<unknown>]): [string, Layers] => {
-      const given: Given = { source: "default", where: "default", value: setting.default };
-      return [key, new Map([["default", given]])];
+      const sourced: SourcedValue = { source: "default", where: "default", value: setting.default };
+      return [key, new Map([["default", sourced]])];
     };
     return new Map(Object.entries(this.#table).map(layersOf));
   }
 
   has(name: string): boolean {
-    return this.#meanings.has(name);
+    return this.#bindings.has(name);
   }
 
-  /** Whether a name is one of ours, or so close to one that it was meant to be. */
-  knows(name: string): boolean {
-    return this.has(name) || closestName(name, this.#meanings.keys()) !== undefined;
+  /** Whether `name` is a setting or a likely misspelling of one. */
+  hasSimilar(name: string): boolean {
+    return this.has(name) || closestName(name, this.#bindings.keys()) !== undefined;
   }
 
-  /**
-   * Adds the entries' values to the layers, and a line to `problems` for each that is not added.
-   */
+  /** Adds valid entries to `layers`, and an error message to `problems` for each invalid one. */
   read(entries: readonly Entry[], layers: Map<string, Layers>, problems: string[]): void {
     for (const entry of entries) {
       try {
-        const { key, given } = this.#given(entry);
+        const { key, sourced } = this.#parseEntry(entry);
         const earlier = layers.get(key)?.get(entry.source);
-        if (earlier !== undefined) throw new Refusal(`is set already, by ${earlier.where}`);
-        layers.get(key)?.set(entry.source, given);
+        if (earlier !== undefined) throw new EntryError(`already set by ${earlier.where}`);
+        layers.get(key)?.set(entry.source, sourced);
       } catch (error) {
-        if (!(error instanceof Refusal)) throw error;
+        if (!(error instanceof EntryError)) throw error;
         problems.push(`${entry.where}: ${error.message}`);
       }
     }
   }
 
-  #define(name: string, meaning: Meaning): void {
-    assert(!this.#meanings.has(name), `two settings are called ${name}`);
-    this.#meanings.set(name, meaning);
-  }
-
-  #given(entry: Entry): { readonly key: string; readonly given: Given } {
-    const meaning = this.#meanings.get(entry.name);
-    if (meaning === undefined) throw new Refusal(this.#unknown(entry));
-    const { key, setting, isPath } = meaning;
-    if (setting.isSecret) return { key, given: this.#secret(entry, key, setting, isPath) };
+  #parseEntry(entry: Entry): { readonly key: string; readonly sourced: SourcedValue } {
+    const binding = this.#bindings.get(entry.name);
+    if (binding === undefined) throw new EntryError(this.#describeUnknown(entry));
+    const { key, setting } = binding;
     const value = setting.parse(entry.text);
     if (value === undefined) {
-      const name = nameOfKey(key);
-      throw new Refusal(`${name} is ${quote(entry.text)}, expected ${setting.expects}`);
+      const name = keyToName(key);
+      throw new EntryError(`${name} is ${quote(entry.text)}, expected ${setting.expects}`);
     }
-    return { key, given: { source: entry.source, where: entry.where, value } };
+    return { key, sourced: { source: entry.source, where: entry.where, value } };
   }
 
-  #secret(entry: Entry, key: string, setting: Setting<unknown>, isPath: boolean): Given {
-    const why = isPath && entry.source !== "central" ? undefined : SECRET_REFUSED[entry.source];
-    if (why !== undefined) {
-      const variable = variableOfName(fileName(key));
-      throw new Refusal(`${why}: use --${fileName(key)} or ${variable}`);
-    }
-    const text = isPath ? this.#secretText(entry.text) : entry.text;
-    const value = setting.parse(text);
-    if (value === undefined) throw new Refusal(`expected ${setting.expects}`);
-    const where = isPath ? `${entry.where} (${entry.text})` : entry.where;
-    return { source: entry.source, where, value };
-  }
-
-  #secretText(path: string): string {
-    assert(this.#readSecret !== undefined, "whoever loads secrets says how their files are read");
-    try {
-      const { mode, text } = this.#readSecret(path);
-      if ((mode & SECRET_MODE_REFUSED) !== 0) {
-        throw new Refusal(`${path} is open to every user of this machine: chmod 600 ${path}`);
-      }
-      return text.trimEnd(); // Editors end a file with a line break that nobody means.
-    } catch (error) {
-      if (isClusterError(error)) throw new Refusal(error.message, { cause: error });
-      throw error;
-    }
-  }
-
-  #unknown(entry: Entry): string {
-    const closest = closestName(entry.name, this.#meanings.keys());
+  #describeUnknown(entry: Entry): string {
+    const closest = closestName(entry.name, this.#bindings.keys());
     const hint = closest === undefined ? "" : `, did you mean ${SPELLING[entry.source](closest)}?`;
-    return `there is no setting ${quote(entry.name)}${hint}`;
+    return `unknown setting ${quote(entry.name)}${hint}`;
   }
 }
-
-/** Why a secret is not taken from there. The environment of a process is its owner's alone. */
-const SECRET_REFUSED: Readonly<Partial<Record<Source, string>>> = {
-  flag: "process arguments are visible to every user",
-  file: "configuration files are copied and shown around",
-  central: "the central configuration is read by every daemon",
-};
 
 const SPELLING: Readonly<Record<Source, (name: string) => string>> = {
   flag: (name) => `--${name}`,
-  environment: variableOfName,
+  environment: nameToVariable,
   central: (name) => name,
-  file: (name) => name,
   default: (name) => name,
 };
 
-function fileName(key: string): string {
-  return `${nameOfKey(key)}-file`;
-}
-
 function quote(text: string): string {
   return JSON.stringify(
-    text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}...` : text,
+    text.length > MAX_QUOTED_LENGTH ? `${text.slice(0, MAX_QUOTED_LENGTH)}...` : text,
   );
 }

@@ -1,21 +1,14 @@
 /**
- * The kinds of settings: how each is written by a person and what it is to the program. A value is
- * always written as text (a flag, a variable, a line of a file), so a kind is a parser and its
- * inverse; the range belongs to it, because a value out of range is as unusable as one that cannot
- * be read.
+ * Setting types. Every source supplies text, so a type consists of a parser, which also checks the
+ * range, and a formatter.
  *
- * Amounts carry their unit in the text ("10m", "64MiB") and are whole numbers of the smallest one.
- * A bare number is no duration: half of all readers would take it for seconds, the other half for
- * milliseconds.
+ * Durations and sizes are written with a unit ("10m", "64MiB") and parsed to integer milliseconds
+ * or bytes. A duration without a unit is rejected as ambiguous.
  */
 import { inspect } from "node:util";
 import { assert } from "../base/assert.ts";
-import { parseAddress } from "../net/tcp.ts";
 
-export const TEXT_LENGTH_MAX = 4096;
-export const LIST_COUNT_MAX = 64;
-
-/** Text that shows itself only to who asks for it by name: logs, JSON and errors get a mask. */
+/** A string that is masked in logs, JSON and errors. Use `reveal` to read it. */
 export class Secret {
   readonly #text: string;
 
@@ -40,38 +33,37 @@ export class Secret {
   }
 }
 
-export const SECRET_MASK = "[secret]";
+const SECRET_MASK = "[secret]";
 
-interface Kind<T> {
-  /** Completes "expected ...": what may be written, with unit and range. */
+interface SettingType<T> {
+  /** Describes valid values, to follow "expected" in error messages. */
   readonly expects: string;
-  /** Undefined if the text is none of this kind or out of range. */
+  /** Returns undefined if the text is invalid or out of range. */
   parse(text: string): T | undefined;
-  /** Text that parses to the same value; equal values have equal text. */
+  /** Returns canonical text that parses back to `value`. */
   format(value: T): string;
 }
 
-/** One line of a configuration table. */
-export interface Setting<Value> extends Kind<NonNullable<Value>> {
+/** One entry of a configuration table. */
+export interface Setting<Value> extends SettingType<NonNullable<Value>> {
   readonly about: string;
-  /** Undefined: unset unless somebody sets it. */
+  /** Undefined if the setting has no default. */
   readonly default: Value;
-  /** Whether whoever uses it follows a change without a restart. */
+  /** Whether a change takes effect without a restart. */
   readonly isRuntime: boolean;
-  readonly isSecret: boolean;
 }
 
 export type ConfigTable = Readonly<Record<string, Setting<unknown>>>;
 
-/** As an operator would write it, a mask for a secret; undefined for what is not set. */
+/** Formats a value for display. Returns undefined if it is unset. */
 export function formatValue(setting: Setting<unknown>, value: unknown): string | undefined {
   return value === undefined || value === null ? undefined : setting.format(value);
 }
 
 export interface SettingOptions<Literal> {
-  /** One line: what it does, what it trades, what breaks if it is wrong. */
+  /** One line of help text. */
   readonly about: string;
-  /** As an operator would write it. Without one the setting may be undefined. */
+  /** In the syntax that operators use. Without a default, the setting may be undefined. */
   readonly default?: Literal;
   readonly runtime?: boolean;
 }
@@ -81,39 +73,39 @@ interface RangeOptions<Literal> extends SettingOptions<Literal> {
   readonly max?: Literal;
 }
 
-type Literal = string | number | boolean | readonly string[];
+type Literal = string | number | boolean;
 
-/** Never undefined if there is a default. */
+/** The value type excludes undefined if there is a default. */
 type ValueWith<T, Options> = Options extends { readonly default: Literal } ? T : T | undefined;
 
 export function integer<const O extends RangeOptions<number>>(
   options: O,
 ): Setting<ValueWith<number, O>> {
-  return setting(amount("a whole number", parseInteger, String, options), options);
+  return setting(numericType("an integer", parseInteger, String, options), options);
 }
 
-export function number<const O extends RangeOptions<number>>(
-  options: O,
-): Setting<ValueWith<number, O>> {
-  return setting(amount("a number", parseNumber, String, options), options);
-}
-
-/** A share of a whole, from 0 to 1. */
+/** A number from 0 to 1. */
 export function ratio<const O extends RangeOptions<number>>(
   options: O,
 ): Setting<ValueWith<number, O>> {
-  return setting(amount("a ratio", parseNumber, String, { min: 0, max: 1, ...options }), options);
+  return setting(
+    numericType("a ratio", parseNumber, String, { min: 0, max: 1, ...options }),
+    options,
+  );
 }
 
 const DURATION_UNITS = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
 
-/** Milliseconds to the program; "250ms", "4s", "10m", "6h", "7d" to people. */
+/** Parses "250ms", "4s", "10m", "6h" or "7d" to milliseconds. */
 export function duration<const O extends RangeOptions<string>>(
   options: O,
 ): Setting<ValueWith<number, O>> {
   const parse = (text: string): number | undefined => parseUnits(text, DURATION_UNITS);
   const format = (value: number): string => formatUnits(value, DURATION_UNITS);
-  return setting(amount('a duration such as "250ms" or "10m"', parse, format, options), options);
+  return setting(
+    numericType('a duration such as "250ms" or "10m"', parse, format, options),
+    options,
+  );
 }
 
 const SIZE_UNITS = {
@@ -125,14 +117,14 @@ const SIZE_UNITS = {
   B: 1,
 };
 
-/** Bytes to the program; "64MiB", "512KiB", "4096" to people. */
+/** Parses "64MiB", "512KiB" or "4096" to bytes. */
 export function size<const O extends RangeOptions<string>>(
   options: O,
 ): Setting<ValueWith<number, O>> {
   const parse = (text: string): number | undefined =>
     /^\d+$/.test(text) ? parseInteger(text) : parseUnits(text, SIZE_UNITS);
   const format = (value: number): string => formatUnits(value, SIZE_UNITS);
-  return setting(amount('a size such as "64MiB" or "4096"', parse, format, options), options);
+  return setting(numericType('a size such as "64MiB" or "4096"', parse, format, options), options);
 }
 
 const BOOLEANS = new Map([
@@ -147,21 +139,10 @@ const BOOLEANS = new Map([
 export function boolean<const O extends SettingOptions<boolean>>(
   options: O,
 ): Setting<ValueWith<boolean, O>> {
-  const kind: Kind<boolean> = {
+  const kind: SettingType<boolean> = {
     expects: "true or false (or yes, no, on, off)",
     parse: (text) => BOOLEANS.get(text),
     format: String,
-  };
-  return setting(kind, options);
-}
-
-export function text<const O extends SettingOptions<string>>(
-  options: O,
-): Setting<ValueWith<string, O>> {
-  const kind: Kind<string> = {
-    expects: `text of at most ${TEXT_LENGTH_MAX} characters, on one line`,
-    parse: (line) => (line.length <= TEXT_LENGTH_MAX && !/[\r\n\0]/.test(line) ? line : undefined),
-    format: (line) => line,
   };
   return setting(kind, options);
 }
@@ -170,7 +151,7 @@ export function choice<
   const Choice extends string,
   const O extends SettingOptions<Choice> & { readonly of: readonly Choice[] },
 >(options: O & { readonly of: readonly Choice[] }): Setting<ValueWith<Choice, O>> {
-  const kind: Kind<Choice> = {
+  const kind: SettingType<Choice> = {
     expects: `one of ${options.of.join(", ")}`,
     parse: (word) => options.of.find((candidate) => candidate === word),
     format: (word) => word,
@@ -178,52 +159,8 @@ export function choice<
   return setting(kind, options);
 }
 
-/** `host:port` or `[v6]:port`, as the network takes it. */
-export function address<const O extends SettingOptions<string>>(
-  options: O,
-): Setting<ValueWith<string, O>> {
-  const kind: Kind<string> = {
-    expects: 'an address such as "10.0.0.5:6800" or "[::1]:6800"',
-    parse: (where) => (isAddress(where) ? where : undefined),
-    format: (where) => where,
-  };
-  return setting(kind, options);
-}
-
-/** Items of another kind between commas: `list(address, { ... })`. */
-export function list<T, const O extends SettingOptions<readonly string[]>>(
-  itemKind: (options: { readonly about: string }) => Setting<T | undefined>,
-  options: O,
-): Setting<ValueWith<readonly NonNullable<T>[], O>> {
-  const item = itemKind({ about: options.about });
-  const kind: Kind<readonly NonNullable<T>[]> = {
-    expects: `at most ${LIST_COUNT_MAX} items between commas, each ${item.expects}`,
-    parse(line) {
-      const parts = line.trim() === "" ? [] : line.split(",");
-      if (parts.length > LIST_COUNT_MAX) return undefined;
-      const items = parts.map((part) => item.parse(part.trim()));
-      return items.every((value) => value !== undefined) ? items : undefined;
-    },
-    format: (items) => items.map((value) => item.format(value)).join(","),
-  };
-  return setting(kind, options);
-}
-
-/**
- * Given in the environment or as a file, never as a flag and never as a line of the configuration
- * file.
- */
-export function secret(options: { readonly about: string }): Setting<Secret | undefined> {
-  const kind: Kind<Secret> = {
-    expects: "a secret that is not empty",
-    parse: (line) => (line === "" ? undefined : new Secret(line)),
-    format: () => SECRET_MASK,
-  };
-  return { ...kind, about: options.about, default: undefined, isRuntime: false, isSecret: true };
-}
-
 function setting<T, O extends SettingOptions<Literal>>(
-  kind: Kind<T>,
+  kind: SettingType<T>,
   options: O,
 ): Setting<ValueWith<T, O>> {
   const parsed = options.default === undefined ? undefined : parseLiteral(kind, options.default);
@@ -232,31 +169,27 @@ function setting<T, O extends SettingOptions<Literal>>(
     about: options.about,
     default: parsed,
     isRuntime: options.runtime ?? false,
-    isSecret: false,
   } as Setting<ValueWith<T, O>>;
 }
 
-/**
- * Literals go through the same parser as an operator's text, so a default cannot be out of its own
- * range.
- */
-function parseLiteral<T>(kind: Pick<Kind<T>, "parse" | "expects">, literal: Literal): T {
+/** Defaults and bounds go through the normal parser, so a default cannot be out of range. */
+function parseLiteral<T>(kind: Pick<SettingType<T>, "parse" | "expects">, literal: Literal): T {
   const value = kind.parse(String(literal));
   assert(value !== undefined, `"${literal}" in a configuration table: expected ${kind.expects}`);
   return value as T;
 }
 
-function amount<Bound extends string | number>(
+function numericType<Bound extends string | number>(
   expects: string,
   parse: (text: string) => number | undefined,
   format: (value: number) => string,
   range: { readonly min?: Bound; readonly max?: Bound },
-): Kind<number> {
-  const bound = (literal: Bound | undefined, otherwise: number): number =>
-    literal === undefined ? otherwise : parseLiteral({ parse, expects }, literal);
+): SettingType<number> {
+  const bound = (literal: Bound | undefined, fallback: number): number =>
+    literal === undefined ? fallback : parseLiteral({ parse, expects }, literal);
   const min = bound(range.min, Number.NEGATIVE_INFINITY);
   const max = bound(range.max, Number.POSITIVE_INFINITY);
-  assert(min <= max, `a range goes upwards, not from ${min} to ${max}`);
+  assert(min <= max, `min ${min} is greater than max ${max}`);
   const from = min === Number.NEGATIVE_INFINITY ? "" : `, at least ${format(min)}`;
   const to = max === Number.POSITIVE_INFINITY ? "" : `, at most ${format(max)}`;
   return {
@@ -270,24 +203,21 @@ function amount<Bound extends string | number>(
 }
 
 function parseInteger(text: string): number | undefined {
-  return /^-?\d+$/.test(text) ? whole(Number(text)) : undefined;
+  return /^-?\d+$/.test(text) ? toSafeInteger(Number(text)) : undefined;
 }
 
 function parseNumber(text: string): number | undefined {
-  return /^-?\d+(\.\d+)?(e[+-]?\d+)?$/.test(text) ? finite(Number(text)) : undefined;
+  return /^-?\d+(\.\d+)?(e[+-]?\d+)?$/.test(text) ? toFinite(Number(text)) : undefined;
 }
 
 function parseUnits(text: string, units: Readonly<Record<string, number>>): number | undefined {
   const match = /^(\d+) ?([A-Za-z]+)$/.exec(text);
   const unit = match?.[2] ?? "";
   if (match === null || !Object.hasOwn(units, unit)) return undefined;
-  return whole(Number(match[1]) * (units[unit] as number));
+  return toSafeInteger(Number(match[1]) * (units[unit] as number));
 }
 
-/**
- * In the largest unit that leaves a whole number: units are declared from large to small, the last
- * is 1.
- */
+/** Uses the largest unit that divides `value`. `units` must be in descending order, ending in 1. */
 function formatUnits(value: number, units: Readonly<Record<string, number>>): string {
   for (const [unit, factor] of Object.entries(units)) {
     if (value >= factor && value % factor === 0) return `${value / factor}${unit}`;
@@ -295,20 +225,11 @@ function formatUnits(value: number, units: Readonly<Record<string, number>>): st
   return `0${Object.keys(units).at(-1)}`;
 }
 
-function whole(value: number): number | undefined {
-  // Negative zero equals zero but is written differently.
+function toSafeInteger(value: number): number | undefined {
+  // Adding 0 normalizes negative zero.
   return Number.isSafeInteger(value) ? value + 0 : undefined;
 }
 
-function finite(value: number): number | undefined {
+function toFinite(value: number): number | undefined {
   return Number.isFinite(value) ? value + 0 : undefined;
-}
-
-function isAddress(where: string): boolean {
-  try {
-    parseAddress(where);
-    return true;
-  } catch {
-    return false;
-  }
 }

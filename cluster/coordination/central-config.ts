@@ -1,27 +1,34 @@
 /**
- * Central configuration: `/kelp/config/<who>/<key>` holds a value as its text. `who` is everybody ("global"), a kind of
- * daemon ("osd") or one daemon ("osd.3"); for a daemon the narrowest counts. What a table refuses is refused before it is
- * written; what a daemon of another version refuses all the same is ignored there, and its log says so.
+ * Central configuration, like Ceph's `ceph config` database. `/kelp/config/<who>/<key>` holds a
+ * value as text. `who` is "global", a daemon type ("osd") or one daemon ("osd.3"); the most
+ * specific wins.
+ *
+ * Values are validated before they are written. A daemon of another version that still finds one
+ * invalid logs a warning and ignores it.
  */
-import { lossyTextOf, utf8 } from "../base/bytes.ts";
+
+import { assert } from "../base/assert.ts";
+import { decodeUtf8Lossy, utf8 } from "../base/bytes.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import { type PeerName, parsePeerName } from "../base/ids.ts";
-import { loadConfig } from "../config/config.ts";
-import { nameOfKey } from "../config/config-names.ts";
+import type { Log } from "../base/log.ts";
+import { type CentralUpdate, type Config, loadConfig } from "../config/config.ts";
+import { keyToName } from "../config/config-reader.ts";
 import type { ConfigTable } from "../config/config-value.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
-import { persistently, unless } from "../zookeeper/recipe/retry.ts";
+import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
+import { MemberList } from "../zookeeper/recipe/service-registry.ts";
 import { configPath, PATHS } from "./paths.ts";
-import { readAny } from "./read-many.ts";
+import { readExistingNodes } from "./read-many.ts";
 
 export const GLOBAL = "global";
-/** What can be part of a path. */
-const WHO = /^[a-z][a-z0-9._-]*$/;
-const NAME = /^[a-z][a-z0-9-]*$/;
+/** Patterns for targets and setting names, which must be valid znode names. */
+const TARGET_PATTERN = /^[a-z][a-z0-9._-]*$/;
+const NAME_PATTERN = /^[a-z][a-z0-9-]*$/;
 
-/** By kind of daemon: what daemons of that kind can be told. */
+/** The configuration table of each daemon type. */
 export type ConfigTables = Readonly<Record<string, ConfigTable>>;
 
 export interface CentralEntry {
@@ -30,17 +37,17 @@ export interface CentralEntry {
   readonly text: string;
 }
 
-/** From the widest to the narrowest. */
+/** Returns the levels that apply to `daemon`, least specific first. */
 export function levelsOf(daemon: PeerName): string[] {
-  return [GLOBAL, kindOf(daemon), daemon];
+  return [GLOBAL, daemonTypeOf(daemon), daemon];
 }
 
-function kindOf(who: string): string {
+function daemonTypeOf(who: string): string {
   return who.split(".", 1)[0] ?? "";
 }
 
-/** What is wrong with an entry, in the words of the table; undefined if nothing is. */
-export function entryProblem(
+/** Returns why the entry is invalid for `table`, or undefined. */
+function validateEntry(
   table: ConfigTable,
   { name, text }: Pick<CentralEntry, "name" | "text">,
 ): string | undefined {
@@ -53,35 +60,38 @@ export function entryProblem(
   }
 }
 
-/** Throws CONFIG_INVALID. A global entry concerns every kind that has such a setting, and there must be one. */
+/**
+ * Throws CONFIG_INVALID. A global entry must be valid for every daemon type that has the setting,
+ * and at least one must have it.
+ */
 export function checkEntry(tables: ConfigTables, entry: CentralEntry): void {
   const { who } = entry;
-  checkWho(tables, who);
-  const kinds = who === GLOBAL ? Object.keys(tables) : [kindOf(who)];
+  checkTarget(tables, who);
+  const kinds = who === GLOBAL ? Object.keys(tables) : [daemonTypeOf(who)];
   const known = kinds.filter((kind) => hasSetting(tables[kind] ?? {}, entry.name));
-  // Where nobody knows it, anybody's table says what may have been meant.
+  // If no table has the setting, any of them produces the "unknown setting" error.
   for (const kind of known.length > 0 ? known : kinds.slice(0, 1)) {
-    const problem = entryProblem(tables[kind] ?? {}, entry);
+    const problem = validateEntry(tables[kind] ?? {}, entry);
     if (problem !== undefined) throw new ClusterError("CONFIG_INVALID", `${who}: ${problem}`);
   }
 }
 
 export function hasSetting(table: ConfigTable, name: string): boolean {
-  return Object.keys(table).some((key) => nameOfKey(key) === name);
+  return Object.keys(table).some((key) => keyToName(key) === name);
 }
 
-function checkWho(tables: ConfigTables, who: string): void {
+function checkTarget(tables: ConfigTables, who: string): void {
   if (who === GLOBAL || Object.hasOwn(tables, who)) return;
-  if (parsePeerName(who) !== undefined && Object.hasOwn(tables, kindOf(who))) return;
+  if (parsePeerName(who) !== undefined && Object.hasOwn(tables, daemonTypeOf(who))) return;
   const kinds = Object.keys(tables);
   throw new ClusterError(
     "CONFIG_INVALID",
-    `"${who}" is nobody who can be configured; write ${[GLOBAL, ...kinds].join(", ")} or a daemon, as ${kinds[0]}.0`,
+    `invalid target "${who}"; use ${[GLOBAL, ...kinds].join(", ")} or a daemon name such as ${kinds[0]}.0`,
   );
 }
 
-/** Throws CONFIG_INVALID if nobody could take it, and nothing is changed. */
-export async function setCentral(
+/** Throws CONFIG_INVALID, without writing, if the entry is invalid. */
+export async function setCentralConfig(
   client: ZooKeeperClient,
   tables: ConfigTables,
   entry: CentralEntry,
@@ -89,45 +99,147 @@ export async function setCentral(
   checkEntry(tables, entry);
   const path = childPath(configPath(entry.who), entry.name);
   const data = utf8(entry.text);
-  await persistently(client, async () => {
-    if ((await unless("NONODE", client.setData(path, data))) !== undefined) return;
+  await withRetries(client, async () => {
+    if ((await ignoreError("NONODE", client.setData(path, data))) !== undefined) return;
     await ensurePath(client, configPath(entry.who));
-    if ((await unless("NODEEXISTS", client.create(path, data))) !== undefined) return;
+    if ((await ignoreError("NODEEXISTS", client.create(path, data))) !== undefined) return;
     await client.setData(path, data);
   });
 }
 
-/** Whether there was one. After a lost answer that is a guess. */
+/** Returns whether the entry existed. After a lost response, the result may be wrong. */
 export async function removeCentral(
   client: ZooKeeperClient,
   { who, name }: Pick<CentralEntry, "who" | "name">,
 ): Promise<boolean> {
-  if (!WHO.test(who) || !NAME.test(name)) return false;
+  if (!TARGET_PATTERN.test(who) || !NAME_PATTERN.test(name)) return false;
   const path = childPath(configPath(who), name);
-  return await persistently(client, async () => {
+  return await withRetries(client, async () => {
     if ((await client.exists(path)) === undefined) return false;
-    await unless("NONODE", client.delete(path));
+    await ignoreError("NONODE", client.delete(path));
     return true;
   });
 }
 
-/** All there is, or what is set for one, in the order of names. */
-export function listCentral(client: ZooKeeperClient, of?: string): Promise<CentralEntry[]> {
-  return persistently(client, async () => {
-    const everybody = (await unless("NONODE", client.getChildren(PATHS.config)))?.children ?? [];
+/** Lists all entries, sorted by target and name. */
+export function listCentralConfig(client: ZooKeeperClient): Promise<CentralEntry[]> {
+  return withRetries(client, async () => {
+    const targets = (await ignoreError("NONODE", client.getChildren(PATHS.config)))?.children ?? [];
     const found: CentralEntry[] = [];
-    for (const who of everybody.filter((each) => of === undefined || each === of).toSorted()) {
-      const names = (await unless("NONODE", client.getChildren(configPath(who))))?.children ?? [];
+    for (const who of targets.toSorted()) {
+      const names =
+        (await ignoreError("NONODE", client.getChildren(configPath(who))))?.children ?? [];
       const sorted = names.toSorted();
-      const texts = await readAny(
+      const texts = await readExistingNodes(
         client,
         sorted.map((name) => childPath(configPath(who), name)),
       );
       for (const [index, name] of sorted.entries()) {
         const data = texts[index];
-        if (data !== undefined) found.push({ who, name, text: lossyTextOf(data) });
+        if (data !== undefined) found.push({ who, name, text: decodeUtf8Lossy(data) });
       }
     }
     return found;
   });
+}
+
+type LevelEntries = ReadonlyMap<string, string>;
+
+/**
+ * Merges configuration levels, later ones overriding. An invalid entry keeps its previous value.
+ */
+export class LevelMerger {
+  readonly #validate: (name: string, text: string) => string | undefined;
+  readonly #accepted: Map<string, string>[];
+
+  constructor(levelCount: number, validate: (name: string, text: string) => string | undefined) {
+    this.#validate = validate;
+    this.#accepted = Array.from({ length: levelCount }, () => new Map());
+  }
+
+  /** Replaces one level's entries. Returns an error message for each invalid one. */
+  update(level: number, texts: LevelEntries): string[] {
+    const before = this.#accepted[level];
+    assert(before !== undefined, `no such level: ${level}`);
+    const problems: string[] = [];
+    const accepted = new Map<string, string>();
+    for (const [name, text] of texts) {
+      const problem = this.#validate(name, text);
+      if (problem !== undefined) problems.push(problem);
+      const effective = problem === undefined ? text : before.get(name);
+      if (effective !== undefined) accepted.set(name, effective);
+    }
+    this.#accepted[level] = accepted;
+    return problems;
+  }
+
+  get merged(): Record<string, string> {
+    return Object.fromEntries(this.#accepted.flatMap((level) => [...level]));
+  }
+}
+
+export interface CentralConfigWatchOptions<T extends ConfigTable> {
+  readonly client: ZooKeeperClient;
+  readonly daemon: PeerName;
+  readonly table: T;
+  /** The Config to update. It must have been loaded from `table`. */
+  readonly config: Config<T>;
+  readonly log: Log;
+  /** Called after each update, once all levels have been read. */
+  readonly onUpdate?: (update: CentralUpdate) => void;
+  readonly onFailure: (error: unknown) => void;
+}
+
+export class CentralConfigWatch<T extends ConfigTable> {
+  readonly #options: CentralConfigWatchOptions<T>;
+  readonly #lists: readonly MemberList[];
+  readonly #merger: LevelMerger;
+  readonly #loadedLevels = new Set<number>();
+  /** Current problems that have already been logged, by level. */
+  readonly #logged: ReadonlySet<string>[] = [];
+
+  constructor(options: CentralConfigWatchOptions<T>) {
+    const { client, daemon, table, onFailure } = options;
+    this.#options = options;
+    const levels = levelsOf(daemon);
+    // Unknown names are not errors: they may be meant for another daemon type or version.
+    this.#merger = new LevelMerger(levels.length, (name, text) =>
+      hasSetting(table, name) ? validateEntry(table, { name, text }) : undefined,
+    );
+    this.#lists = levels.map(
+      (who, level) =>
+        new MemberList({
+          client,
+          path: configPath(who),
+          onChange: (members) => this.#onLevelChanged(level, who, decodeEntries(members)),
+          onFailure,
+        }),
+    );
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#lists.map((list) => list.stop()));
+  }
+
+  #onLevelChanged(level: number, who: string, texts: LevelEntries): void {
+    const { config, log, onUpdate } = this.#options;
+    const problems = new Set(this.#merger.update(level, texts));
+    const logged = this.#logged[level];
+    for (const problem of problems) {
+      if (logged?.has(problem) !== true) {
+        log.warn(`ignored in the central configuration of ${who}: ${problem}`);
+      }
+    }
+    this.#logged[level] = problems;
+    this.#loadedLevels.add(level);
+    // Wait for all levels, so that an overridden value never takes effect briefly.
+    if (this.#loadedLevels.size < this.#lists.length) return;
+    const update = config.updateCentral(this.#merger.merged);
+    for (const { message } of update.changes) log.info(message);
+    onUpdate?.(update);
+  }
+}
+
+function decodeEntries(members: ReadonlyMap<string, Uint8Array>): LevelEntries {
+  return new Map(Array.from(members, ([name, data]) => [name, decodeUtf8Lossy(data)]));
 }

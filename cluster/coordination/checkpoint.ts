@@ -1,12 +1,13 @@
 /**
- * A whole map in the tree, as its rows one after the other, cut into pieces. The node above them is empty until the last
- * piece is there, and then says what they are: so a checkpoint that somebody began and did not end cannot be taken for one.
+ * Checkpoints: full copies of the OSD map (invariant C1). The map's encoded key-value entries are
+ * concatenated and split into pieces of at most 256 KiB, one per child znode. The parent znode gets
+ * its header only after the last piece is written, so an incomplete checkpoint is never read.
  */
 
 import { concatBytes, equalBytes } from "../base/bytes.ts";
 import type { Epoch } from "../base/ids.ts";
+import { incrementalRow, mapFromRows, mapRows } from "../map/incremental.ts";
 import type { OsdMap } from "../map/osd-map.ts";
-import { deltaRow, mapOfRows, rowsOf } from "../map/osd-map-delta.ts";
 import type { Row } from "../map/section.ts";
 import { decode, encode } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
@@ -14,82 +15,87 @@ import { Reader } from "../wire/reader.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { createOp } from "../zookeeper/client/transaction.ts";
 import type { Acl } from "../zookeeper/protocol/acl.ts";
-import { unless } from "../zookeeper/recipe/retry.ts";
-import { guardedWrite, type Mandate } from "./guarded-write.ts";
-import { type CheckpointHead, checkpointHead, PIECE_SIZE_MAX } from "./map-nodes.ts";
+import { ignoreError } from "../zookeeper/recipe/retry.ts";
+import { guardedWrite, type LeaderTerm } from "./guarded-write.ts";
+import { type CheckpointHeader, checkpointHeader, MAX_PIECE_SIZE } from "./map-nodes.ts";
 import { checkpointPath, checkpointPiecePath } from "./paths.ts";
-import { readMany } from "./read-many.ts";
+import { readAllNodes } from "./read-many.ts";
 
-/** Whether all of it is written; false once the mandate is over. */
+/** Returns false if leadership was lost before the checkpoint was complete. */
 export async function writeCheckpoint(
-  mandate: Mandate,
+  term: LeaderTerm,
   map: OsdMap,
   acl: readonly Acl[],
 ): Promise<boolean> {
-  const { client } = mandate;
+  const { client } = term;
   const create = async (path: string, data: Uint8Array): Promise<boolean> => {
-    const isThere = async (): Promise<boolean> => (await client.exists(path)) !== undefined;
+    const exists = async (): Promise<boolean> => (await client.exists(path)) !== undefined;
     const ops = [createOp(path, data, { acl })];
-    return (await guardedWrite(mandate, ops, isThere)).type === "done";
+    return (await guardedWrite(term, ops, exists)).type === "done";
   };
   const path = checkpointPath(map.epoch);
   if (!(await create(path, new Uint8Array(0)))) return false;
   let [size, pieceCount] = [0, 0];
-  // Piece by piece as it is encoded: a map of many megabytes holds nobody up for longer than one of them.
-  for (const piece of piecesOf(map)) {
+  // Encode one piece at a time, so that a large map does not block the event loop.
+  for (const piece of encodePieces(map)) {
     if (!(await create(checkpointPiecePath(map.epoch, pieceCount), piece))) return false;
     size += piece.byteLength;
     pieceCount += 1;
   }
-  const head = encode(checkpointHead, { digest: map.digest, size, pieceCount });
-  const hasHead = async (): Promise<boolean> => equalBytes((await client.getData(path)).data, head);
-  const ops = [{ type: "setData", path, data: head, version: 0 } as const];
-  return (await guardedWrite(mandate, ops, hasHead)).type === "done";
+  const header = encode(checkpointHeader, { digest: map.digest, size, pieceCount });
+  const hasHeader = async (): Promise<boolean> =>
+    equalBytes((await client.getData(path)).data, header);
+  const ops = [{ type: "setData", path, data: header, version: 0 } as const];
+  return (await guardedWrite(term, ops, hasHeader)).type === "done";
 }
 
-function* piecesOf(map: OsdMap): Generator<Uint8Array> {
+function* encodePieces(map: OsdMap): Generator<Uint8Array> {
   let parts: Uint8Array[] = [];
   let size = 0;
-  for (const row of rowsOf(map)) {
-    let left = encode(deltaRow, row);
-    while (size + left.byteLength >= PIECE_SIZE_MAX) {
-      const fits = PIECE_SIZE_MAX - size;
-      yield concatBytes(...parts, left.subarray(0, fits));
-      left = left.subarray(fits);
+  for (const row of mapRows(map)) {
+    let rest = encode(incrementalRow, row);
+    while (size + rest.byteLength >= MAX_PIECE_SIZE) {
+      const freeBytes = MAX_PIECE_SIZE - size;
+      yield concatBytes(...parts, rest.subarray(0, freeBytes));
+      rest = rest.subarray(freeBytes);
       parts = [];
       size = 0;
     }
-    parts.push(left);
-    size += left.byteLength;
+    parts.push(rest);
+    size += rest.byteLength;
   }
   if (size > 0) yield concatBytes(...parts);
 }
 
-/** Undefined if it is not there, not whole, or being removed. Throws CodecError on what is damaged. */
+/**
+ * Returns undefined if the checkpoint is missing or incomplete. Throws CodecError if it is corrupt.
+ */
 export async function readCheckpoint(
   client: ZooKeeperClient,
-  of: Epoch,
+  mapEpoch: Epoch,
 ): Promise<OsdMap | undefined> {
-  const read = await unless("NONODE", client.getData(checkpointPath(of)));
+  const read = await ignoreError("NONODE", client.getData(checkpointPath(mapEpoch)));
   if (read === undefined || read.data.byteLength === 0) return undefined;
-  const head = decode(checkpointHead, read.data);
-  const paths = Array.from({ length: head.pieceCount }, (_, index) =>
-    checkpointPiecePath(of, index),
+  const header = decode(checkpointHeader, read.data);
+  const paths = Array.from({ length: header.pieceCount }, (_, index) =>
+    checkpointPiecePath(mapEpoch, index),
   );
-  const pieces = await readMany(client, paths);
+  const pieces = await readAllNodes(client, paths);
   if (pieces === undefined) return undefined;
-  const map = mapOfRows(of, rowsIn(concatBytes(...pieces), head));
-  if (map.digest === head.digest) return map;
-  throw new CodecError("BAD_CHECKSUM", `the checkpoint of epoch ${of} is not what it was`, 0);
+  const map = mapFromRows(mapEpoch, decodeRows(concatBytes(...pieces), header));
+  if (map.digest === header.digest) return map;
+  throw new CodecError("BAD_CHECKSUM", `digest mismatch in the checkpoint of epoch ${mapEpoch}`, 0);
 }
 
-function rowsIn(content: Uint8Array, { size }: CheckpointHead): Row[] {
+function decodeRows(content: Uint8Array, { size }: CheckpointHeader): Row[] {
   const input = new Reader(content);
-  if (content.byteLength !== size) throw input.fail("TRUNCATED", `${size} bytes were written`);
+  if (content.byteLength !== size)
+    throw input.fail("TRUNCATED", `expected a checkpoint of ${size} bytes`);
   const rows: Row[] = [];
   while (input.remaining > 0) {
-    const { section, key, value } = deltaRow.decode(input);
-    if (value === undefined) throw input.fail("OUT_OF_RANGE", "a checkpoint removes no rows");
+    const { section, key, value } = incrementalRow.decode(input);
+    if (value === undefined)
+      throw input.fail("OUT_OF_RANGE", "unexpected deletion in a checkpoint");
     rows.push({ section, key, value });
   }
   return rows;

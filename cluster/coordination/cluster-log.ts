@@ -1,11 +1,12 @@
 /**
- * What happened in the cluster, for people: the last thousand events. The controller writes them, several in a node, whose
- * name says which they are, so that a listing alone tells what to read and what to remove:
+ * The cluster log: the last 1,000 events, for operators. The controller writes events in batches,
+ * one batch per znode. A znode's name is its first event number and its event count, so listing the
+ * children is enough to decide what to read or trim:
  *
  *   /kelp/event/1200.3      events 1200, 1201 and 1202
  */
 import { assert } from "../base/assert.ts";
-import { wellFormed } from "../base/bytes.ts";
+import { toWellFormed } from "../base/bytes.ts";
 import type { Log } from "../base/log.ts";
 import { decode, encode, list, oneOf, record, str, type TypeOf, u53 } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
@@ -13,33 +14,33 @@ import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { createOp } from "../zookeeper/client/transaction.ts";
 import type { Acl } from "../zookeeper/protocol/acl.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import type { MultiOp } from "../zookeeper/protocol/multi-records.ts";
-import { ANY_VERSION } from "../zookeeper/protocol/node-records.ts";
-import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
-import { persistently } from "../zookeeper/recipe/retry.ts";
-import { Routine } from "../zookeeper/recipe/routine.ts";
-import { guardedWrite, type Mandate } from "./guarded-write.ts";
+import { ANY_VERSION } from "../zookeeper/protocol/records.ts";
+import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
+import { withRetries } from "../zookeeper/recipe/retry.ts";
+import { guardedWrite, type LeaderTerm } from "./guarded-write.ts";
 import { eventPath, PATHS } from "./paths.ts";
-import { readAny } from "./read-many.ts";
+import { readExistingNodes } from "./read-many.ts";
 
-export const EVENTS_MAX = 1_000;
-/** In a node: with texts at their longest that is 200 KiB. */
-const BATCH_MAX = 100;
-const TEXT_LENGTH_MAX = 500;
-/** Nodes that are removed with one that is made. */
-const REMOVED_MAX = 100;
-/** What is not written then waits for the next event. */
-const FAILURES_MAX = 2;
+export const MAX_EVENTS = 1_000;
+/** Maximum events per znode. This keeps a znode below 200 KiB. */
+const MAX_BATCH_EVENTS = 100;
+const MAX_TEXT_LENGTH = 500;
+/** Maximum old znodes deleted in one transaction. */
+const MAX_DELETES = 100;
+/** After this many failed writes, queued events wait for the next `append`. */
+const MAX_FAILURES = 2;
 
-export const EVENT_LEVELS = ["info", "warn", "error"] as const;
+const EVENT_LEVELS = ["info", "warn", "error"] as const;
 export type EventLevel = (typeof EVENT_LEVELS)[number];
 
 const clusterEvent = record({ wallMs: u53, level: oneOf(...EVENT_LEVELS), text: str });
 export type ClusterEvent = TypeOf<typeof clusterEvent>;
 
-const eventNode = versioned(1, list(clusterEvent, { max: BATCH_MAX }));
+const eventNode = versioned(1, list(clusterEvent, { max: MAX_BATCH_EVENTS }));
 
-/** Counted from the cluster's first on. */
+/** An event with its sequence number, which starts at 1. */
 export interface NumberedEvent extends ClusterEvent {
   readonly number: number;
 }
@@ -49,16 +50,19 @@ interface Batch {
   readonly count: number;
 }
 
-export interface ClusterLogOptions extends Mandate {
+export interface ClusterLogOptions extends LeaderTerm {
   readonly acl: readonly Acl[];
   readonly log: Log;
 }
 
-/** For one term of one controller. What is appended while it writes goes into the next node. */
+/**
+ * Writes the cluster log while this controller is the leader. Events appended during a write are
+ * batched.
+ */
 export class ClusterLogWriter {
   readonly #options: ClusterLogOptions;
-  readonly #waiting: ClusterEvent[] = [];
-  #lostCount = 0;
+  readonly #queue: ClusterEvent[] = [];
+  #droppedCount = 0;
   #batches: Batch[] | undefined;
   #writing: Promise<void> | undefined;
   #isDeposed = false;
@@ -67,140 +71,140 @@ export class ClusterLogWriter {
     this.#options = options;
   }
 
-  /** Of more than are kept at all the oldest are dropped. Nothing waits for it, and nothing fails with it. */
+  /** Queues an event. Never blocks or throws; if the queue is full, the oldest event is dropped. */
   append(event: ClusterEvent): void {
     if (this.#isDeposed) return;
-    const text = wellFormed(event.text.slice(0, TEXT_LENGTH_MAX));
-    this.#waiting.push({ wallMs: Math.floor(event.wallMs), level: event.level, text });
-    if (this.#waiting.length > EVENTS_MAX) {
-      this.#waiting.shift();
-      this.#lostCount += 1;
+    const text = toWellFormed(event.text.slice(0, MAX_TEXT_LENGTH));
+    this.#queue.push({ wallMs: Math.floor(event.wallMs), level: event.level, text });
+    if (this.#queue.length > MAX_EVENTS) {
+      this.#queue.shift();
+      this.#droppedCount += 1;
     }
     this.#writing ??= this.#write();
   }
 
-  /** When all that was appended is written or given up. */
+  /** Resolves when all appended events have been written, or writing has been abandoned. */
   async flushed(): Promise<void> {
     while (this.#writing !== undefined) await this.#writing;
   }
 
   async #write(): Promise<void> {
     const { log, signal } = this.#options;
-    await Promise.resolve(); // So that what is appended in one turn stands in one node.
+    await Promise.resolve(); // Batch the events that are appended synchronously.
     let failures = 0;
-    while (this.#waiting.length > 0 && failures < FAILURES_MAX) {
+    while (this.#queue.length > 0 && failures < MAX_FAILURES) {
       try {
-        if (this.#isDeposed || signal?.aborted === true) this.#waiting.length = 0;
+        if (this.#isDeposed || signal?.aborted === true) this.#queue.length = 0;
         else await this.#writeBatch();
       } catch (error) {
         failures += 1;
-        // Somebody else has been at these nodes.
+        // The cached listing may be stale.
         this.#batches = undefined;
         if (isZooKeeperError(error, "SESSIONEXPIRED")) this.#isDeposed = true;
         else log.warn("events could not be written to the cluster log", { error });
       }
     }
-    // In the turn in which nothing waits any more, so that what comes next begins anew.
+    // Clear this synchronously after the last check, so that the next `append` starts a new writer.
     this.#writing = undefined;
   }
 
   async #writeBatch(): Promise<void> {
     const batches = this.#batches ?? (await listBatches(this.#options.client));
     this.#batches = batches;
-    // Out of the queue: what comes meanwhile may push the oldest out of that.
-    const events = this.#waiting.splice(0, BATCH_MAX);
+    // Dequeue first, because `append` may drop the oldest queued events during the write.
+    const events = this.#queue.splice(0, MAX_BATCH_EVENTS);
     const last = batches.at(-1);
     const batch = { first: last === undefined ? 1 : last.first + last.count, count: events.length };
-    const doomed = excessOf([...batches, batch]).slice(0, REMOVED_MAX);
+    const expired = findExpired([...batches, batch]).slice(0, MAX_DELETES);
     try {
-      this.#isDeposed = !(await this.#writeNode(pathOf(batch), events, doomed));
+      this.#isDeposed = !(await this.#writeNode(pathOf(batch), events, expired));
     } catch (error) {
-      this.#waiting.unshift(...events);
+      this.#queue.unshift(...events);
       throw error;
     }
     batches.push(batch);
-    batches.splice(0, doomed.length);
-    if (this.#lostCount === 0) return;
-    this.#options.log.warn(`${this.#lostCount} events came too fast for the cluster log`);
-    this.#lostCount = 0;
+    batches.splice(0, expired.length);
+    if (this.#droppedCount === 0) return;
+    this.#options.log.warn(`cluster log queue overflowed; dropped ${this.#droppedCount} events`);
+    this.#droppedCount = 0;
   }
 
   async #writeNode(
     path: string,
     events: readonly ClusterEvent[],
-    doomed: readonly Batch[],
+    expired: readonly Batch[],
   ): Promise<boolean> {
     const { acl, client } = this.#options;
     const ops: MultiOp[] = [createOp(path, encode(eventNode, events), { acl })];
-    for (const each of doomed) {
+    for (const each of expired) {
       ops.push({ type: "delete", path: pathOf(each), version: ANY_VERSION });
     }
-    const isThere = async (): Promise<boolean> => (await client.exists(path)) !== undefined;
-    return (await guardedWrite(this.#options, ops, isThere)).type === "done";
+    const exists = async (): Promise<boolean> => (await client.exists(path)) !== undefined;
+    return (await guardedWrite(this.#options, ops, exists)).type === "done";
   }
 }
 
-/** The oldest nodes, as many as must go. */
-function excessOf(batches: readonly Batch[]): Batch[] {
+/** Returns the oldest batches that must be deleted to stay within MAX_EVENTS. */
+function findExpired(batches: readonly Batch[]): Batch[] {
   let count = batches.reduce((sum, batch) => sum + batch.count, 0);
   const excess: Batch[] = [];
   for (const batch of batches) {
-    if (count <= EVENTS_MAX) break;
+    if (count <= MAX_EVENTS) break;
     count -= batch.count;
     excess.push(batch);
   }
   return excess;
 }
 
-/** The newest, from old to new. */
+/** Returns the newest `maxCount` events, oldest first. */
 export function readClusterLog(
   client: ZooKeeperClient,
-  countMax: number,
+  maxCount: number,
 ): Promise<NumberedEvent[]> {
-  assert(countMax > 0, "somebody wants to read something");
-  return persistently(client, async () => {
+  assert(maxCount > 0, "maxCount must be positive");
+  return withRetries(client, async () => {
     const { children } = await client.getChildren(PATHS.event);
-    const batches = batchesIn(children);
+    const batches = parseBatches(children);
     let from = batches.length;
-    for (let count = 0; from > 0 && count < countMax; from--)
+    for (let count = 0; from > 0 && count < maxCount; from--)
       count += batches[from - 1]?.count ?? 0;
-    return (await readBatches(client, batches.slice(from))).slice(-countMax);
+    return (await readBatches(client, batches.slice(from))).slice(-maxCount);
   });
 }
 
 export interface ClusterLogFollowerOptions {
   readonly client: ZooKeeperClient;
-  /** From which number on; by default what happens from now on. */
+  /** First event number to report. By default, only new events are reported. */
   readonly from?: number;
-  /** From old to new; numbers are missing where more happened at once than is kept. */
+  /** Receives events oldest first. Events that were trimmed before being read are skipped. */
   readonly onEvents: (events: readonly NumberedEvent[]) => void;
   readonly onFailure: (error: unknown) => void;
 }
 
 export class ClusterLogFollower {
   readonly #options: ClusterLogFollowerOptions;
-  readonly #routine: Routine;
+  readonly #reconciler: Reconciler;
   #next: number | undefined;
 
   constructor(options: ClusterLogFollowerOptions) {
     this.#options = options;
     this.#next = options.from;
-    this.#routine = new Routine({
+    this.#reconciler = new Reconciler({
       client: options.client,
-      look: () => this.#look(),
+      reconcile: () => this.#reconcile(),
       failed: options.onFailure,
     });
   }
 
   async stop(): Promise<void> {
-    this.#routine.stop();
-    await this.#routine.ended;
+    this.#reconciler.stop();
+    await this.#reconciler.ended;
   }
 
-  async #look(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { client, onEvents } = this.#options;
-    const { children } = await client.getChildren(PATHS.event, { watch: this.#routine.poke });
-    const batches = batchesIn(children);
+    const { children } = await client.getChildren(PATHS.event, { watch: this.#reconciler.trigger });
+    const batches = parseBatches(children);
     const last = batches.at(-1);
     const end = last === undefined ? 1 : last.first + last.count;
     this.#next ??= end;
@@ -209,21 +213,21 @@ export class ClusterLogFollower {
       client,
       batches.filter(({ first, count }) => first + count > next),
     );
-    const fresh = events.filter(({ number }) => number >= next);
-    if (this.#routine.isStopped || fresh.length === 0) return;
+    const newEvents = events.filter(({ number }) => number >= next);
+    if (this.#reconciler.isStopped || newEvents.length === 0) return;
     this.#next = end;
-    onEvents(fresh);
+    onEvents(newEvents);
   }
 }
 
 async function listBatches(client: ZooKeeperClient): Promise<Batch[]> {
-  return await persistently(client, async () => {
+  return await withRetries(client, async () => {
     await client.sync(PATHS.event);
-    return batchesIn((await client.getChildren(PATHS.event)).children);
+    return parseBatches((await client.getChildren(PATHS.event)).children);
   });
 }
 
-function batchesIn(names: readonly string[]): Batch[] {
+function parseBatches(names: readonly string[]): Batch[] {
   const batches: Batch[] = [];
   for (const name of names) {
     const [, first, count] = /^([1-9]\d{0,14})\.([1-9]\d{0,2})$/.exec(name) ?? [];
@@ -236,20 +240,20 @@ function pathOf({ first, count }: Batch): string {
   return eventPath(`${first}.${count}`);
 }
 
-/** What was removed meanwhile, or makes no sense, is left out: nothing depends on it. */
+/** Skips batches that have been deleted or cannot be decoded. */
 async function readBatches(
   client: ZooKeeperClient,
   batches: readonly Batch[],
 ): Promise<NumberedEvent[]> {
-  const nodes = await readAny(client, batches.map(pathOf));
+  const nodes = await readExistingNodes(client, batches.map(pathOf));
   return batches.flatMap(({ first }, index) => {
     const data = nodes[index];
-    const events = data === undefined ? [] : eventsIn(data);
-    return events.map((event, place) => ({ ...event, number: first + place }));
+    const events = data === undefined ? [] : decodeEvents(data);
+    return events.map((event, offset) => ({ ...event, number: first + offset }));
   });
 }
 
-function eventsIn(data: Uint8Array): readonly ClusterEvent[] {
+function decodeEvents(data: Uint8Array): readonly ClusterEvent[] {
   try {
     return decode(eventNode, data);
   } catch (error) {

@@ -1,26 +1,30 @@
 /**
- * How a cluster comes to be: its directories, an epoch 0, and then `/kelp/cluster`, whose being there says that all else
- * is. An attempt that ends before that can be made again with the same key, and finds what it has made; after it, another
- * one is refused.
+ * Cluster initialization. `initCluster` creates the directories, then epoch 0, and finally
+ * `/kelp/cluster`, which marks completion. An interrupted attempt can be repeated with the same
+ * key.
  */
-import { ClusterError } from "../base/error.ts";
-import { EMPTY_MAP } from "../map/osd-map-delta.ts";
+
+import type { Clock } from "../base/clock.ts";
+import { ClusterError, isClusterError } from "../base/error.ts";
+import type { Log } from "../base/log.ts";
+import { EMPTY_MAP } from "../map/incremental.ts";
+import type { Shutdown } from "../runtime/shutdown.ts";
 import { decode, encode, record, str, u32, u53 } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { type Acl, formatPerms } from "../zookeeper/protocol/acl.ts";
-import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
-import { persistently, unless } from "../zookeeper/recipe/retry.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
+import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { epochNode } from "./map-nodes.ts";
 import { DIRECTORIES, PATHS } from "./paths.ts";
 
-/** Of everything below /kelp; a program refuses a tree of a later one. */
-export const TREE_FORMAT = 1;
+/** Version of the znode layout under /kelp. A program rejects a newer one. */
+const LAYOUT_VERSION = 1;
 
-const FOREIGN_ROOT_ADVICE =
+const FOREIGN_ROOT_HINT =
   `If another client created ${PATHS.root}, use a different root (--coordinator host:port/path) ` +
-  'or remove it as the super user (see "Removing protected znodes" in docs/monitors.md)';
+  'or remove it as the super user (see "Removing protected znodes" in docs/reference/monitors.md)';
 
 const clusterNode = versioned(1, record({ id: str, createdMs: u53, format: u32 }));
 
@@ -33,51 +37,53 @@ export interface ClusterIdentity {
 
 export type InitResult =
   | { readonly type: "created"; readonly cluster: ClusterIdentity }
-  /** There is one, and nothing was changed. */
+  /** A cluster already exists and was left unchanged. */
   | { readonly type: "exists"; readonly cluster: ClusterIdentity };
 
 export interface InitOptions {
   /** A new UUID. */
   readonly id: string;
   readonly wallMs: number;
-  /** Of the identity that the client has. */
+  /** The ACL of the client's own identity. */
   readonly acl: readonly Acl[];
 }
 
-/** Throws CONFIG_INVALID if /kelp is there and belongs to somebody else, or there is no place for it. */
+/** Throws CONFIG_INVALID if /kelp has another owner or the chroot does not exist. */
 export async function initCluster(
   client: ZooKeeperClient,
   { id, wallMs, acl }: InitOptions,
 ): Promise<InitResult> {
   const existing = await readCluster(client);
   if (existing !== undefined) return { type: "exists", cluster: existing };
-  for (const path of DIRECTORIES) await makeClosed(client, path, { acl });
+  for (const path of DIRECTORIES) await createPrivateNode(client, path, { acl });
   const { epoch, digest } = EMPTY_MAP;
   const start = { epoch, digest, checkpoint: epoch };
-  await makeClosed(client, PATHS.mapEpoch, { acl, data: encode(epochNode, start) });
-  const cluster = { id, createdMs: wallMs, format: TREE_FORMAT };
-  await makeClosed(client, PATHS.cluster, { acl, data: encode(clusterNode, cluster) });
+  await createPrivateNode(client, PATHS.mapEpoch, { acl, data: encode(epochNode, start) });
+  const cluster = { id, createdMs: wallMs, format: LAYOUT_VERSION };
+  await createPrivateNode(client, PATHS.cluster, { acl, data: encode(clusterNode, cluster) });
   const found = await readCluster(client);
   if (found === undefined) {
-    throw invalid(`${PATHS.cluster} was removed while it was made`);
+    throw configError(`${PATHS.cluster} was deleted during initialization`);
   }
-  // Another one may have been faster, also with the same key.
+  // A concurrent initialization may have won.
   return found.id === id ? { type: "created", cluster } : { type: "exists", cluster: found };
 }
 
-/** Undefined if there is none. Throws CONFIG_INVALID if it is of another key or of a later program. */
+/**
+ * Returns undefined if there is no cluster. Throws CONFIG_INVALID on a wrong key or newer format.
+ */
 export async function readCluster(client: ZooKeeperClient): Promise<ClusterIdentity | undefined> {
-  const read = await asOwner(() =>
-    persistently(client, async () => {
+  const read = await explainNoAuth(() =>
+    withRetries(client, async () => {
       await client.sync(PATHS.root);
-      return await unless("NONODE", client.getData(PATHS.cluster));
+      return await ignoreError("NONODE", client.getData(PATHS.cluster));
     }),
   );
   if (read === undefined) return undefined;
   const cluster = decodeCluster(read.data);
-  if (cluster.format <= TREE_FORMAT) return cluster;
-  throw invalid(
-    `the cluster's format is ${cluster.format}, and this program knows ${TREE_FORMAT}; use a newer one`,
+  if (cluster.format <= LAYOUT_VERSION) return cluster;
+  throw configError(
+    `cluster format ${cluster.format} is newer than the supported format ${LAYOUT_VERSION}; upgrade Kelp`,
   );
 }
 
@@ -86,57 +92,95 @@ function decodeCluster(data: Uint8Array): ClusterIdentity {
     return decode(clusterNode, data);
   } catch (cause) {
     if (!(cause instanceof CodecError)) throw cause;
-    throw invalid(
-      `${PATHS.cluster} is not a Kelp cluster record: ${cause.message}. ${FOREIGN_ROOT_ADVICE}`,
+    throw configError(
+      `${PATHS.cluster} is not a Kelp cluster record: ${cause.message}. ${FOREIGN_ROOT_HINT}`,
       cause,
     );
   }
 }
 
-async function makeClosed(
+async function createPrivateNode(
   client: ZooKeeperClient,
   path: string,
   { acl, data }: { readonly acl: readonly Acl[]; readonly data?: Uint8Array },
 ): Promise<void> {
-  const found = await asOwner(() =>
-    persistently(client, async () => {
-      await unless("NODEEXISTS", client.create(path, data, { acl }));
+  const found = await explainNoAuth(() =>
+    withRetries(client, async () => {
+      await ignoreError("NODEEXISTS", client.create(path, data, { acl }));
       return (await client.getAcl(path)).acl;
     }),
   ).catch((error: unknown) => {
     if (!isZooKeeperError(error, "NONODE")) throw error;
-    throw invalid(
-      `there is no place for ${path}: create what stands behind the addresses of the coordinator first`,
+    throw configError(
+      `cannot create ${path}: the chroot in the coordinator address does not exist; create it first`,
       error,
     );
   });
   if (sameAcl(found, acl)) return;
-  throw invalid(
-    `${path} exists with an unexpected ACL (${describe(found)}). ${FOREIGN_ROOT_ADVICE}`,
+  throw configError(
+    `${path} exists with an unexpected ACL (${formatAcl(found)}). ${FOREIGN_ROOT_HINT}`,
   );
 }
 
-/** What a stranger is refused is of another cluster, or this has the wrong key. */
-async function asOwner<T>(attempt: () => Promise<T>): Promise<T> {
+/** Reports NOAUTH as a configuration error: the key is wrong, or /kelp has another owner. */
+async function explainNoAuth<T>(attempt: () => Promise<T>): Promise<T> {
   try {
     return await attempt();
   } catch (cause) {
     if (!isZooKeeperError(cause, "NOAUTH")) throw cause;
-    throw invalid(
-      `${PATHS.root} is not accessible with this key; check --key-file. ${FOREIGN_ROOT_ADVICE}`,
+    throw configError(
+      `${PATHS.root} is not accessible with this key; check --key-file. ${FOREIGN_ROOT_HINT}`,
       cause,
     );
   }
 }
 
-function invalid(message: string, cause?: unknown): ClusterError {
+function configError(message: string, cause?: unknown): ClusterError {
   return new ClusterError("CONFIG_INVALID", message, { cause });
 }
 
 function sameAcl(left: readonly Acl[], right: readonly Acl[]): boolean {
-  return describe(left) === describe(right);
+  return formatAcl(left) === formatAcl(right);
 }
 
-function describe(acl: readonly Acl[]): string {
+function formatAcl(acl: readonly Acl[]): string {
   return acl.map(({ perms, id }) => `${id.scheme}:${id.id}:${formatPerms(perms)}`).join(" ");
+}
+
+const POLL_INTERVAL_MS = 1_000;
+const LOG_INTERVAL_MS = 30_000;
+
+/** Polls until the cluster has been initialized. Rejects with INTERRUPTED on shutdown. */
+export async function waitForCluster(
+  client: ZooKeeperClient,
+  {
+    log,
+    shutdown,
+    clock,
+  }: { readonly log: Log; readonly shutdown: Shutdown; readonly clock: Clock },
+): Promise<ClusterIdentity> {
+  let loggedMs = Number.NEGATIVE_INFINITY;
+  let isShuttingDown = false;
+  shutdown.register({
+    name: "wait for a cluster",
+    phase: "stop accepting",
+    close: () => {
+      isShuttingDown = true;
+    },
+  });
+  for (;;) {
+    const cluster = await readCluster(client).catch((error: unknown) => {
+      if (isClusterError(error, "UNREACHABLE")) return undefined;
+      throw error;
+    });
+    if (cluster !== undefined) return cluster;
+    if (isShuttingDown) throw new ClusterError("INTERRUPTED", "the process is shutting down");
+    if (clock.nowMs() - loggedMs >= LOG_INTERVAL_MS) {
+      loggedMs = clock.nowMs();
+      log.warn("no cluster found at the coordinator yet; run kelp cluster init");
+    }
+    await new Promise<void>((resolve) => {
+      clock.after(POLL_INTERVAL_MS, resolve);
+    });
+  }
 }

@@ -1,7 +1,7 @@
 /**
- * Asks whoever is the controller. It is looked up in the tree, and looked up again when it does not answer or says that it
- * is none any more, until somebody answers or the time is over. So everything that is asked may be carried out twice
- * unless it carries an id: commands do, and what OSDs report may come twice.
+ * Sends requests to the active controller. The controller is looked up in the coordinator, and
+ * again after a failure or a "notController" response, until the deadline. Requests may therefore
+ * execute twice: commands carry an ID for deduplication, and OSD reports are idempotent.
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
@@ -11,22 +11,22 @@ import type { Transport } from "../net/transport.ts";
 import { decode } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { currentLeader } from "../zookeeper/recipe/leader-election.ts";
-import { isPassing } from "../zookeeper/recipe/retry.ts";
+import { isTransient } from "../zookeeper/recipe/retry.ts";
 
-/** Between two attempts: an election takes longer than this, and there is no watch on its outcome. */
-const PAUSE_MS = 200;
-/** A controller that is alive answers within it, or says that it is none. */
-const ATTEMPT_MS = 5_000;
-/** Where it does not, another one may lead by then: its host can be cut off. */
-const LOOK_AGAIN_MS = 1_000;
-const REQUEST_MS = 30_000;
+/** Delay between attempts. The client polls instead of watching the election. */
+const RETRY_DELAY_MS = 200;
+/** Timeout of one attempt. */
+const ATTEMPT_TIMEOUT_MS = 5_000;
+/** How often to check for a new leader during an attempt, in case the old one is partitioned. */
+const LEADER_POLL_MS = 1_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 
 export interface ControllerClientOptions {
   readonly client: ZooKeeperClient;
   readonly transport: Transport<ControllerMessage>;
-  /** Where controllers stand for election. */
+  /** Path of the controller election. */
   readonly path: string;
   readonly clock: Clock;
 }
@@ -39,43 +39,43 @@ export class ControllerClient {
     this.#options = options;
   }
 
-  /** The answer of the controller; rejects with TIMEOUT, saying what came of the last attempt. */
+  /** Returns the controller's response, or rejects with TIMEOUT and the last error. */
   async request(
     message: ControllerMessage,
-    { timeoutMs = REQUEST_MS }: { readonly timeoutMs?: number } = {},
+    { timeoutMs = REQUEST_TIMEOUT_MS }: { readonly timeoutMs?: number } = {},
   ): Promise<ControllerMessage> {
     const { clock } = this.#options;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    let failure = "no controller stands for election; is one running?";
-    for (let leftMs = timeoutMs; leftMs > 0; leftMs = deadlineMs - clock.nowMs()) {
+    let failure = "no controller is registered; is one running?";
+    for (let remainingMs = timeoutMs; remainingMs > 0; remainingMs = deadlineMs - clock.nowMs()) {
       try {
-        const answer = await this.#attempt(message, Math.min(leftMs, ATTEMPT_MS));
-        if (answer !== undefined) return answer;
+        const response = await this.#attempt(message, Math.min(remainingMs, ATTEMPT_TIMEOUT_MS));
+        if (response !== undefined) return response;
       } catch (error) {
-        if (!this.#isPassing(error)) throw error;
+        if (!this.#isTransient(error)) throw error;
         failure = error.message;
       }
       this.#controller = undefined;
       await this.#pause();
     }
-    throw new ClusterError("TIMEOUT", `no controller answered within ${timeoutMs} ms: ${failure}`);
+    throw new ClusterError("TIMEOUT", `no controller responded within ${timeoutMs} ms: ${failure}`);
   }
 
-  /** Undefined if there is no controller, or it has become another one. */
+  /** Returns undefined if there is no controller or the leader has changed. */
   async #attempt(
     message: ControllerMessage,
     timeoutMs: number,
   ): Promise<ControllerMessage | undefined> {
-    const controller = this.#controller ?? (await this.#find());
+    const controller = this.#controller ?? (await this.#findLeader());
     if (controller === undefined) return undefined;
     this.#controller = controller;
     const { transport } = this.#options;
-    const replaced = this.#replacementOf(controller);
+    const replaced = this.#watchForNewLeader(controller);
     const { signal } = replaced;
     try {
       const options = { timeoutMs, signal };
-      const { message: answer } = await transport.request(controller, { message }, options);
-      return answer.type === "notController" ? undefined : answer;
+      const { message: response } = await transport.request(controller, { message }, options);
+      return response.type === "notController" ? undefined : response;
     } catch (error) {
       if (signal.aborted) return undefined;
       throw error;
@@ -84,18 +84,18 @@ export class ControllerClient {
     }
   }
 
-  /** The signal says when another one leads, until that is stopped. */
-  #replacementOf(controller: PeerName): { readonly signal: AbortSignal; stop(): void } {
+  /** Polls the election until `stop`. The signal aborts if another controller takes over. */
+  #watchForNewLeader(controller: PeerName): { readonly signal: AbortSignal; stop(): void } {
     const { clock } = this.#options;
     const abort = new AbortController();
-    const look = async (): Promise<void> => {
-      const leader = await this.#find().catch(() => undefined); // Who cannot say it now is asked again.
+    const poll = async (): Promise<void> => {
+      const leader = await this.#findLeader().catch(() => undefined); // Retried at the next poll.
       if (timer === undefined) return;
       if (leader !== undefined && leader !== controller) abort.abort();
-      else timer = plan();
+      else timer = schedule();
     };
-    const plan = (): Timer => clock.after(LOOK_AGAIN_MS, () => void look());
-    let timer: Timer | undefined = plan();
+    const schedule = (): Timer => clock.after(LEADER_POLL_MS, () => void poll());
+    let timer: Timer | undefined = schedule();
     const stop = (): void => {
       timer?.cancel();
       timer = undefined;
@@ -103,33 +103,39 @@ export class ControllerClient {
     return { signal: abort.signal, stop };
   }
 
-  async #find(): Promise<PeerName | undefined> {
+  async #findLeader(): Promise<PeerName | undefined> {
     const { client, path, transport } = this.#options;
     const leader = await currentLeader(client, path);
     if (leader === undefined) return undefined;
-    const found = addressOf(leader.address);
+    const found = decodeAddress(leader.address);
     if (found === undefined) return undefined;
     transport.route(found.name, found.address);
     return found.name;
   }
 
-  /** Of the controller, or of the tree that tells who it is. */
-  #isPassing(error: unknown): error is Error {
-    if (isClusterError(error)) return PASSING.has(error.code);
+  /** Whether an error from the controller or the coordinator is worth retrying. */
+  #isTransient(error: unknown): error is Error {
+    if (isClusterError(error)) return TRANSIENT_CODES.has(error.code);
     const isRenewed = this.#options.client.renews && isZooKeeperError(error, "SESSIONEXPIRED");
-    return isRenewed || isPassing(error);
+    return isRenewed || isTransient(error);
   }
 
   #pause(): Promise<void> {
     return new Promise((resolve) => {
-      this.#options.clock.after(PAUSE_MS, resolve);
+      this.#options.clock.after(RETRY_DELAY_MS, resolve);
     });
   }
 }
 
-const PASSING = new Set(["CONNECTION_LOST", "OVERLOADED", "TIMEOUT", "UNREACHABLE", "INTERRUPTED"]);
+const TRANSIENT_CODES = new Set([
+  "CONNECTION_LOST",
+  "OVERLOADED",
+  "TIMEOUT",
+  "UNREACHABLE",
+  "INTERRUPTED",
+]);
 
-function addressOf(
+function decodeAddress(
   data: Uint8Array,
 ): { readonly name: PeerName; readonly address: string } | undefined {
   try {

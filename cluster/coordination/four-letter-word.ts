@@ -1,40 +1,42 @@
-/** Shell: asks a server of the coordinator with a four-letter word. */
+/** Client for ZooKeeper's four-letter commands, such as `srvr`. */
 import type { Clock } from "../base/clock.ts";
 import { isClusterError } from "../base/error.ts";
-import { isRefusal, type StreamNetwork } from "../net/stream.ts";
+import { isConnectionRefused, type StreamNetwork } from "../net/stream.ts";
 
-/** An answer is a few hundred bytes; whoever sends more is something else. */
-const ANSWER_SIZE_MAX = 64 << 10;
+/** Maximum response size. Normal responses are a few hundred bytes. */
+const MAX_RESPONSE_SIZE = 64 << 10;
 
-export type WordAnswer = { readonly text: string } | { readonly problem: string };
+export type FourLetterResponse = { readonly text: string } | { readonly problem: string };
 
-export interface AskWordOptions {
+export interface FourLetterOptions {
   readonly network: StreamNetwork;
   readonly clock: Clock;
   readonly timeoutMs: number;
 }
 
-/** What comes until the server closes the connection. Rejects with nothing but a bug. */
-export async function askWord(
+/**
+ * Reads the response until the server closes the connection. Returns network errors as `problem`.
+ */
+export async function sendFourLetterWord(
   address: string,
   word: string,
-  { network, clock, timeoutMs }: AskWordOptions,
-): Promise<WordAnswer> {
+  { network, clock, timeoutMs }: FourLetterOptions,
+): Promise<FourLetterResponse> {
   const abort = new AbortController();
   const { signal } = abort;
   const timer = clock.after(timeoutMs, () => abort.abort());
   try {
     const stream = await network.connect(address, signal);
-    return await new Promise<WordAnswer>((resolve) => {
+    return await new Promise<FourLetterResponse>((resolve) => {
       let text = "";
       signal.addEventListener("abort", () => {
-        resolve({ problem: `no answer within ${timeoutMs} ms` });
+        resolve({ problem: `no response within ${timeoutMs} ms` });
         stream.destroy();
       });
       stream.start({
         data: (chunk) => {
           text += Buffer.from(chunk).toString("latin1");
-          if (text.length > ANSWER_SIZE_MAX) stream.destroy();
+          if (text.length > MAX_RESPONSE_SIZE) stream.destroy();
         },
         drain: () => {},
         close: () => resolve({ text }),
@@ -44,7 +46,7 @@ export async function askWord(
   } catch (error) {
     if (signal.aborted) return { problem: `no connection within ${timeoutMs} ms` };
     if (!isClusterError(error)) throw error;
-    return { problem: isRefusal(error) ? "nothing listens there" : error.message };
+    return { problem: isConnectionRefused(error) ? "connection refused" : error.message };
   } finally {
     timer.cancel();
   }

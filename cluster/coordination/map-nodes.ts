@@ -1,12 +1,13 @@
 /**
- * The bytes of the map's nodes. A server takes no request above 1 MiB, and a publish is one request with the newest
- * increment in it up to three times; so what is larger than a node may be stands in chunk nodes, written before, and the
- * node names them:
+ * Encodings of the OSD map's znodes (invariant C1). A ZooKeeper request is limited to 1 MiB, and
+ * the multi that publishes an epoch carries the incremental up to three times. Large incrementals
+ * and undo records ("bodies") are therefore written beforehand as chunk znodes and referenced by
+ * name.
  *
- *   epoch     version │ epoch │ digest │ checkpoint │ increment if <= 64 KiB
- *   inc, undo version │ whole: bytes │ or chunks: size, xxh64 of all, names      256 KiB at most
- *   full/<e>  version │ digest │ size │ count of pieces                          empty until all pieces are there
- *   full/<e>/<n>, chunk/<name>   a piece of at most 256 KiB
+ *   epoch         version │ epoch │ digest │ checkpoint │ incremental if <= 64 KiB
+ *   inc, undo     version │ inline body, or size, xxh64 and chunk names    at most 256 KiB
+ *   full/<e>      version │ digest │ size │ number of child znodes         empty until complete
+ *   full/<e>/<n>, chunk/<name>    raw bytes                                at most 256 KiB
  */
 import { assert } from "../base/assert.ts";
 import { concatBytes } from "../base/bytes.ts";
@@ -31,25 +32,25 @@ import {
 } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { versioned } from "../wire/versioned.ts";
-import { epochOfName } from "./paths.ts";
+import { parseEpochName } from "./paths.ts";
 
-/** Above this an increment is not in the epoch node too: each of many subscribers reads that. */
-export const EMBEDDED_SIZE_MAX = 64 << 10;
-export const PIECE_SIZE_MAX = 256 << 10;
-/** 256 MiB: a map of 100,000 OSDs has a fraction of it. */
-export const CHUNK_COUNT_MAX = 1024;
+/** Largest incremental that is also embedded in the epoch znode, which every subscriber reads. */
+export const MAX_EMBEDDED_SIZE = 64 << 10;
+export const MAX_PIECE_SIZE = 256 << 10;
+/** Maximum chunks per body. This allows 256 MiB, far more than a map of 100,000 OSDs. */
+export const MAX_CHUNKS = 1024;
 
-const CHECKPOINT_PIECES_MAX = 1 << 14;
+const MAX_CHECKPOINT_PIECES = 1 << 14;
 
 export const epochNode = versioned(
   1,
   record({
     epoch: epochCodec,
     digest: u64,
-    /** Of the newest checkpoint that is complete; 0 stands for the empty map, which everybody knows. */
+    /** Epoch of the newest complete checkpoint. 0 refers to the empty map. */
     checkpoint: epochCodec,
-    /** The newest increment, as an encoded EpochRecord. */
-    increment: optional(bytes),
+    /** The newest incremental, as an encoded EpochRecord. */
+    incremental: optional(bytes),
   }),
 );
 export type EpochNode = TypeOf<typeof epochNode>;
@@ -57,25 +58,25 @@ export type EpochNode = TypeOf<typeof epochNode>;
 const storedBody = versioned(
   1,
   union({
-    whole: { id: 1, body: record({ body: bytes }) },
+    inline: { id: 1, body: record({ body: bytes }) },
     chunks: {
       id: 2,
-      body: record({ size: u53, hash: u64, names: list(str, { max: CHUNK_COUNT_MAX }) }),
+      body: record({ size: u53, hash: u64, names: list(str, { max: MAX_CHUNKS }) }),
     },
   }),
 );
-/** What an inc or undo node holds: a body, or where its chunks are. */
+/** Contents of an inc or undo znode: the body itself, or references to its chunks. */
 export type StoredBody = TypeOf<typeof storedBody>;
 
-export const checkpointHead = versioned(
+export const checkpointHeader = versioned(
   1,
-  record({ digest: u64, size: u53, pieceCount: checked(u32, pieceCountOf) }),
+  record({ digest: u64, size: u53, pieceCount: checked(u32, checkPieceCount) }),
 );
-export type CheckpointHead = TypeOf<typeof checkpointHead>;
+export type CheckpointHeader = TypeOf<typeof checkpointHeader>;
 
-/** So that bytes which say that there are many make nobody ask for them. */
-function pieceCountOf(count: number): number | undefined {
-  return count <= CHECKPOINT_PIECES_MAX ? count : undefined;
+/** Bounds the number of reads that a corrupt header can cause. */
+function checkPieceCount(count: number): number | undefined {
+  return count <= MAX_CHECKPOINT_PIECES ? count : undefined;
 }
 
 export interface Chunk {
@@ -84,22 +85,22 @@ export interface Chunk {
 }
 
 export interface PreparedBody {
-  /** Of the node that names the body. */
+  /** Data of the inc or undo znode. */
   readonly node: Uint8Array;
-  /** To be written before that node. */
+  /** Must be written before `node`. */
   readonly chunks: readonly Chunk[];
 }
 
-/** `token` is random, so that chunks of attempts that came to nothing are in nobody's way. */
+/** `token` must be random, so that chunks left by failed attempts cannot collide. */
 export function prepareBody(
   body: Uint8Array,
-  { of, token }: { readonly of: Epoch; readonly token: string },
+  { mapEpoch, token }: { readonly mapEpoch: Epoch; readonly token: string },
 ): PreparedBody {
-  const whole = encode(storedBody, { type: "whole", body });
-  if (whole.byteLength <= PIECE_SIZE_MAX) return { node: whole, chunks: [] };
+  const inline = encode(storedBody, { type: "inline", body });
+  if (inline.byteLength <= MAX_PIECE_SIZE) return { node: inline, chunks: [] };
   const pieces = splitBytes(body);
-  assert(pieces.length <= CHUNK_COUNT_MAX, `an epoch of ${body.byteLength} bytes is too large`);
-  const chunks = pieces.map((data, index) => ({ name: `${of}-${token}-${index}`, data }));
+  assert(pieces.length <= MAX_CHUNKS, `an epoch of ${body.byteLength} bytes is too large`);
+  const chunks = pieces.map((data, index) => ({ name: `${mapEpoch}-${token}-${index}`, data }));
   const names = chunks.map(({ name }) => name);
   const reference = { type: "chunks", size: body.byteLength, hash: xxh64(body), names } as const;
   return { node: encode(storedBody, reference), chunks };
@@ -109,33 +110,37 @@ export function decodeBody(node: Uint8Array): StoredBody {
   return decode(storedBody, node);
 }
 
-/** Of which epoch's increment or undo a chunk is; undefined for a name that is none of this program's. */
+/** Returns the epoch that a chunk belongs to, or undefined for an unrecognized name. */
 export function epochOfChunk(name: string): Epoch | undefined {
-  return epochOfName(name.split("-", 1)[0] ?? "");
+  return parseEpochName(name.split("-", 1)[0] ?? "");
 }
 
-/** Throws CodecError if they are not the body that the node speaks of. */
+/** Throws CodecError if the size or checksum does not match. */
 export function joinChunks(
   { size, hash }: Extract<StoredBody, { type: "chunks" }>,
   pieces: readonly Uint8Array[],
 ): Uint8Array {
   const body = concatBytes(...pieces);
   if (body.byteLength === size && xxh64(body) === hash) return body;
-  throw new CodecError("BAD_CHECKSUM", `chunks of ${body.byteLength} bytes, not of ${size}`, 0);
+  throw new CodecError(
+    "BAD_CHECKSUM",
+    `checksum mismatch in chunks (${body.byteLength} bytes, expected ${size})`,
+    0,
+  );
 }
 
 export function splitBytes(body: Uint8Array): Uint8Array[] {
   const pieces: Uint8Array[] = [];
-  for (let from = 0; from < body.byteLength; from += PIECE_SIZE_MAX) {
-    pieces.push(body.subarray(from, from + PIECE_SIZE_MAX));
+  for (let from = 0; from < body.byteLength; from += MAX_PIECE_SIZE) {
+    pieces.push(body.subarray(from, from + MAX_PIECE_SIZE));
   }
   return pieces;
 }
 
-export function encodeRecord(of: EpochRecord): Uint8Array {
-  return encode(epochRecord, of);
+export function encodeRecord(value: EpochRecord): Uint8Array {
+  return encode(epochRecord, value);
 }
 
-export function encodeUndo(of: UndoRecord): Uint8Array {
-  return encode(undoRecord, of);
+export function encodeUndo(value: UndoRecord): Uint8Array {
+  return encode(undoRecord, value);
 }

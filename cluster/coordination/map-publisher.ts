@@ -1,10 +1,11 @@
 /**
- * Publishes epochs, for one term of one controller. An epoch becomes the newest by one multi: the check that this one leads,
- * the epoch node with the version that it is known to have, the increment and its inverse. Of two publishers that believe
- * to lead, one has no election node any more, and the version lets at most one of several attempts through.
+ * Publishes OSD map epochs during one controller term (invariant C2). A publish is one multi that
+ * checks the election znode, updates the epoch znode at its expected version, and creates the
+ * incremental and undo records. The check fences a deposed controller, and the version lets at most
+ * one attempt succeed.
  *
- * Once a term is over nothing more is published in it. "deposed" says that; of the epoch that was being published it says
- * only that this one does not know: the next controller does, from the requests in its record.
+ * After "deposed", this publisher writes nothing more, and the outcome of its last publish is
+ * unknown. The next controller learns it from the request IDs in the epoch's record.
  */
 import { randomBytes } from "node:crypto";
 import { assert } from "../base/assert.ts";
@@ -16,16 +17,16 @@ import type { OsdMap } from "../map/osd-map.ts";
 import { encode } from "../wire/codec.ts";
 import { createOp } from "../zookeeper/client/transaction.ts";
 import type { Acl } from "../zookeeper/protocol/acl.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import type { MultiOp, MultiResult } from "../zookeeper/protocol/multi-records.ts";
-import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
 import { writeCheckpoint } from "./checkpoint.ts";
-import { type GuardedResult, guardedWrite, type Mandate } from "./guarded-write.ts";
+import { type GuardedResult, guardedWrite, type LeaderTerm } from "./guarded-write.ts";
 import {
   type Chunk,
-  EMBEDDED_SIZE_MAX,
   encodeRecord,
   encodeUndo,
   epochNode,
+  MAX_EMBEDDED_SIZE,
   prepareBody,
 } from "./map-nodes.ts";
 import type { NewestMap } from "./map-reader.ts";
@@ -33,22 +34,22 @@ import { chunkPath, incPath, PATHS, undoPath } from "./paths.ts";
 
 const CHECKPOINT_EPOCHS = 500;
 const TOKEN_SIZE = 8;
-/** Chunks on their way together: 2 MiB. */
+/** Chunks written concurrently: 2 MiB. */
 const CHUNK_WINDOW = 8;
 
-export interface MapPublisherOptions extends Mandate {
-  /** As it was read after the election was won. */
+export interface MapPublisherOptions extends LeaderTerm {
+  /** The newest map, read after winning the election. */
   readonly newest: NewestMap;
   readonly acl: readonly Acl[];
   readonly log: Log;
-  /** A checkpoint is written when the newest is so many epochs old. */
+  /** Epochs between checkpoints. */
   readonly checkpointEpochs?: number;
-  /** Random, for the names of chunks: no two attempts may share one. */
+  /** Generates a unique token for the chunk names of each attempt. */
   readonly token?: () => string;
 }
 
 export interface Publication {
-  /** After the edit. */
+  /** The map at the new epoch. */
   readonly map: OsdMap;
   readonly record: EpochRecord;
   readonly undo: UndoRecord;
@@ -59,7 +60,7 @@ export type PublishOutcome = "published" | "deposed";
 export class MapPublisher {
   readonly #options: MapPublisherOptions;
   #epoch: Epoch;
-  /** Of the epoch node. */
+  /** Znode version of the epoch znode. */
   #version: number;
   #checkpoint: Epoch;
   #isPublishing = false;
@@ -78,14 +79,14 @@ export class MapPublisher {
     return this.#isDeposed || this.#options.signal?.aborted === true;
   }
 
-  /** One at a time, each the next epoch. Waits for as long as there is no server and no word that the term is over. */
+  /** Publishes the next epoch. Calls must not overlap. Waits out coordinator outages. */
   async publish(publication: Publication): Promise<PublishOutcome> {
-    assert(!this.#isPublishing, "epochs are published one after the other");
+    assert(!this.#isPublishing, "a publish is already in progress");
     const { map, record, undo } = publication;
     assert(map.epoch === this.#epoch + 1, `epoch ${map.epoch} does not follow ${this.#epoch}`);
-    assert(record.epoch === map.epoch, "the record is of the epoch");
-    assert(undo.epoch === map.epoch, "the inverse is of the epoch");
-    assert(record.digest === map.digest, "the record has the digest of the map");
+    assert(record.epoch === map.epoch, "the record must have the map's epoch");
+    assert(undo.epoch === map.epoch, "the undo record must have the map's epoch");
+    assert(record.digest === map.digest, "the record must have the map's digest");
     if (this.isDeposed) return "deposed";
     this.#isPublishing = true;
     try {
@@ -98,7 +99,7 @@ export class MapPublisher {
     }
   }
 
-  /** When the checkpoint that is being written, if there is one, is done or given up. */
+  /** Resolves when no checkpoint is being written. */
   async idle(): Promise<void> {
     await this.#checkpointing;
   }
@@ -106,43 +107,48 @@ export class MapPublisher {
   async #publish({ map, record, undo }: Publication): Promise<boolean> {
     const { acl, token = randomToken } = this.#options;
     const body = encodeRecord(record);
-    const inc = prepareBody(body, { of: map.epoch, token: token() });
-    const inverse = prepareBody(encodeUndo(undo), { of: map.epoch, token: token() });
-    if (!(await this.#writeChunks([...inc.chunks, ...inverse.chunks]))) return false;
+    const inc = prepareBody(body, { mapEpoch: map.epoch, token: token() });
+    const undoBody = prepareBody(encodeUndo(undo), { mapEpoch: map.epoch, token: token() });
+    if (!(await this.#writeChunks([...inc.chunks, ...undoBody.chunks]))) return false;
     const node = encode(epochNode, {
       epoch: map.epoch,
       digest: map.digest,
       checkpoint: this.#checkpoint,
-      increment: body.byteLength <= EMBEDDED_SIZE_MAX ? body : undefined,
+      incremental: body.byteLength <= MAX_EMBEDDED_SIZE ? body : undefined,
     });
     const ops = [
       { type: "setData", path: PATHS.mapEpoch, data: node, version: this.#version } as const,
       createOp(incPath(map.epoch), inc.node, { acl }),
-      createOp(undoPath(map.epoch), inverse.node, { acl }),
+      createOp(undoPath(map.epoch), undoBody.node, { acl }),
     ];
-    const result = await this.#attempt(ops, { of: map.epoch, node: inc.node });
+    const result = await this.#attempt(ops, { mapEpoch: map.epoch, node: inc.node });
     if (result.type === "deposed") return false;
     this.#epoch = map.epoch;
-    this.#version = versionIn(result.results) ?? this.#version + 1;
+    this.#version = newVersionOf(result.results) ?? this.#version + 1;
     return true;
   }
 
   async #attempt(
     ops: readonly MultiOp[],
-    { of, node }: { readonly of: Epoch; readonly node: Uint8Array },
+    { mapEpoch, node }: { readonly mapEpoch: Epoch; readonly node: Uint8Array },
   ): Promise<GuardedResult> {
     const { client, log } = this.#options;
-    // The record in it names its controller, its time and its requests: nobody else writes the same.
+    // The record includes the controller, time and request IDs, so equal bytes prove it is ours.
     const isDone = async (): Promise<boolean> =>
-      equalBytes((await client.getData(incPath(of))).data, node);
+      equalBytes((await client.getData(incPath(mapEpoch))).data, node);
     try {
       return await guardedWrite(this.#options, ops, isDone);
     } catch (error) {
-      const isForestalled =
+      const isConflict =
         isZooKeeperError(error, "BADVERSION") || isZooKeeperError(error, "NODEEXISTS");
-      if (!isForestalled) throw error;
-      // Nobody can have published beside a leader. Whoever did, what this one knows is not the newest.
-      log.error(`epoch ${of} was published by somebody else while this controller led`, { error });
+      if (!isConflict) throw error;
+      // Fencing should make this impossible. Our map is stale in any case, so step down.
+      log.error(
+        `epoch ${mapEpoch} was published by another writer while this controller was leader`,
+        {
+          error,
+        },
+      );
       return { type: "deposed" };
     }
   }
@@ -159,12 +165,15 @@ export class MapPublisher {
   async #writeChunk({ name, data }: Chunk): Promise<boolean> {
     const { client, acl } = this.#options;
     const path = chunkPath(name);
-    const isThere = async (): Promise<boolean> => (await client.exists(path)) !== undefined;
+    const exists = async (): Promise<boolean> => (await client.exists(path)) !== undefined;
     const ops = [createOp(path, data, { acl })];
-    return (await guardedWrite(this.#options, ops, isThere)).type === "done";
+    return (await guardedWrite(this.#options, ops, exists)).type === "done";
   }
 
-  /** Beside what is published meanwhile: the next epoch after its end refers to it. */
+  /**
+   * Writes a checkpoint in the background, if enough epochs have passed. Once the checkpoint is
+   * complete, the next publish records its epoch in the epoch znode.
+   */
   #maybeCheckpoint(map: OsdMap): void {
     const { checkpointEpochs = CHECKPOINT_EPOCHS, acl, log } = this.#options;
     const isDue = this.#checkpoint === 0 || map.epoch - this.#checkpoint >= checkpointEpochs;
@@ -174,8 +183,8 @@ export class MapPublisher {
         if (isWritten) this.#checkpoint = map.epoch;
         else this.#isDeposed = true;
       })
-      // The next epoch tries again; until then readers have more increments to read.
-      .catch((error: unknown) => log.warn("a checkpoint of the map was not written", { error }))
+      // Retried at the next epoch. Until then, readers replay more incrementals.
+      .catch((error: unknown) => log.warn("failed to write a map checkpoint", { error }))
       .finally(() => {
         this.#checkpointing = undefined;
       });
@@ -186,7 +195,7 @@ function randomToken(): string {
   return toHex(randomBytes(TOKEN_SIZE));
 }
 
-function versionIn(results: readonly MultiResult[] | undefined): number | undefined {
+function newVersionOf(results: readonly MultiResult[] | undefined): number | undefined {
   const [first] = results ?? [];
   return first?.type === "setData" ? first.stat.version : undefined;
 }

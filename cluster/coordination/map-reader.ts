@@ -1,7 +1,7 @@
 /**
- * Reads the map out of the tree: the newest from scratch (a checkpoint and the increments since) or from a map that is
- * known, and the history. Every epoch's digest is compared with the one that its controller wrote. What was trimmed while
- * it was being read is no error: whoever meets a node that is gone begins again at the epoch node.
+ * Reads the OSD map and its history from the coordinator. The newest map is the latest checkpoint
+ * plus the later incrementals, and each epoch's digest is verified. A reader that finds a znode
+ * trimmed starts again from the epoch znode (invariant C1).
  */
 import { ClusterError } from "../base/error.ts";
 import { type Epoch, epoch } from "../base/ids.ts";
@@ -12,24 +12,24 @@ import {
   type UndoRecord,
   undoRecord,
 } from "../map/epoch-record.ts";
+import { EMPTY_MAP } from "../map/incremental.ts";
 import type { OsdMap } from "../map/osd-map.ts";
-import { EMPTY_MAP } from "../map/osd-map-delta.ts";
 import { decode } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import type { WatchListener, ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { persistently, unless } from "../zookeeper/recipe/retry.ts";
+import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { readCheckpoint } from "./checkpoint.ts";
 import { decodeBody, type EpochNode, epochNode, joinChunks } from "./map-nodes.ts";
-import { chunkPath, epochOfName, incPath, PATHS, undoPath } from "./paths.ts";
-import { readAny, readMany } from "./read-many.ts";
+import { chunkPath, incPath, PATHS, parseEpochName, undoPath } from "./paths.ts";
+import { readAllNodes, readExistingNodes } from "./read-many.ts";
 
-/** Increments read together; each may have chunks beside. */
-const WINDOW = 64;
-/** So often a node is missing that should be there, before that is damage and no trimming. */
-const ATTEMPTS_MAX = 5;
+/** Incrementals read per batch. */
+const BATCH_SIZE = 64;
+/** After this many attempts, a missing znode is treated as corruption rather than trimming. */
+const MAX_ATTEMPTS = 5;
 
-export interface ReadEpochNode extends EpochNode {
-  /** Of the node: what the next publish expects. */
+export interface VersionedEpochNode extends EpochNode {
+  /** Znode version, which the next publish must expect. */
   readonly version: number;
 }
 
@@ -39,8 +39,8 @@ export interface NewestMap {
   readonly checkpoint: Epoch;
 }
 
-/** One epoch's record, as its bytes: they are kept and handed on, and are what was published. */
-export interface Increment {
+/** An epoch's record with its published encoding, which is kept for forwarding to peers. */
+export interface Incremental {
   readonly record: EpochRecord;
   readonly bytes: Uint8Array;
 }
@@ -49,15 +49,15 @@ export interface Increment {
 export async function readEpochNode(
   client: ZooKeeperClient,
   watch?: WatchListener,
-): Promise<ReadEpochNode> {
-  const read = await unless("NONODE", client.getData(PATHS.mapEpoch, { watch }));
+): Promise<VersionedEpochNode> {
+  const read = await ignoreError("NONODE", client.getData(PATHS.mapEpoch, { watch }));
   if (read === undefined) {
     throw new ClusterError(
       "CONFIG_INVALID",
-      "there is no cluster here; kelp cluster init makes one",
+      "no cluster found at the coordinator; run kelp cluster init",
     );
   }
-  const node = await understood(PATHS.mapEpoch, async () => decode(epochNode, read.data));
+  const node = await reportCorruption(PATHS.mapEpoch, async () => decode(epochNode, read.data));
   return { ...node, version: read.stat.version };
 }
 
@@ -68,65 +68,61 @@ export async function readEpochNode(
  */
 export async function readNewestMap(client: ZooKeeperClient): Promise<NewestMap> {
   let failure = "";
-  let damages = 0;
-  for (let attempt = 0; attempt < ATTEMPTS_MAX && damages < 2; attempt++) {
+  let corruptReads = 0;
+  for (let attempt = 0; attempt < MAX_ATTEMPTS && corruptReads < 2; attempt++) {
     const node = await readEpochNode(client);
     const { version, checkpoint } = node;
     try {
-      const map = await mapOfNode(client, node);
+      const map = await buildMap(client, node);
       if (map !== undefined) return { map, version, checkpoint };
-      failure = `nodes of the map are missing between the checkpoint of ${checkpoint} and ${node.epoch}`;
+      failure = `map znodes are missing between checkpoint ${checkpoint} and epoch ${node.epoch}`;
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isCorruption(error)) throw error;
       failure = error.message;
-      damages += 1;
+      corruptReads += 1;
     }
   }
-  throw corrupt(failure);
+  throw mapCorruptError(failure);
 }
 
-/** Undefined if nodes are gone that it would need. */
-async function mapOfNode(client: ZooKeeperClient, node: EpochNode): Promise<OsdMap | undefined> {
+/** Returns undefined if a required znode is missing. */
+async function buildMap(client: ZooKeeperClient, node: EpochNode): Promise<OsdMap | undefined> {
   const { checkpoint } = node;
   const base = checkpoint === 0 ? EMPTY_MAP : await readCheckpoint(client, checkpoint);
   if (base === undefined) return undefined;
   let map = base;
   while (map.epoch < node.epoch) {
-    const increments = await readIncrements(client, { after: map.epoch, node });
-    if (increments === undefined) return undefined;
-    for (const { record } of increments) map = applyRecord(map, record);
+    const incrementals = await readIncrementals(client, { after: map.epoch, node });
+    if (incrementals === undefined) return undefined;
+    for (const { record } of incrementals) map = applyRecord(map, record);
   }
   if (map.digest === node.digest) return map;
-  throw new CodecError(
-    "BAD_CHECKSUM",
-    `epoch ${map.epoch} has another digest than was published`,
-    0,
-  );
+  throw new CodecError("BAD_CHECKSUM", `digest mismatch at epoch ${map.epoch}`, 0);
 }
 
 /**
- * The next ones after an epoch, some at a time, up to that of the epoch node, whose own copy of the newest is used.
- * Undefined if one of them is gone.
+ * Reads the next batch of incrementals following `after`, up to the epoch of `node`. Uses the
+ * incremental embedded in `node` if there is one. Returns undefined if any is missing.
  */
-export async function readIncrements(
+export async function readIncrementals(
   client: ZooKeeperClient,
   { after, node }: { readonly after: Epoch; readonly node: EpochNode },
-): Promise<Increment[] | undefined> {
-  const last = Math.min(node.epoch, after + WINDOW);
-  const isEmbedded = last === node.epoch && node.increment !== undefined;
+): Promise<Incremental[] | undefined> {
+  const last = Math.min(node.epoch, after + BATCH_SIZE);
+  const isEmbedded = last === node.epoch && node.incremental !== undefined;
   const lastRead = isEmbedded ? last - 1 : last;
   const bodies = await readBodies(client, pathsBetween(incPath, epoch(after + 1), lastRead));
-  if (isEmbedded && node.increment !== undefined) bodies.push(node.increment);
-  const increments: Increment[] = [];
+  if (isEmbedded && node.incremental !== undefined) bodies.push(node.incremental);
+  const incrementals: Incremental[] = [];
   for (const body of bodies) {
     if (body === undefined) return undefined;
-    increments.push(incrementOf(body));
+    incrementals.push(decodeIncremental(body));
   }
-  return increments;
+  return incrementals;
 }
 
-/** Throws CodecError. The bytes are a copy: what came from the network is a view of more. */
-export function incrementOf(body: Uint8Array): Increment {
+/** Copies `body`, which may be a view of a larger network buffer. Throws CodecError. */
+export function decodeIncremental(body: Uint8Array): Incremental {
   const bytes = Uint8Array.from(body);
   return { record: decode(epochRecord, bytes), bytes };
 }
@@ -136,68 +132,72 @@ export async function* readHistory(
   client: ZooKeeperClient,
   { from, to }: { readonly from: Epoch; readonly to: Epoch },
 ): AsyncGenerator<EpochRecord> {
-  const { children } = await persistently(client, () => client.getChildren(PATHS.mapInc));
+  const { children } = await withRetries(client, () => client.getChildren(PATHS.mapInc));
   const kept = children
-    .map(epochOfName)
-    .filter((of) => of !== undefined && of >= from && of <= to)
+    .map(parseEpochName)
+    .filter((mapEpoch) => mapEpoch !== undefined && mapEpoch >= from && mapEpoch <= to)
     .toSorted((left, right) => Number(left) - Number(right));
-  for (let start = 0; start < kept.length; start += WINDOW) {
-    const paths = kept.slice(start, start + WINDOW).map((of) => incPath(of as Epoch));
-    yield* await understood(PATHS.mapInc, async () => {
-      const bodies = await persistently(client, () => readBodies(client, paths));
+  for (let start = 0; start < kept.length; start += BATCH_SIZE) {
+    const paths = kept
+      .slice(start, start + BATCH_SIZE)
+      .map((mapEpoch) => incPath(mapEpoch as Epoch));
+    yield* await reportCorruption(PATHS.mapInc, async () => {
+      const bodies = await withRetries(client, () => readBodies(client, paths));
       return bodies.flatMap((body) => (body === undefined ? [] : [decode(epochRecord, body)]));
     });
   }
 }
 
 /** Returns undefined if the epoch was trimmed or never published. Throws MAP_CORRUPT. */
-export function readUndo(client: ZooKeeperClient, of: Epoch): Promise<UndoRecord | undefined> {
-  return understood(undoPath(of), async () => {
-    const [body] = await persistently(client, () => readBodies(client, [undoPath(of)]));
+export function readUndo(
+  client: ZooKeeperClient,
+  mapEpoch: Epoch,
+): Promise<UndoRecord | undefined> {
+  return reportCorruption(undoPath(mapEpoch), async () => {
+    const [body] = await withRetries(client, () => readBodies(client, [undoPath(mapEpoch)]));
     return body === undefined ? undefined : decode(undoRecord, body);
   });
 }
 
-/** Each body whole, wherever it stands; undefined for what is gone, also in part. Throws CodecError. */
+/** Reads each body and its chunks. Returns undefined for a body with any part missing. */
 async function readBodies(
   client: ZooKeeperClient,
   paths: readonly string[],
 ): Promise<(Uint8Array | undefined)[]> {
   const bodies: (Uint8Array | undefined)[] = [];
-  for (const data of await readAny(client, paths)) {
+  for (const data of await readExistingNodes(client, paths)) {
     const stored = data === undefined ? undefined : decodeBody(data);
     if (stored?.type !== "chunks") bodies.push(stored?.body);
     else {
-      const pieces = await readMany(client, stored.names.map(chunkPath));
+      const pieces = await readAllNodes(client, stored.names.map(chunkPath));
       bodies.push(pieces === undefined ? undefined : joinChunks(stored, pieces));
     }
   }
   return bodies;
 }
 
-function pathsBetween(path: (of: Epoch) => string, from: Epoch, to: number): string[] {
+function pathsBetween(path: (mapEpoch: Epoch) => string, from: Epoch, to: number): string[] {
   return Array.from({ length: Math.max(0, to - from + 1) }, (_, index) =>
     path(epoch(from + index)),
   );
 }
 
-/** Bytes that are none of a format, or contradict each other. */
-export function isDamage(error: unknown): error is CodecError {
+export function isCorruption(error: unknown): error is CodecError {
   return error instanceof CodecError;
 }
 
-export function corrupt(what: string, cause?: unknown): ClusterError {
-  const hint = "it is damaged, or was written by a newer Kelp";
-  return new ClusterError("MAP_CORRUPT", `cannot read the cluster map: ${what}; ${hint}`, {
+export function mapCorruptError(detail: string, cause?: unknown): ClusterError {
+  const hint = "it is corrupt or was written by a newer version of Kelp";
+  return new ClusterError("MAP_CORRUPT", `cannot read the cluster map: ${detail}; ${hint}`, {
     cause,
   });
 }
 
-async function understood<T>(where: string, read: () => Promise<T>): Promise<T> {
+async function reportCorruption<T>(where: string, read: () => Promise<T>): Promise<T> {
   try {
     return await read();
   } catch (error) {
-    if (!isDamage(error)) throw error;
-    throw corrupt(`${where}: ${error.message}`, error);
+    if (!isCorruption(error)) throw error;
+    throw mapCorruptError(`${where}: ${error.message}`, error);
   }
 }

@@ -1,54 +1,120 @@
 /**
- * The map as a daemon or client follows it: from the tree, whose epoch node alone it watches, and from peers that are ahead
- * and hand it records. Every epoch is told, in order; only who is so far behind that the history between is gone is told a
- * map without a record, and knows by that that epochs are missing.
+ * Keeps a process's OSD map up to date. It watches only the epoch znode (invariant C1) and also
+ * accepts incrementals from peers, as Ceph OSDs share maps. An incremental is applied only if it is
+ * for the next epoch, so duplicates are harmless.
  *
- * Whatever comes is taken only if it is the next epoch of the map that is held by then, so a peer and the tree may bring the
- * same at the same time.
+ * Every epoch is reported in order. If the intervening history has been trimmed, the subscriber
+ * gets the newest full map, without an incremental.
  */
 
+import { assert } from "../base/assert.ts";
 import { ClusterError } from "../base/error.ts";
 import type { Epoch } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import { applyRecord, type EpochRecord } from "../map/epoch-record.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { Routine } from "../zookeeper/recipe/routine.ts";
+import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
 import {
-  type Increment,
-  incrementOf,
-  isDamage,
-  type ReadEpochNode,
+  decodeIncremental,
+  type Incremental,
+  isCorruption,
   readEpochNode,
-  readIncrements,
+  readIncrementals,
   readNewestMap,
+  type VersionedEpochNode,
 } from "./map-reader.ts";
 import { PATHS } from "./paths.ts";
-import { RecordWindow, WINDOW_BOUNDS, type WindowBounds } from "./record-window.ts";
 
-/** What is handed to a peer at once. */
-const HANDOVER_BOUNDS: WindowBounds = { countMax: 100, bytesMax: 1 << 20 };
+export interface WindowBounds {
+  readonly maxCount: number;
+  readonly maxBytes: number;
+}
+
+const WINDOW_BOUNDS: WindowBounds = { maxCount: 500, maxBytes: 4 << 20 };
+
+/**
+ * Cache of the most recent consecutive incrementals, bounded in count and bytes. They are shared
+ * with lagging peers, so that a map change does not send every process to the monitors.
+ */
+export class RecordWindow {
+  readonly #bounds: WindowBounds;
+  #incrementals: Incremental[] = [];
+  #size = 0;
+
+  constructor(bounds: WindowBounds = WINDOW_BOUNDS) {
+    this.#bounds = bounds;
+  }
+
+  get sizeBytes(): number {
+    return this.#size;
+  }
+
+  push(incremental: Incremental): void {
+    const newest = this.#incrementals.at(-1);
+    assert(
+      newest === undefined || incremental.record.epoch === newest.record.epoch + 1,
+      "incrementals must be consecutive",
+    );
+    this.#incrementals.push(incremental);
+    this.#size += incremental.bytes.byteLength;
+    while (
+      this.#incrementals.length > this.#bounds.maxCount ||
+      this.#size > this.#bounds.maxBytes
+    ) {
+      this.#size -= this.#incrementals.shift()?.bytes.byteLength ?? 0;
+    }
+  }
+
+  clear(): void {
+    this.#incrementals = [];
+    this.#size = 0;
+  }
+
+  /**
+   * Returns the encoded records after `epoch`, up to the limits. Returns none if the first has been
+   * evicted.
+   */
+  since(epoch: Epoch, { maxCount, maxBytes }: WindowBounds): Uint8Array[] {
+    const first = this.#incrementals[0]?.record.epoch;
+    if (first === undefined || epoch + 1 < first) return [];
+    const found: Uint8Array[] = [];
+    let size = 0;
+    for (const { bytes } of this.#incrementals.slice(epoch + 1 - first)) {
+      size += bytes.byteLength;
+      if (found.length >= maxCount || size > maxBytes) break;
+      found.push(bytes);
+    }
+    return found;
+  }
+}
+
+/** Limits on the incrementals sent to a peer at once. */
+const SHARE_BOUNDS: WindowBounds = { maxCount: 100, maxBytes: 1 << 20 };
 
 export interface MapSubscriptionOptions {
   readonly client: ZooKeeperClient;
   readonly log: Log;
-  /** What this process knew when it stopped; without one the first that is told is the newest. */
+  /** The map to resume from. Without it, the first map reported is the newest. */
   readonly known?: OsdMap;
-  /** The record is undefined if epochs between the one told before and this one are not to be had. */
+  /** `record` is undefined if epochs were skipped. */
   readonly onMap: (map: OsdMap, record: EpochRecord | undefined) => void;
-  /** The map is not followed any more: it is damaged, the session is over for good, or a server refused. */
+  /** Called when the subscription stops on a corrupt map or another non-transient error. */
   readonly onFailure: (error: unknown) => void;
   readonly windowBounds?: WindowBounds;
 }
 
-/** Of two maps that were both published. */
-function isAtLeast(held: OsdMap, other: OsdMap): boolean {
-  return held.epoch > other.epoch || (held.epoch === other.epoch && held.digest === other.digest);
+/** Whether `current` is newer than `other` or identical to it. */
+function isSameOrNewer(current: OsdMap, other: OsdMap): boolean {
+  return (
+    current.epoch > other.epoch ||
+    (current.epoch === other.epoch && current.digest === other.digest)
+  );
 }
 
 export class MapSubscription {
   readonly #options: MapSubscriptionOptions;
-  readonly #routine: Routine;
+  readonly #reconciler: Reconciler;
   readonly #window: RecordWindow;
   #map: OsdMap | undefined;
 
@@ -56,77 +122,82 @@ export class MapSubscription {
     this.#options = options;
     this.#map = options.known;
     this.#window = new RecordWindow(options.windowBounds ?? WINDOW_BOUNDS);
-    this.#routine = new Routine({
+    this.#reconciler = new Reconciler({
       client: options.client,
-      look: () => this.#look(),
+      reconcile: () => this.#reconcile(),
       failed: options.onFailure,
     });
   }
 
-  /** Undefined until the first is there. */
+  /** Undefined until the first map has been read. */
   get map(): OsdMap | undefined {
     return this.#map;
   }
 
-  /** Records of a peer that is ahead, encoded; from old to new. What does not follow is passed over. */
+  /** Applies encoded records from a peer, oldest first. Skips known epochs and stops at a gap. */
   offer(records: readonly Uint8Array[]): void {
     for (const bytes of records) {
-      if (this.#map === undefined || this.#routine.isStopped) return;
+      if (this.#map === undefined || this.#reconciler.isStopped) return;
       try {
-        const increment = incrementOf(bytes);
-        if (increment.record.epoch > this.#map.epoch + 1) return;
-        this.#maybeAdvance(increment);
+        const incremental = decodeIncremental(bytes);
+        if (incremental.record.epoch > this.#map.epoch + 1) return;
+        this.#maybeAdvance(incremental);
       } catch (error) {
-        if (!isDamage(error)) throw error;
-        // The tree decides; what a peer hands over only spares a look at it.
-        this.#options.log.warn("a peer handed over an epoch that makes no sense", { error });
+        if (!isCorruption(error)) throw error;
+        // Peers are only a shortcut. The coordinator will supply this epoch.
+        this.#options.log.warn("a peer sent an invalid map incremental", { error });
         return;
       }
     }
   }
 
-  /** For a peer at that epoch: the next ones, within bounds. None if it must look itself. */
-  recordsSince(epoch: Epoch, bounds: WindowBounds = HANDOVER_BOUNDS): Uint8Array[] {
+  /** Returns the records after `epoch` for a lagging peer, or none if they are no longer cached. */
+  recordsSince(epoch: Epoch, bounds: WindowBounds = SHARE_BOUNDS): Uint8Array[] {
     return this.#window.since(epoch, bounds);
   }
 
   async stop(): Promise<void> {
-    this.#routine.stop();
-    await this.#routine.ended;
+    this.#reconciler.stop();
+    await this.#reconciler.ended;
   }
 
-  async #look(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { client } = this.#options;
-    const node = await readEpochNode(client, this.#routine.poke);
+    const node = await readEpochNode(client, this.#reconciler.trigger);
     try {
-      await this.#follow(node);
+      await this.#catchUp(node);
     } catch (error) {
-      if (!isDamage(error)) throw error;
-      this.#options.log.warn("the map is read anew from its checkpoint", { error });
-      await this.#jump();
+      if (!isCorruption(error)) throw error;
+      this.#options.log.warn("invalid map incremental; reloading the map from its checkpoint", {
+        error,
+      });
+      await this.#reload();
     }
   }
 
-  async #follow(node: ReadEpochNode): Promise<void> {
+  async #catchUp(node: VersionedEpochNode): Promise<void> {
     const { client } = this.#options;
     while (this.#map !== undefined && this.#map.epoch < node.epoch) {
       const { epoch } = this.#map;
-      const increments = await readIncrements(client, { after: epoch, node });
-      if (this.#routine.isStopped) return;
-      if (increments === undefined) break;
-      for (const increment of increments) this.#maybeAdvance(increment);
+      const incrementals = await readIncrementals(client, { after: epoch, node });
+      if (this.#reconciler.isStopped) return;
+      if (incrementals === undefined) break;
+      for (const incremental of incrementals) this.#maybeAdvance(incremental);
     }
     const map = this.#map;
-    if (map === undefined || map.epoch < node.epoch) await this.#jump();
-    else if (map.epoch > node.epoch) await this.#checkAhead(map);
+    if (map === undefined || map.epoch < node.epoch) await this.#reload();
+    else if (map.epoch > node.epoch) await this.#checkForRollback(map);
     else if (map.epoch === node.epoch && map.digest !== node.digest) {
-      this.#options.log.warn(`epoch ${map.epoch} is not what was published; it is read anew`);
-      await this.#jump();
+      this.#options.log.warn(`digest mismatch at epoch ${map.epoch}; reloading the map`);
+      await this.#reload();
     }
   }
 
-  /** A peer may have brought what the server at hand has not seen yet; none can bring what was never published. */
-  async #checkAhead({ epoch }: OsdMap): Promise<void> {
+  /**
+   * Detects that the coordinator lost epochs. A map from a peer can be newer than our ZooKeeper
+   * server's, but only until that server has synced with its leader.
+   */
+  async #checkForRollback({ epoch }: OsdMap): Promise<void> {
     const { client } = this.#options;
     await client.sync(PATHS.mapEpoch);
     const node = await readEpochNode(client);
@@ -138,23 +209,23 @@ export class MapSubscription {
     );
   }
 
-  /** Whatever was known is given up for what the tree has. */
-  async #jump(): Promise<void> {
+  /** Replaces the current map with the coordinator's newest. */
+  async #reload(): Promise<void> {
     const { map } = await readNewestMap(this.#options.client);
-    if (this.#routine.isStopped) return;
-    const held = this.#map;
-    if (held !== undefined && isAtLeast(held, map)) return; // A peer was faster.
+    if (this.#reconciler.isStopped) return;
+    const current = this.#map;
+    if (current !== undefined && isSameOrNewer(current, map)) return; // A peer supplied it first.
     this.#window.clear();
     this.#map = map;
     this.#options.onMap(map, undefined);
   }
 
-  #maybeAdvance(increment: Increment): void {
+  #maybeAdvance(incremental: Incremental): void {
     const map = this.#map;
-    if (map === undefined || increment.record.epoch !== map.epoch + 1) return;
-    const next = applyRecord(map, increment.record);
+    if (map === undefined || incremental.record.epoch !== map.epoch + 1) return;
+    const next = applyRecord(map, incremental.record);
     this.#map = next;
-    this.#window.push(increment);
-    this.#options.onMap(next, increment.record);
+    this.#window.push(incremental);
+    this.#options.onMap(next, incremental.record);
   }
 }

@@ -1,125 +1,134 @@
 /**
- * Removes history that nobody needs any more (C7), and what attempts that came to nothing have left. What is kept can be
- * read: from the newest checkpoint at or below the floor on, everything. So the floor that is reached is that checkpoint,
- * and without one nothing goes.
+ * Trims old OSD map history (invariant C7) and deletes znodes left by failed writes. History is
+ * trimmed only up to the newest complete checkpoint at or below the requested epoch, so that every
+ * retained epoch can be rebuilt. `floor` is the epoch of that checkpoint.
  *
- * Every multi carries the check of the controller, and removes a bounded number of nodes. A trimming that ends half-way is
- * finished by the next one, whoever does it.
+ * Deletes are fenced and batched. If a trim is interrupted, the next one finishes it.
  */
 import { type Epoch, epoch } from "../base/ids.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import type { MultiOp } from "../zookeeper/protocol/multi-records.ts";
-import { ANY_VERSION } from "../zookeeper/protocol/node-records.ts";
-import { isZooKeeperError } from "../zookeeper/protocol/zookeeper-error.ts";
-import { persistently, unless } from "../zookeeper/recipe/retry.ts";
-import { guardedWrite, type Mandate } from "./guarded-write.ts";
+import { ANY_VERSION } from "../zookeeper/protocol/records.ts";
+import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
+import { guardedWrite, type LeaderTerm } from "./guarded-write.ts";
 import { decodeBody, epochOfChunk } from "./map-nodes.ts";
-import { corrupt, isDamage, readEpochNode } from "./map-reader.ts";
+import { isCorruption, mapCorruptError, readEpochNode } from "./map-reader.ts";
 import {
   checkpointPath,
   checkpointPiecePath,
   chunkPath,
-  epochOfName,
   incPath,
   PATHS,
+  parseEpochName,
   undoPath,
 } from "./paths.ts";
-import { readAny } from "./read-many.ts";
+import { readExistingNodes } from "./read-many.ts";
 
-/** Nodes that one multi removes. */
-const BATCH = 100;
+/** Znodes deleted per multi. */
+const DELETE_BATCH_SIZE = 100;
 
 export type TrimOutcome =
-  /** Everything after this epoch is kept; 0 if all is. */
+  /** `floor` is the epoch of the oldest retained checkpoint. All later epochs are retained. */
   | { readonly type: "trimmed"; readonly floor: Epoch; readonly removed: number }
   | { readonly type: "deposed" };
 
-/** Of what is below the epoch, as much as can go. One at a time; publishing may go on beside it. */
-export async function trimMap(mandate: Mandate, below: Epoch): Promise<TrimOutcome> {
+/**
+ * Trims history older than `below`. It may run concurrently with publishing, but not with itself.
+ */
+export async function trimMap(term: LeaderTerm, below: Epoch): Promise<TrimOutcome> {
   try {
-    return await trim(mandate, below);
+    return await trim(term, below);
   } catch (error) {
     if (isZooKeeperError(error, "SESSIONEXPIRED")) return { type: "deposed" };
-    throw isDamage(error) ? corrupt(error.message, error) : error;
+    throw isCorruption(error) ? mapCorruptError(error.message, error) : error;
   }
 }
 
-async function trim(mandate: Mandate, below: Epoch): Promise<TrimOutcome> {
-  const { client } = mandate;
-  const published = await persistently(client, () => readEpochNode(client));
-  const checkpoints = await childrenByEpoch(client, PATHS.mapFull);
-  // The newest may be being written: only what the epoch node refers to, and what came before, is whole for sure.
-  const whole = await completeOnes(client, checkpoints, published.checkpoint);
-  const floor = whole.findLast((of) => of <= below) ?? epoch(0);
-  const doomed: string[] = [];
-  for (const of of await childrenByEpoch(client, PATHS.mapInc)) {
-    if (of <= floor && of < below) doomed.push(incPath(of));
+async function trim(term: LeaderTerm, below: Epoch): Promise<TrimOutcome> {
+  const { client } = term;
+  const published = await withRetries(client, () => readEpochNode(client));
+  const checkpoints = await listChildEpochs(client, PATHS.mapFull);
+  // Checkpoints newer than the one that the epoch znode refers to may still be being written.
+  const complete = await filterComplete(client, checkpoints, published.checkpoint);
+  const floor = complete.findLast((mapEpoch) => mapEpoch <= below) ?? epoch(0);
+  const obsolete: string[] = [];
+  for (const mapEpoch of await listChildEpochs(client, PATHS.mapInc)) {
+    if (mapEpoch <= floor && mapEpoch < below) obsolete.push(incPath(mapEpoch));
   }
-  for (const of of await childrenByEpoch(client, PATHS.mapUndo)) {
-    if (of <= floor && of < below) doomed.push(undoPath(of));
+  for (const mapEpoch of await listChildEpochs(client, PATHS.mapUndo)) {
+    if (mapEpoch <= floor && mapEpoch < below) obsolete.push(undoPath(mapEpoch));
   }
-  for (const of of checkpoints) {
-    const isLeftOver = of < published.checkpoint && !whole.includes(of);
-    if (of < floor || isLeftOver) doomed.push(...(await checkpointNodes(client, of)));
+  for (const mapEpoch of checkpoints) {
+    const isAbandoned = mapEpoch < published.checkpoint && !complete.includes(mapEpoch);
+    if (mapEpoch < floor || isAbandoned)
+      obsolete.push(...(await listCheckpointNodes(client, mapEpoch)));
   }
-  if (!(await removeAll(mandate, doomed))) return { type: "deposed" };
-  const orphans = await orphanedChunks(client, { floor, published: published.epoch });
-  if (!(await removeAll(mandate, orphans))) return { type: "deposed" };
-  return { type: "trimmed", floor, removed: doomed.length + orphans.length };
+  if (!(await removeAll(term, obsolete))) return { type: "deposed" };
+  const orphans = await findOrphanedChunks(client, { floor, published: published.epoch });
+  if (!(await removeAll(term, orphans))) return { type: "deposed" };
+  return { type: "trimmed", floor, removed: obsolete.length + orphans.length };
 }
 
-/** From old to new. */
-async function childrenByEpoch(client: ZooKeeperClient, path: string): Promise<Epoch[]> {
-  const { children } = await persistently(client, () => client.getChildren(path));
+/** Returns epochs in ascending order. */
+async function listChildEpochs(client: ZooKeeperClient, path: string): Promise<Epoch[]> {
+  const { children } = await withRetries(client, () => client.getChildren(path));
   return children
-    .map(epochOfName)
-    .filter((of) => of !== undefined)
+    .map(parseEpochName)
+    .filter((mapEpoch) => mapEpoch !== undefined)
     .toSorted((left, right) => left - right);
 }
 
-async function completeOnes(
+async function filterComplete(
   client: ZooKeeperClient,
   checkpoints: readonly Epoch[],
   newest: Epoch,
 ): Promise<Epoch[]> {
-  const referenced = checkpoints.filter((of) => of <= newest);
-  const heads = await persistently(client, () => readAny(client, referenced.map(checkpointPath)));
-  return referenced.filter((_, index) => (heads[index]?.byteLength ?? 0) > 0);
+  const referenced = checkpoints.filter((mapEpoch) => mapEpoch <= newest);
+  const headers = await withRetries(client, () =>
+    readExistingNodes(client, referenced.map(checkpointPath)),
+  );
+  return referenced.filter((_, index) => (headers[index]?.byteLength ?? 0) > 0);
 }
 
-/** Its pieces and then itself. */
-async function checkpointNodes(client: ZooKeeperClient, of: Epoch): Promise<string[]> {
-  const listing = await persistently(client, () =>
-    unless("NONODE", client.getChildren(checkpointPath(of))),
+/** Returns a checkpoint's znodes in deletion order. */
+async function listCheckpointNodes(client: ZooKeeperClient, mapEpoch: Epoch): Promise<string[]> {
+  const listing = await withRetries(client, () =>
+    ignoreError("NONODE", client.getChildren(checkpointPath(mapEpoch))),
   );
-  const pieces = (listing?.children ?? []).map((name) => checkpointPiecePath(of, Number(name)));
-  return [...pieces, checkpointPath(of)];
+  const pieces = (listing?.children ?? []).map((name) =>
+    checkpointPiecePath(mapEpoch, Number(name)),
+  );
+  return [...pieces, checkpointPath(mapEpoch)];
 }
 
 /**
- * Chunks of epochs that are gone, and of attempts that were not the one that was published. Those of an epoch that is not
- * published yet may be wanted in a moment.
+ * Returns the chunks of trimmed epochs and of failed publish attempts. Chunks of unpublished epochs
+ * are kept, because a publish may be in progress.
  */
-async function orphanedChunks(
+async function findOrphanedChunks(
   client: ZooKeeperClient,
   { floor, published }: { readonly floor: Epoch; readonly published: Epoch },
 ): Promise<string[]> {
-  const { children } = await persistently(client, () => client.getChildren(PATHS.mapChunk));
+  const { children } = await withRetries(client, () => client.getChildren(PATHS.mapChunk));
   const byEpoch = new Map<Epoch, string[]>();
   for (const name of children) {
-    const of = epochOfChunk(name);
-    if (of !== undefined && of <= published) byEpoch.set(of, [...(byEpoch.get(of) ?? []), name]);
+    const mapEpoch = epochOfChunk(name);
+    if (mapEpoch !== undefined && mapEpoch <= published)
+      byEpoch.set(mapEpoch, [...(byEpoch.get(mapEpoch) ?? []), name]);
   }
   const orphans: string[] = [];
-  for (const [of, names] of byEpoch) {
-    const used = of < floor ? new Set<string>() : await chunksOf(client, of);
+  for (const [mapEpoch, names] of byEpoch) {
+    const used = mapEpoch < floor ? new Set<string>() : await readChunkNames(client, mapEpoch);
     orphans.push(...names.filter((name) => !used.has(name)).map(chunkPath));
   }
   return orphans;
 }
 
-async function chunksOf(client: ZooKeeperClient, of: Epoch): Promise<Set<string>> {
-  const nodes = await persistently(client, () => readAny(client, [incPath(of), undoPath(of)]));
+async function readChunkNames(client: ZooKeeperClient, mapEpoch: Epoch): Promise<Set<string>> {
+  const nodes = await withRetries(client, () =>
+    readExistingNodes(client, [incPath(mapEpoch), undoPath(mapEpoch)]),
+  );
   const used = new Set<string>();
   for (const node of nodes) {
     const stored = node === undefined ? undefined : decodeBody(node);
@@ -128,28 +137,28 @@ async function chunksOf(client: ZooKeeperClient, of: Epoch): Promise<Set<string>
   return used;
 }
 
-/** False once the mandate is over. */
-async function removeAll(mandate: Mandate, paths: readonly string[]): Promise<boolean> {
-  for (let from = 0; from < paths.length; from += BATCH) {
-    if (!(await remove(mandate, paths.slice(from, from + BATCH)))) return false;
+/** Returns false if leadership was lost. */
+async function removeAll(term: LeaderTerm, paths: readonly string[]): Promise<boolean> {
+  for (let from = 0; from < paths.length; from += DELETE_BATCH_SIZE) {
+    if (!(await remove(term, paths.slice(from, from + DELETE_BATCH_SIZE)))) return false;
   }
   return true;
 }
 
-async function remove(mandate: Mandate, paths: readonly string[]): Promise<boolean> {
-  const { client } = mandate;
-  let left = paths;
-  while (left.length > 0) {
-    const [first = ""] = left;
-    const ops = left.map((path): MultiOp => ({ type: "delete", path, version: ANY_VERSION }));
-    const isGone = async (): Promise<boolean> => (await client.exists(first)) === undefined;
+async function remove(term: LeaderTerm, paths: readonly string[]): Promise<boolean> {
+  const { client } = term;
+  let remaining = paths;
+  while (remaining.length > 0) {
+    const [first = ""] = remaining;
+    const ops = remaining.map((path): MultiOp => ({ type: "delete", path, version: ANY_VERSION }));
+    const isDeleted = async (): Promise<boolean> => (await client.exists(first)) === undefined;
     try {
-      return (await guardedWrite(mandate, ops, isGone)).type === "done";
+      return (await guardedWrite(term, ops, isDeleted)).type === "done";
     } catch (error) {
       if (!isZooKeeperError(error, "NONODE")) throw error;
-      // An earlier trimming removed some of these after it was given up for lost.
-      const isThere = await persistently(client, () => readAny(client, left));
-      left = left.filter((_, index) => isThere[index] !== undefined);
+      // An earlier trim whose response was lost has deleted some of these.
+      const nodes = await withRetries(client, () => readExistingNodes(client, remaining));
+      remaining = remaining.filter((_, index) => nodes[index] !== undefined);
     }
   }
   return true;

@@ -1,22 +1,22 @@
 /**
- * Where everything stands in the tree. Nothing else knows a path below /kelp.
+ * Layout of Kelp's znodes. All paths under /kelp are defined here.
  *
- *   /kelp/cluster             who this cluster is; made last, so that where it is all others are
- *   /kelp/map/epoch           the newest epoch: the only node that subscribers watch (C1)
- *   /kelp/map/full/<e>/<n>    checkpoint of epoch e, in pieces
- *   /kelp/map/inc/<e>         what changed at epoch e
- *   /kelp/map/undo/<e>        the inverse of its intent
- *   /kelp/map/chunk/<name>    pieces of what is too large for one of those
- *   /kelp/osd/<id>, /kelp/gateway/<name>, /kelp/monitor/<name>, /kelp/agent/<host>    who is there
- *   /kelp/controller/...      candidates
- *   /kelp/janitor/...         gateways that stand for the work that one of them does
+ *   /kelp/cluster             cluster identity; created last, it marks initialization as complete
+ *   /kelp/map/epoch           newest epoch; the only map znode that is watched (invariant C1)
+ *   /kelp/map/full/<e>/<n>    pieces of the checkpoint of epoch e
+ *   /kelp/map/inc/<e>         incremental of epoch e
+ *   /kelp/map/undo/<e>        undo record of epoch e
+ *   /kelp/map/chunk/<name>    chunks of large incrementals and undo records
+ *   /kelp/osd/<id>, /kelp/gateway/<name>, /kelp/monitor/<name>, /kelp/agent/<host>    live daemons
+ *   /kelp/controller/...      controller election
+ *   /kelp/janitor/...         election of the gateway that runs background jobs
  *   /kelp/job/<gateway>       outcome of the background jobs that this gateway runs
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
- *   /kelp/gc/...              the survey of reads in flight for `kelp gateway gc --now`
+ *   /kelp/gc/...              reports of reads in flight, for `kelp gateway gc --now`
  *   /kelp/config/<who>/<key>  central configuration
  *   /kelp/user/<name>         gateway users
- *   /kelp/event/<first>.<n>   the cluster log
- *   /kelp/mutes               health checks that nobody wants to hear of
+ *   /kelp/event/<first>.<n>   cluster log
+ *   /kelp/mutes               muted health checks
  */
 import { type Epoch, epoch } from "../base/ids.ts";
 
@@ -43,17 +43,20 @@ export const PATHS = {
   mutes: `${KELP}/mutes`,
 } as const;
 
-/** Made by the first gateway that stands for election: a cluster may be older than this path. */
+/**
+ * The election for the gateway that runs background jobs. Created on first use, because older
+ * clusters lack it.
+ */
 export const JANITOR_PATH = `${KELP}/janitor`;
-/** Created on first use, like `JANITOR_PATH`. */
+/** The job reports of gateways. Created on first use. */
 export const JOB_REPORTS_PATH = `${KELP}/job`;
 export const GC_REQUESTS_PATH = `${KELP}/gc/request`;
 export const GC_ROSTER_PATH = `${KELP}/gc/gateway`;
 
-/** Created by the first gateway that starts. */
+/** The IDs of the pools that hold S3 data. Created by the first gateway that starts. */
 export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;
 
-/** Each after the one above it. */
+/** The znodes that `initCluster` creates, parents first. */
 export const DIRECTORIES: readonly string[] = [
   PATHS.root,
   PATHS.map,
@@ -72,20 +75,20 @@ export const DIRECTORIES: readonly string[] = [
   PATHS.mutes,
 ];
 
-export function incPath(of: Epoch): string {
-  return `${PATHS.mapInc}/${of}`;
+export function incPath(mapEpoch: Epoch): string {
+  return `${PATHS.mapInc}/${mapEpoch}`;
 }
 
-export function undoPath(of: Epoch): string {
-  return `${PATHS.mapUndo}/${of}`;
+export function undoPath(mapEpoch: Epoch): string {
+  return `${PATHS.mapUndo}/${mapEpoch}`;
 }
 
-export function checkpointPath(of: Epoch): string {
-  return `${PATHS.mapFull}/${of}`;
+export function checkpointPath(mapEpoch: Epoch): string {
+  return `${PATHS.mapFull}/${mapEpoch}`;
 }
 
-export function checkpointPiecePath(of: Epoch, index: number): string {
-  return `${checkpointPath(of)}/${index}`;
+export function checkpointPiecePath(mapEpoch: Epoch, index: number): string {
+  return `${checkpointPath(mapEpoch)}/${index}`;
 }
 
 export function chunkPath(name: string): string {
@@ -100,8 +103,8 @@ export function eventPath(name: string): string {
   return `${PATHS.event}/${name}`;
 }
 
-/** Of a node that is named by its epoch; undefined for a name that is none of this program's. */
-export function epochOfName(name: string): Epoch | undefined {
+/** Parses a znode name as an epoch. Returns undefined for an unrecognized name. */
+export function parseEpochName(name: string): Epoch | undefined {
   if (!/^(?:0|[1-9]\d{0,15})$/.test(name)) return undefined;
   const value = Number(name);
   return Number.isSafeInteger(value) ? epoch(value) : undefined;

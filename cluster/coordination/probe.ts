@@ -1,22 +1,22 @@
-/** Shell: whether a daemon is there, as its peers and the controller look (C4). */
+/** Liveness probe of a daemon, used by its peers and by the controller (invariant C4). */
 import type { Clock } from "../base/clock.ts";
 import { isClusterError } from "../base/error.ts";
 import type { Epoch, PeerName } from "../base/ids.ts";
 import type { ControllerMessage } from "../message/controller.ts";
-import { isRefusal, type StreamNetwork } from "../net/stream.ts";
+import { isConnectionRefused, type StreamNetwork } from "../net/stream.ts";
 import type { Transport } from "../net/transport.ts";
 
-/** `refused`: nobody listens there, or another process does: the one that was asked for is gone. */
-export type ProbeOutcome = "answered" | "refused" | "silent";
+/** "refused" means that the process has exited: its port is closed, or another process responds. */
+export type ProbeOutcome = "ok" | "refused" | "timeout";
 
-export const PROBE_MS = 2_000;
+export const PROBE_TIMEOUT_MS = 2_000;
 
 export interface ProbeOptions {
   readonly peer: PeerName;
   readonly address: string;
-  /** Of the process that is asked for. */
+  /** Boot nonce of the expected process. */
   readonly nonce: number;
-  /** Of the asker's map. */
+  /** The sender's map epoch. */
   readonly epoch: Epoch;
   /** Called with any response, including one from a process with another nonce. */
   readonly onResponse?: (response: Extract<ControllerMessage, { type: "probed" }>) => void;
@@ -26,8 +26,8 @@ export interface ProbeOptions {
 }
 
 /**
- * The process is asked; that its kernel takes a connection means little, it does so for one that stands still. Only where
- * no answer comes is it looked whether a connection is refused, which is known at once and certain.
+ * Sends a probe request, since a TCP connect succeeds even if the process is hung. If the request
+ * fails, tries a plain connect: a refused connection proves that the process has exited.
  */
 export async function probe({
   peer,
@@ -42,23 +42,23 @@ export async function probe({
   transport.route(peer, address);
   try {
     const outgoing = { message: { type: "probe", epoch } } as const;
-    const { message } = await transport.request(peer, outgoing, { timeoutMs: PROBE_MS });
-    if (message.type !== "probed") return "silent";
+    const { message } = await transport.request(peer, outgoing, { timeoutMs: PROBE_TIMEOUT_MS });
+    if (message.type !== "probed") return "timeout";
     onResponse?.(message);
-    return message.nonce === nonce ? "answered" : "refused";
+    return message.nonce === nonce ? "ok" : "refused";
   } catch (error) {
     if (!isClusterError(error)) throw error;
   }
   const abort = new AbortController();
-  const timer = clock.after(PROBE_MS, () => abort.abort());
+  const timer = clock.after(PROBE_TIMEOUT_MS, () => abort.abort());
   try {
     const stream = await network.connect(address, abort.signal);
     stream.destroy();
-    return "silent";
+    return "timeout";
   } catch (error) {
     if (!isClusterError(error)) throw error;
-    if (!isRefusal(error)) return "silent";
-    // The process there next will have another address, and this one would be dialled for as long as ours runs.
+    if (!isConnectionRefused(error)) return "timeout";
+    // Stop redialing. A restarted daemon will have a new address.
     transport.route(peer, undefined);
     return "refused";
   } finally {

@@ -1,18 +1,18 @@
-/** Many nodes at a time, and no more than a server answers without holding the connection back. */
+/** Reads many znodes with bounded concurrency. */
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { unless } from "../zookeeper/recipe/retry.ts";
+import { ignoreError } from "../zookeeper/recipe/retry.ts";
 
-/** Nodes of the map have 256 KiB at most, so 8 MiB are on their way. */
-const WINDOW = 32;
+/** Maximum reads in flight. Map znodes are at most 256 KiB, so this is at most 8 MiB. */
+const MAX_CONCURRENT_READS = 32;
 
-/** Their data in the order of the paths; undefined if one of them is not there. */
-export async function readMany(
+/** Returns the data of all `paths` in order, or undefined if any is missing. */
+export async function readAllNodes(
   client: ZooKeeperClient,
   paths: readonly string[],
 ): Promise<Uint8Array[] | undefined> {
   const all: Uint8Array[] = [];
-  for (let from = 0; from < paths.length; from += WINDOW) {
-    const window = await readAny(client, paths.slice(from, from + WINDOW));
+  for (let from = 0; from < paths.length; from += MAX_CONCURRENT_READS) {
+    const window = await readExistingNodes(client, paths.slice(from, from + MAX_CONCURRENT_READS));
     for (const data of window) {
       if (data === undefined) return undefined;
       all.push(data);
@@ -21,15 +21,15 @@ export async function readMany(
   return all;
 }
 
-/** The same, with undefined for each that is not there. For as many as a caller has a bound for. */
-export async function readAny(
+/** Returns the data of all `paths` in order, with undefined for each missing znode. */
+export async function readExistingNodes(
   client: ZooKeeperClient,
   paths: readonly string[],
 ): Promise<(Uint8Array | undefined)[]> {
   const all: (Uint8Array | undefined)[] = [];
-  for (let from = 0; from < paths.length; from += WINDOW) {
-    const reads = paths.slice(from, from + WINDOW).map(async (path) => {
-      return (await unless("NONODE", client.getData(path)))?.data;
+  for (let from = 0; from < paths.length; from += MAX_CONCURRENT_READS) {
+    const reads = paths.slice(from, from + MAX_CONCURRENT_READS).map(async (path) => {
+      return (await ignoreError("NONODE", client.getData(path)))?.data;
     });
     all.push(...(await Promise.all(reads)));
   }

@@ -1,7 +1,9 @@
 /**
- * Which daemons are there: each has an ephemeral node with what it says about itself, and whoever wants to know watches
- * them all. A daemon that starts again finds the node of the process before, whose session may last for a while yet: it
- * removes it if that one had the same store, whose lock it holds now (C5), and else waits until it is gone.
+ * Daemon registration: each running daemon holds an ephemeral znode that describes it.
+ *
+ * A restarted daemon may find its predecessor's znode, whose session has not expired yet. It
+ * deletes that znode if the store UUID is its own, since it now holds the store's lock (invariant
+ * C5). Otherwise it waits for the znode to disappear.
  */
 import { assert } from "../base/assert.ts";
 import { equalBytes } from "../base/bytes.ts";
@@ -24,13 +26,15 @@ export type DaemonKind = keyof typeof DAEMON_PATHS;
 const registeredDaemon = versioned(
   1,
   record({
-    /** `host:port`, or several with commas. */
+    /** Comma-separated `host:port` addresses. */
     address: str,
-    /** Of this process, random. */
+    /** Random value that identifies this process. */
     nonce: u53,
     host: str,
     version: str,
-    /** Of the store whose lock it holds; of a daemon without one, whatever tells it from others of its name. */
+    /**
+     * UUID of the daemon's store. A daemon without a store uses any value unique to the instance.
+     */
     uuid: str,
   }),
 );
@@ -39,52 +43,52 @@ export type RegisteredDaemon = TypeOf<typeof registeredDaemon>;
 export interface DaemonRegistrationOptions {
   readonly client: ZooKeeperClient;
   readonly kind: DaemonKind;
-  /** "3" of osd.3. */
+  /** The daemon's ID: "3" for osd.3. */
   readonly name: string;
   readonly daemon: RegisteredDaemon;
   readonly onRegistered?: () => void;
-  /** Somebody else has the name; this one waits. */
-  readonly onBlocked?: (by: RegisteredDaemon | undefined) => void;
+  /** Called when another daemon holds the name and registration has to wait. */
+  readonly onBlocked?: (holder: RegisteredDaemon | undefined) => void;
   readonly onFailure: (error: unknown) => void;
 }
 
-/** Registers, and again when the session was renewed or the node is gone, until it is stopped. */
+/** Keeps the daemon registered until stopped, across session renewals and deletions. */
 export function registerDaemon(options: DaemonRegistrationOptions): Registration {
   const { kind, daemon, onBlocked, ...rest } = options;
-  assert(daemon.uuid !== "", "a daemon can be told from others of its name");
-  let told: Uint8Array | undefined;
+  assert(daemon.uuid !== "", "daemon uuid must not be empty");
+  let reportedData: Uint8Array | undefined;
   return new Registration({
     ...rest,
     path: DAEMON_PATHS[kind],
     data: encode(registeredDaemon, daemon),
     mayTakeOver: (data) => {
-      const by = decoded(data);
-      if (by?.uuid === daemon.uuid) return true;
-      // It is asked at every look, and whoever blocks is told once.
-      const isKnown = told !== undefined && equalBytes(told, data);
-      told = Uint8Array.from(data);
-      if (!isKnown) onBlocked?.(by);
+      const holder = tryDecodeDaemon(data);
+      if (holder?.uuid === daemon.uuid) return true;
+      // This runs on every reconcile pass, so report each conflicting daemon only once.
+      const isKnown = reportedData !== undefined && equalBytes(reportedData, data);
+      reportedData = Uint8Array.from(data);
+      if (!isKnown) onBlocked?.(holder);
       return false;
     },
   });
 }
 
 export type RegistrationChange =
-  | { readonly type: "appeared"; readonly name: string; readonly daemon: RegisteredDaemon }
-  /** Another process, or the same that says something else about itself. */
+  | { readonly type: "added"; readonly name: string; readonly daemon: RegisteredDaemon }
+  /** The daemon restarted or updated its registration. */
   | {
       readonly type: "changed";
       readonly name: string;
       readonly daemon: RegisteredDaemon;
       readonly before: RegisteredDaemon;
     }
-  | { readonly type: "vanished"; readonly name: string; readonly before: RegisteredDaemon };
+  | { readonly type: "removed"; readonly name: string; readonly before: RegisteredDaemon };
 
 export interface RegistrationWatchOptions {
   readonly client: ZooKeeperClient;
   readonly kind: DaemonKind;
   readonly log: Log;
-  /** First all that are there, also if none are; then what changes. */
+  /** Called first with all registered daemons (possibly none), then with each set of changes. */
   readonly onChange: (changes: readonly RegistrationChange[]) => void;
   readonly onFailure: (error: unknown) => void;
 }
@@ -100,12 +104,12 @@ export class RegistrationWatch {
     this.#list = new MemberList({
       client,
       path: DAEMON_PATHS[kind],
-      onChange: (members) => this.#changed(members),
+      onChange: (members) => this.#onMembersChanged(members),
       onFailure,
     });
   }
 
-  /** As of the last look; stale while the client is not connected. */
+  /** The last known daemons. May be stale while disconnected. */
   get daemons(): ReadonlyMap<string, RegisteredDaemon> {
     return this.#daemons;
   }
@@ -114,31 +118,32 @@ export class RegistrationWatch {
     await this.#list.stop();
   }
 
-  #changed(members: Members): void {
+  #onMembersChanged(members: Members): void {
     const { kind, log, onChange } = this.#options;
     const daemons = new Map<string, RegisteredDaemon>();
     for (const [name, data] of members) {
-      const daemon = decoded(data);
+      const daemon = tryDecodeDaemon(data);
       if (daemon !== undefined) daemons.set(name, daemon);
-      else log.warn(`${kind}.${name} says nothing about itself that can be read; is it newer?`);
+      else
+        log.warn(`cannot decode the registration of ${kind}.${name}; it may run a newer version`);
     }
-    const changes = changesBetween(this.#daemons, daemons);
+    const changes = diffRegistrations(this.#daemons, daemons);
     this.#daemons = daemons;
     onChange(changes);
   }
 }
 
-export function changesBetween(
+export function diffRegistrations(
   before: ReadonlyMap<string, RegisteredDaemon>,
   after: ReadonlyMap<string, RegisteredDaemon>,
 ): RegistrationChange[] {
   const changes: RegistrationChange[] = [];
   for (const [name, daemon] of before) {
-    if (!after.has(name)) changes.push({ type: "vanished", name, before: daemon });
+    if (!after.has(name)) changes.push({ type: "removed", name, before: daemon });
   }
   for (const [name, daemon] of after) {
     const known = before.get(name);
-    if (known === undefined) changes.push({ type: "appeared", name, daemon });
+    if (known === undefined) changes.push({ type: "added", name, daemon });
     else if (!isSame(known, daemon)) changes.push({ type: "changed", name, daemon, before: known });
   }
   return changes;
@@ -154,7 +159,7 @@ function isSame(left: RegisteredDaemon, right: RegisteredDaemon): boolean {
   );
 }
 
-function decoded(data: Uint8Array): RegisteredDaemon | undefined {
+function tryDecodeDaemon(data: Uint8Array): RegisteredDaemon | undefined {
   try {
     return decode(registeredDaemon, data);
   } catch (error) {

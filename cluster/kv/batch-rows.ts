@@ -1,15 +1,15 @@
 /**
- * How an open notices that a synced batch is gone. LevelDB passes over a damaged part of its log
- * and goes on behind it, so batch n can be lost although n + 1 is there. Therefore every durable
- * batch n puts a row `batch n` and deletes `batch n - KEPT_BATCHES`, which an intact store then has
- * exactly KEPT_BATCHES of, one after the other. The rows of the first so many are made with the
- * store, beside a row `origin` that stays.
+ * Detects a lost durable batch when a store is opened (invariant R4). LevelDB skips a corrupt part
+ * of its log and continues, so batch n can be lost although batch n + 1 survives.
  *
- * A lost batch leaves a gap where its row should be or, once that row would have been deleted too,
- * the older row that it should have deleted. That older row is missing only if its own batch is
- * lost as well, and so on down to the origin, whose row is then missing itself. The newest batch
- * alone cannot be missed: a store without it looks as before it, which is what a crash in the middle
- * of writing leaves.
+ * Every durable batch n writes a marker record ("batch row") for n and deletes the marker for n -
+ * KEPT_BATCHES, so an intact store has exactly KEPT_BATCHES consecutive markers. A new store starts
+ * with a full set of them and a permanent `origin` record.
+ *
+ * A lost batch leaves a gap at its own marker, and also leaves behind the older marker that it
+ * should have deleted. That older marker is absent only if its batch was lost too, and so on back
+ * to the batch that wrote the origin record. Only the loss of the newest batch is undetectable,
+ * because it looks like a crash during the write.
  *
  *   origin   00 00
  *   batch n  00 00 | u64 n, big-endian
@@ -18,59 +18,61 @@ import { assert } from "../base/assert.ts";
 import { EMPTY_BYTES, equalBytes } from "../base/bytes.ts";
 import type { KeyValue, Write } from "./store.ts";
 
-/** Enough to see at a glance, in a dump, how the last batches followed each other. */
+/** Number of batch rows kept: enough to show the recent history in a dump of the database. */
 export const KEPT_BATCHES = 64;
-/** What comes after every key of these rows. */
+/** Exclusive upper bound of the keys of the origin and batch rows. */
 export const BATCH_ROWS_END: Uint8Array = Uint8Array.of(0, 1);
 
 const ORIGIN: Uint8Array = Uint8Array.of(0, 0);
 const BATCH_KEY_SIZE = ORIGIN.byteLength + 8;
 const FORMAT = Uint8Array.of(1);
 
-/** What a new store begins with, as if its first KEPT_BATCHES batches had been written. */
-export function originRows(): Write[] {
+/** The initial rows of a store, as if KEPT_BATCHES batches had been written. */
+export function buildInitialRows(): Write[] {
   const rows: Write[] = [{ type: "put", key: ORIGIN, value: FORMAT }];
   for (let number = 1; number <= KEPT_BATCHES; number++) rows.push(putRow(number));
   return rows;
 }
 
-export function rowsOfBatch(number: number): [put: Write, remove: Write] {
-  assert(number > KEPT_BATCHES, `batch ${number} was made with the store`);
+export function buildBatchRows(number: number): [put: Write, remove: Write] {
+  assert(number > KEPT_BATCHES, `batch number ${number} is reserved for the initial rows`);
   return [putRow(number), { type: "delete", key: batchKey(number - KEPT_BATCHES) }];
 }
 
-export interface BatchRows {
-  /** The number that the next batch follows. */
+export interface BatchRowsCheck {
+  /** Number of the newest batch. */
   readonly newest: number;
-  /** What is wrong with them, as a sentence; undefined if nothing is. */
-  readonly flaw: string | undefined;
+  /** Undefined if the rows are consistent. */
+  readonly problem: string | undefined;
 }
 
-/** From all such rows of a store, in order. */
-export function judgeBatchRows(rows: readonly KeyValue[]): BatchRows {
-  const numbers = rows.map(([key]) => batchNumber(key)).filter((number) => number !== undefined);
+/** Checks a store's origin and batch rows, given in key order. */
+export function checkBatchRows(rows: readonly KeyValue[]): BatchRowsCheck {
+  const numbers = rows
+    .map(([key]) => parseBatchNumber(key))
+    .filter((number) => number !== undefined);
   const newest = Math.max(KEPT_BATCHES, ...numbers);
-  return { newest, flaw: formatFlaw(rows, numbers.length) ?? sequenceFlaw(numbers) };
+  return { newest, problem: checkFormat(rows, numbers.length) ?? checkSequence(numbers) };
 }
 
-function formatFlaw([origin, ...others]: readonly KeyValue[], count: number): string | undefined {
+function checkFormat([origin, ...others]: readonly KeyValue[], count: number): string | undefined {
   if (origin === undefined || origin[0].byteLength !== ORIGIN.byteLength) {
-    return "the batch that made the store is missing";
+    return "the initial batch is missing";
   }
-  if (!equalBytes(origin[1], FORMAT)) return "it has a format that is not known here";
-  if (others.length !== count) return "a batch row has an impossible key";
+  if (!equalBytes(origin[1], FORMAT)) return "unsupported store format";
+  if (others.length !== count) return "a batch row has an invalid key";
   return undefined;
 }
 
-function sequenceFlaw(numbers: readonly number[]): string | undefined {
+function checkSequence(numbers: readonly number[]): string | undefined {
   for (const [index, number] of numbers.entries()) {
     const before = numbers[index - 1];
     if (before !== undefined && number !== before + 1) {
-      return `between batches ${before} and ${number}, at least one that was synced is missing`;
+      return `a synced batch is missing between batches ${before} and ${number}`;
     }
   }
   if (numbers.length === KEPT_BATCHES) return undefined;
-  return `there are ${numbers.length} batch rows where there must be ${KEPT_BATCHES}`;
+  return `found ${numbers.length} batch rows, expected ${KEPT_BATCHES}`;
 }
 
 function putRow(number: number): Write {
@@ -84,8 +86,8 @@ function batchKey(number: number): Uint8Array {
   return key;
 }
 
-/** Undefined if it is the key of something else. */
-export function batchNumber(key: Uint8Array): number | undefined {
+/** Returns undefined if the key is not that of a batch row. */
+export function parseBatchNumber(key: Uint8Array): number | undefined {
   if (key.byteLength !== BATCH_KEY_SIZE || key[0] !== 0 || key[1] !== 0) return undefined;
   const number = Buffer.from(key).readBigUInt64BE(ORIGIN.byteLength);
   return number <= Number.MAX_SAFE_INTEGER ? Number(number) : undefined;

@@ -1,51 +1,49 @@
 /**
- * A store that trusts no row: what the store inside it gives back is checked before anybody sees
- * it. Every value carries a checksum (row-seal.ts), and every durable batch leaves a row by which
- * the next open notices that one is gone from their middle (batch-rows.ts). LevelDB alone does
- * neither: it does not verify what it reads, and recovers past a damaged part of its log. A flipped
- * bit would silently undo a promise or leave a hole in a history.
+ * A KvStore wrapper that detects corruption (invariant R4). Every value has a checksum, which is
+ * verified on each read, and every durable batch writes a numbered marker record ("batch row"), so
+ * that a lost batch is noticed at the next open (batch-rows.ts). LevelDB does neither, so a flipped
+ * bit could silently undo a Paxos promise or leave a hole in a PG log.
  *
- * Batches that gather while one is written become one batch of the inner store, with one row. So at
- * most one durable batch is under way there, and a crash can take only the newest: a hole is always
- * damage, never the trace of a crash.
+ * Concurrent batches are merged into one batch of the inner store. At most one durable batch is in
+ * flight there, so a crash can lose only the newest, and any other gap is corruption.
  *
- * Keys stay as they are, but for the few that would stand among the rows kept here: an empty key
- * and those that begin with a zero byte get 00 01 in front. All keys keep their order.
+ * Keys that are empty or start with a zero byte are prefixed with 00 01 to keep them apart from the
+ * batch rows. This preserves key order.
  */
 import { concatBytes } from "../base/bytes.ts";
 import { ClusterError } from "../base/error.ts";
 import {
   BATCH_ROWS_END,
-  judgeBatchRows,
+  buildBatchRows,
+  buildInitialRows,
+  checkBatchRows,
   KEPT_BATCHES,
-  originRows,
-  rowsOfBatch,
 } from "./batch-rows.ts";
 import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
-import { sealValue, unsealValue } from "./row-checksum.ts";
+import { appendChecksum, verifyChecksum } from "./row-checksum.ts";
 import type { KeyRange, KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
 
-export interface SealedStoreOptions {
-  /** What messages call it: "the monitor's store in /var/lib/kelp". */
+export interface ChecksummedStoreOptions {
+  /** Used in error messages, for example "the monitor's store in /var/lib/kelp". */
   readonly name: string;
-  /** What somebody is to do about damage, as the end of a sentence: "run kelp monitor rejoin". */
+  /** Advice that ends each corruption message, for example "run kelp monitor rejoin". */
   readonly remedy: string;
 }
 
-export type SurveyedRow = readonly [key: Uint8Array, value: Uint8Array | undefined];
+export type LenientRow = readonly [key: Uint8Array, value: Uint8Array | undefined];
 
-/** Messages show no more of a key. */
-const SHOWN_KEY_SIZE = 64;
-const MOVED = BATCH_ROWS_END;
+/** Keys are truncated to this length in error messages. */
+const MAX_PRINTED_KEY_SIZE = 64;
+const ESCAPE_PREFIX = BATCH_ROWS_END;
 
-export class SealedStore implements KvStore {
+export class ChecksummedStore implements KvStore {
   readonly #inner: KvStore;
-  readonly #options: SealedStoreOptions;
+  readonly #options: ChecksummedStoreOptions;
   readonly #commit = new GroupCommit((writes, sync) => this.#write(writes, sync));
   #newestBatch: number;
   #closed: Promise<void> | undefined;
 
-  constructor(inner: KvStore, options: SealedStoreOptions, newestBatch: number) {
+  constructor(inner: KvStore, options: ChecksummedStoreOptions, newestBatch: number) {
     this.#inner = inner;
     this.#options = options;
     this.#newestBatch = newestBatch;
@@ -57,8 +55,8 @@ export class SealedStore implements KvStore {
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
     this.#requireOpen();
-    const own = innerKey(key);
-    return this.#checkedIfFound(own, await this.#inner.get(own));
+    const escaped = innerKey(key);
+    return this.#verifyIfFound(escaped, await this.#inner.get(escaped));
   }
 
   get getNow(): KvStore["getNow"] {
@@ -66,16 +64,16 @@ export class SealedStore implements KvStore {
     if (getNow === undefined) return undefined;
     return (key) => {
       this.#requireOpen();
-      const own = innerKey(key);
-      return this.#checkedIfFound(own, getNow(own));
+      const escaped = innerKey(key);
+      return this.#verifyIfFound(escaped, getNow(escaped));
     };
   }
 
   async getMany(keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
     this.#requireOpen();
-    const own = keys.map(innerKey);
-    const found = await this.#inner.getMany(own);
-    return own.map((key, index) => this.#checkedIfFound(key, found[index]));
+    const escaped = keys.map(innerKey);
+    const found = await this.#inner.getMany(escaped);
+    return escaped.map((key, index) => this.#verifyIfFound(key, found[index]));
   }
 
   iterate(options: ScanOptions): AsyncIterableIterator<KeyValue> {
@@ -86,19 +84,19 @@ export class SealedStore implements KvStore {
   async getRange(options: ScanOptions): Promise<KeyValue[]> {
     this.#requireOpen();
     const found = await this.#inner.getRange({ ...options, ...innerRange(options) });
-    return found.map(([key, sealed]) => [outerKey(key), checkedValue(key, sealed, this.#options)]);
+    return found.map(([key, stored]) => [outerKey(key), verifyOrThrow(key, stored, this.#options)]);
   }
 
-  /** As `iterate`, for those who go on behind damage: a damaged row has no value. */
-  survey(options: ScanOptions): AsyncIterableIterator<SurveyedRow> {
+  /** Like `iterate`, but yields an undefined value for a corrupt record instead of throwing. */
+  iterateLenient(options: ScanOptions): AsyncIterableIterator<LenientRow> {
     this.#requireOpen();
-    return this.#surveyed(this.#inner.iterate({ ...options, ...innerRange(options) }));
+    return this.#lenientEntries(this.#inner.iterate({ ...options, ...innerRange(options) }));
   }
 
   async batch(writes: readonly Write[], options: { readonly durable: boolean }): Promise<void> {
     this.#requireOpen();
-    const sealed = writes.map(sealedInnerWrite);
-    return this.#commit.submit(sealed, options.durable);
+    const stored = writes.map(toInnerWrite);
+    return this.#commit.submit(stored, options.durable);
   }
 
   async approximateSize(from: Uint8Array, to: Uint8Array): Promise<number> {
@@ -106,9 +104,9 @@ export class SealedStore implements KvStore {
     return this.#inner.approximateSize(innerKey(from), innerKey(to));
   }
 
-  /** For those who find that what belongs to it is damaged: what to throw. */
-  corrupt(flaw: string): ClusterError {
-    return corrupt(flaw, this.#options);
+  /** Builds the STORE_CORRUPT error for a problem that the caller found in this store's data. */
+  corruptionError(problem: string): ClusterError {
+    return corruptionError(problem, this.#options);
   }
 
   close(): Promise<void> {
@@ -117,28 +115,28 @@ export class SealedStore implements KvStore {
   }
 
   async *#entries(inner: AsyncIterable<KeyValue>): AsyncIterableIterator<KeyValue> {
-    for await (const [key, sealed] of inner) {
+    for await (const [key, stored] of inner) {
       this.#requireOpen();
-      yield [outerKey(key), checkedValue(key, sealed, this.#options)];
+      yield [outerKey(key), verifyOrThrow(key, stored, this.#options)];
     }
   }
 
-  async *#surveyed(inner: AsyncIterable<KeyValue>): AsyncIterableIterator<SurveyedRow> {
-    for await (const [key, sealed] of inner) {
+  async *#lenientEntries(inner: AsyncIterable<KeyValue>): AsyncIterableIterator<LenientRow> {
+    for await (const [key, stored] of inner) {
       this.#requireOpen();
-      yield [outerKey(key), unsealValue(key, sealed)];
+      yield [outerKey(key), verifyChecksum(key, stored)];
     }
   }
 
-  #checkedIfFound(key: Uint8Array, sealed: Uint8Array | undefined): Uint8Array | undefined {
-    return sealed === undefined ? undefined : checkedValue(key, sealed, this.#options);
+  #verifyIfFound(key: Uint8Array, stored: Uint8Array | undefined): Uint8Array | undefined {
+    return stored === undefined ? undefined : verifyOrThrow(key, stored, this.#options);
   }
 
-  /** One group at a time, and none after one that failed. */
+  /** Called by the group commit, one group at a time. */
   #write(writes: readonly Write[], sync: boolean): Promise<void> {
     if (!sync) return this.#inner.batch(writes, { durable: false });
     this.#newestBatch += 1;
-    const rows = rowsOfBatch(this.#newestBatch).map(sealedWrite);
+    const rows = buildBatchRows(this.#newestBatch).map(addChecksumToWrite);
     return this.#inner.batch([...writes, ...rows], { durable: true });
   }
 
@@ -149,35 +147,35 @@ export class SealedStore implements KvStore {
 }
 
 /**
- * Refuses with STORE_CORRUPT a store of which a synced batch is gone or a batch row damaged. The
- * inner store is closed with the one made here, and stays the caller's if this fails.
+ * Rejects with STORE_CORRUPT if a synced batch is missing or a batch row is corrupt. On success the
+ * result takes ownership of `inner`; on failure the caller must close it.
  */
-export async function openSealedStore(
+export async function openChecksummedStore(
   inner: KvStore,
-  options: SealedStoreOptions,
-): Promise<SealedStore> {
+  options: ChecksummedStoreOptions,
+): Promise<ChecksummedStore> {
   const rows: KeyValue[] = [];
-  for await (const [key, sealed] of inner.iterate({ lt: BATCH_ROWS_END })) {
-    rows.push([key, checkedValue(key, sealed, options)]);
+  for await (const [key, stored] of inner.iterate({ lt: BATCH_ROWS_END })) {
+    rows.push([key, verifyOrThrow(key, stored, options)]);
   }
   if (rows.length === 0 && (await isEmpty(inner))) {
-    await inner.batch(originRows().map(sealedWrite), { durable: true });
-    return new SealedStore(inner, options, KEPT_BATCHES);
+    await inner.batch(buildInitialRows().map(addChecksumToWrite), { durable: true });
+    return new ChecksummedStore(inner, options, KEPT_BATCHES);
   }
-  const { newest, flaw } = judgeBatchRows(rows);
-  if (flaw !== undefined) throw corrupt(flaw, options);
-  return new SealedStore(inner, options, newest);
+  const { newest, problem } = checkBatchRows(rows);
+  if (problem !== undefined) throw corruptionError(problem, options);
+  return new ChecksummedStore(inner, options, newest);
 }
 
-/** What is wrong with the rows by which an open notices that a synced batch is gone; undefined if nothing is. */
-export async function batchRowsFlaw(inner: KvStore): Promise<string | undefined> {
+/** Checks for lost batches without opening the store. Returns undefined if there are none. */
+export async function verifyBatchRows(inner: KvStore): Promise<string | undefined> {
   const rows: KeyValue[] = [];
-  for await (const [key, sealed] of inner.iterate({ lt: BATCH_ROWS_END })) {
-    const value = unsealValue(key, sealed);
-    if (value === undefined) return `the row ${printable(key)} is damaged`;
+  for await (const [key, stored] of inner.iterate({ lt: BATCH_ROWS_END })) {
+    const value = verifyChecksum(key, stored);
+    if (value === undefined) return `checksum mismatch for key ${formatKey(key)}`;
     rows.push([key, value]);
   }
-  return judgeBatchRows(rows).flaw;
+  return checkBatchRows(rows).problem;
 }
 
 async function isEmpty(store: KvStore): Promise<boolean> {
@@ -185,57 +183,58 @@ async function isEmpty(store: KvStore): Promise<boolean> {
   return true;
 }
 
-function checkedValue(
+function verifyOrThrow(
   key: Uint8Array,
-  sealed: Uint8Array,
-  options: SealedStoreOptions,
+  stored: Uint8Array,
+  options: ChecksummedStoreOptions,
 ): Uint8Array {
-  const value = unsealValue(key, sealed);
-  if (value === undefined) throw corrupt(`the row ${printable(key)} is damaged`, options);
+  const value = verifyChecksum(key, stored);
+  if (value === undefined)
+    throw corruptionError(`checksum mismatch for key ${formatKey(key)}`, options);
   return value;
 }
 
-function corrupt(flaw: string, { name, remedy }: SealedStoreOptions): ClusterError {
-  return new ClusterError("STORE_CORRUPT", `${name}: ${flaw}; ${remedy}`);
+function corruptionError(problem: string, { name, remedy }: ChecksummedStoreOptions): ClusterError {
+  return new ClusterError("STORE_CORRUPT", `${name}: ${problem}; ${remedy}`);
 }
 
-/** Bytes that print as themselves do, others as \\xNN. */
-function printable(key: Uint8Array): string {
-  const shown = Buffer.from(key).subarray(0, SHOWN_KEY_SIZE).toString("latin1");
-  const escaped = shown.replace(
+/** Quotes a key, escaping unprintable bytes as \xNN. */
+function formatKey(key: Uint8Array): string {
+  const prefix = Buffer.from(key).subarray(0, MAX_PRINTED_KEY_SIZE).toString("latin1");
+  const escaped = prefix.replace(
     /[^\x20-\x7e]|["\\]/g,
     (unit) => `\\x${unit.charCodeAt(0).toString(16).padStart(2, "0")}`,
   );
-  return key.byteLength > SHOWN_KEY_SIZE
+  return key.byteLength > MAX_PRINTED_KEY_SIZE
     ? `"${escaped}"... (${key.byteLength} bytes)`
     : `"${escaped}"`;
 }
 
-/** Of a caller's write. */
-function sealedInnerWrite(write: Write): Write {
+/** Escapes the key of a caller's write and appends the checksum. */
+function toInnerWrite(write: Write): Write {
   const key = innerKey(write.key);
   if (write.type === "delete") return { type: "delete", key };
-  return { type: "put", key, value: sealValue(key, write.value) };
+  return { type: "put", key, value: appendChecksum(key, write.value) };
 }
 
-function sealedWrite(write: Write): Write {
+function addChecksumToWrite(write: Write): Write {
   if (write.type === "delete") return write;
-  return { type: "put", key: write.key, value: sealValue(write.key, write.value) };
+  return { type: "put", key: write.key, value: appendChecksum(write.key, write.value) };
 }
 
 function innerKey(key: Uint8Array): Uint8Array {
-  return key.byteLength === 0 || key[0] === 0 ? concatBytes(MOVED, key) : key;
+  return key.byteLength === 0 || key[0] === 0 ? concatBytes(ESCAPE_PREFIX, key) : key;
 }
 
 function outerKey(key: Uint8Array): Uint8Array {
-  return key[0] === 0 ? key.subarray(MOVED.byteLength) : key;
+  return key[0] === 0 ? key.subarray(ESCAPE_PREFIX.byteLength) : key;
 }
 
-/** A range without a lower bound begins behind the batch rows, which come first. */
+/** Escapes a range's bounds. A missing lower bound is set to skip the batch rows. */
 function innerRange({ gte, gt, lt, lte }: KeyRange): KeyRange {
   return {
     ...(gt === undefined
-      ? { gte: gte === undefined ? MOVED : innerKey(gte) }
+      ? { gte: gte === undefined ? ESCAPE_PREFIX : innerKey(gte) }
       : { gt: innerKey(gt) }),
     ...(lt !== undefined && { lt: innerKey(lt) }),
     ...(lte !== undefined && { lte: innerKey(lte) }),

@@ -1,4 +1,4 @@
-/** A file is durable only once the directory that names it is: these sync the names. */
+/** Helpers that sync directories. A new file is durable only once its directory entry is. */
 import { mkdir, open, stat } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 
@@ -12,23 +12,24 @@ export async function syncDirectory(directory: string): Promise<void> {
 }
 
 /**
- * Creates the directory and what is missing above it, so that a crash of the machine does not take
- * it back. From the top down, and each name is synced before the next is made: so a process that
- * dies in between leaves at most one name unsynced, that of the deepest directory there is. Hence
- * that one is synced first, also when nothing is missing.
+ * Creates a directory and any missing ancestors durably.
+ *
+ * Each new entry is synced before the next is created, so a process that dies here leaves at most
+ * the deepest existing directory unsynced. That entry is therefore synced first, even if nothing
+ * has to be created.
  */
 export async function createDirectory(directory: string): Promise<void> {
   const path = resolve(directory);
   const parent = dirname(path);
-  if (await isDirectory(path)) return syncName(parent);
+  if (await isDirectory(path)) return syncParent(parent);
   await createDirectory(parent);
-  // Recursive only for what it forgives: that somebody else has made the directory by now.
+  // `recursive` tolerates another process having created the directory in the meantime.
   await mkdir(path, { recursive: true, mode: 0o700 });
   await syncDirectory(parent);
 }
 
-/** A parent that this process may not read holds what an administrator made, long ago. */
-async function syncName(parent: string): Promise<void> {
+/** Ignores an unreadable parent: its entries were created by an administrator, not by Kelp. */
+async function syncParent(parent: string): Promise<void> {
   try {
     await syncDirectory(parent);
   } catch (error) {

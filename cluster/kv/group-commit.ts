@@ -1,31 +1,26 @@
 /**
- * Group commit: while one group of batches is being written, later batches gather; then all of them
- * become the next group, synced if any of them is durable. So a hundred callers that each want a
- * sync share a few.
+ * Group commit: batches that arrive while a group is being written form the next group, which is
+ * synced if any of them is durable. Many concurrent writers thus share a few syncs.
  *
- * Invariants: at most one group is being written; batches enter groups in the order in which they
- * were handed over and are never split; after the first failed group nothing is written any more.
+ * At most one group is in flight (invariant R1). Batches keep their submission order and are never
+ * split. After a group fails, nothing more is written (invariant R5).
  */
 import { assert } from "../base/assert.ts";
 import { BoundedQueue } from "../base/bounded-queue.ts";
 import { ClusterError } from "../base/error.ts";
 import { type Write, writeSize } from "./store.ts";
 
+/** Maximum size of a group, unless it is a single batch. Bounds the latency of one sync. */
+export const MAX_GROUP_BYTES = 8 << 20;
 /**
- * A group ends before the batch that would take it beyond this, so that one sync does not wait for
- * a flood.
+ * Limits on batches that are queued or in flight. Further ones fail with OVERLOADED. A single batch
+ * above the byte limit could never succeed, so it is an assertion failure.
  */
-export const GROUP_BYTES_MAX = 8 << 20;
-/**
- * What may wait or be in writing: beyond it, a batch is refused. One that alone is larger could be
- * tried for ever, so handing it over is an error of the program.
- */
-export const HELD_BYTES_MAX = 256 << 20;
-export const HELD_BATCHES_MAX = 1 << 16;
+export const MAX_PENDING_BYTES = 256 << 20;
+export const MAX_PENDING_BATCHES = 1 << 16;
 
 /**
- * Writes atomically; has synced when it resolves, if asked to. What it rejects with, the callers
- * get.
+ * Writes a group atomically and syncs it if `sync` is set. A rejection fails all of its batches.
  */
 export type WriteGroup = (writes: readonly Write[], sync: boolean) => Promise<void>;
 
@@ -35,7 +30,7 @@ export interface CommitStatistics {
   readonly syncs: number;
 }
 
-interface Pending {
+interface PendingBatch {
   readonly writes: readonly Write[];
   readonly bytes: number;
   readonly durable: boolean;
@@ -45,8 +40,8 @@ interface Pending {
 
 export class GroupCommit {
   readonly #writeGroup: WriteGroup;
-  readonly #queue = new BoundedQueue<Pending>(HELD_BATCHES_MAX);
-  #heldBytes = 0;
+  readonly #queue = new BoundedQueue<PendingBatch>(MAX_PENDING_BATCHES);
+  #pendingBytes = 0;
   #running: Promise<void> | undefined;
   #failure: { readonly error: unknown } | undefined;
   readonly #statistics = { batches: 0, groups: 0, syncs: 0 };
@@ -55,7 +50,7 @@ export class GroupCommit {
     this.#writeGroup = writeGroup;
   }
 
-  /** Of batches that were written; failed ones do not count. */
+  /** Counts successful writes only. */
   get statistics(): CommitStatistics {
     return { ...this.#statistics };
   }
@@ -64,24 +59,27 @@ export class GroupCommit {
     if (this.#failure !== undefined) return Promise.reject(this.#failure.error);
     let bytes = 0;
     for (const write of writes) bytes += writeSize(write);
-    assert(bytes <= HELD_BYTES_MAX, `a batch of ${bytes} bytes; ${HELD_BYTES_MAX} fit: split it`);
-    if (this.#queue.isFull || this.#heldBytes + bytes > HELD_BYTES_MAX) {
+    assert(
+      bytes <= MAX_PENDING_BYTES,
+      `batch of ${bytes} bytes exceeds the limit of ${MAX_PENDING_BYTES}; split it`,
+    );
+    if (this.#queue.isFull || this.#pendingBytes + bytes > MAX_PENDING_BYTES) {
       return Promise.reject(this.#overloaded(bytes));
     }
     return new Promise((resolve, reject) => {
       this.#queue.push({ writes, bytes, durable, resolve, reject });
-      this.#heldBytes += bytes;
+      this.#pendingBytes += bytes;
       this.#running ??= this.#run();
     });
   }
 
-  /** Settles when everything handed over has succeeded or failed. */
+  /** Resolves when every submitted batch has succeeded or failed. */
   async idle(): Promise<void> {
     await this.#running;
   }
 
   async #run(): Promise<void> {
-    // Callers that follow each other without waiting share the first group as well.
+    // Yield once, so that batches submitted in the same tick share the first group.
     await Promise.resolve();
     for (let group = this.#nextGroup(); group.length > 0; group = this.#nextGroup()) {
       await this.#commit(group);
@@ -89,19 +87,19 @@ export class GroupCommit {
     this.#running = undefined;
   }
 
-  #nextGroup(): Pending[] {
-    const group: Pending[] = [];
+  #nextGroup(): PendingBatch[] {
+    const group: PendingBatch[] = [];
     let bytes = 0;
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       bytes += next.bytes;
-      if (group.length > 0 && bytes > GROUP_BYTES_MAX) break;
+      if (group.length > 0 && bytes > MAX_GROUP_BYTES) break;
       group.push(next);
       this.#queue.shift();
     }
     return group;
   }
 
-  async #commit(group: readonly Pending[]): Promise<void> {
+  async #commit(group: readonly PendingBatch[]): Promise<void> {
     const writes = group.length === 1 ? group[0]?.writes : group.flatMap((batch) => batch.writes);
     const sync = group.some((batch) => batch.durable);
     try {
@@ -118,14 +116,17 @@ export class GroupCommit {
     this.#statistics.groups += 1;
     if (sync) this.#statistics.syncs += 1;
     for (const batch of group) {
-      this.#heldBytes -= batch.bytes;
+      this.#pendingBytes -= batch.bytes;
       batch.resolve();
     }
   }
 
   #overloaded(bytes: number): ClusterError {
-    const held = `${this.#queue.size} batches wait, ${this.#heldBytes} bytes are held`;
-    const limits = `${HELD_BATCHES_MAX} batches, ${HELD_BYTES_MAX} bytes`;
-    return new ClusterError("OVERLOADED", `no room for ${bytes} bytes: ${held}; limits: ${limits}`);
+    const pending = `${this.#queue.size} batches and ${this.#pendingBytes} bytes are pending`;
+    const limits = `${MAX_PENDING_BATCHES} batches, ${MAX_PENDING_BYTES} bytes`;
+    return new ClusterError(
+      "OVERLOADED",
+      `write queue is full, cannot add ${bytes} bytes: ${pending} (limits: ${limits})`,
+    );
   }
 }

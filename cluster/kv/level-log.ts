@@ -1,12 +1,17 @@
 /**
- * LevelDB's form of a log, which its manifest has too: records in blocks of 32 KiB, cut where a block ends. LevelDB drops
- * what is left of a block once a part of it is damaged, and takes what it then finds for the end that a crash cut. Here
- * what stands behind the damage is found, so that the two can be told apart.
+ * Parser for LevelDB's log format, which the manifest also uses. Records are fragmented at 32 KiB
+ * block boundaries. LevelDB drops the rest of a block after a bad fragment; this parser finds the
+ * records that follow, so that corruption can be told from a tail torn by a crash.
  *
- *   checksum (4) of type and data, size (2), type (1), data
+ *   fragment: checksum of type and data (4), size (2), type (1), data
  */
-import { crc32c } from "../wire/crc32c.ts";
-import { unmaskedCrc } from "./masked-crc.ts";
+import { crc32c } from "../wire/crc.ts";
+
+/** Reverses the masking that LevelDB applies to stored CRCs (crc32c::Unmask). */
+export function unmaskCrc(masked: number): number {
+  const rotated = (masked - 0xa282ead8) >>> 0;
+  return ((rotated >>> 17) | (rotated << 15)) >>> 0;
+}
 
 const BLOCK_SIZE = 32 << 10;
 const HEADER_SIZE = 7;
@@ -14,37 +19,37 @@ const FULL = 1;
 const FIRST = 2;
 const LAST = 4;
 
-/** All whole records in order, with undefined for each place where something is damaged or cut. */
-export function* logRecords(log: Uint8Array): Generator<Uint8Array | undefined> {
-  let parts: Uint8Array[] | undefined;
+/** Yields each intact record in order, and undefined for each corrupt or truncated part. */
+export function* readLogRecords(log: Uint8Array): Generator<Uint8Array | undefined> {
+  let fragments: Uint8Array[] | undefined;
   let at = 0;
   while (at < log.byteLength) {
     const blockEnd = Math.min(log.byteLength, at - (at % BLOCK_SIZE) + BLOCK_SIZE);
-    // Too little for a header: LevelDB leaves it empty.
+    // LevelDB pads the end of a block that is too short for a header.
     if (blockEnd - at < HEADER_SIZE) {
       at = blockEnd;
       continue;
     }
-    const part = readPart(log, at, blockEnd);
-    if (part === undefined) {
-      parts = undefined;
+    const fragment = readFragment(log, at, blockEnd);
+    if (fragment === undefined) {
+      fragments = undefined;
       yield undefined;
-      at = nextPart(log, at + 1, blockEnd);
+      at = findNextFragment(log, at + 1, blockEnd);
       continue;
     }
-    at += HEADER_SIZE + part.data.byteLength;
-    if (part.type === FULL) yield part.data;
-    else if (part.type === FIRST) parts = [part.data];
-    else parts?.push(part.data);
-    if (part.type === LAST && parts !== undefined) {
-      yield Buffer.concat(parts);
-      parts = undefined;
+    at += HEADER_SIZE + fragment.data.byteLength;
+    if (fragment.type === FULL) yield fragment.data;
+    else if (fragment.type === FIRST) fragments = [fragment.data];
+    else fragments?.push(fragment.data);
+    if (fragment.type === LAST && fragments !== undefined) {
+      yield Buffer.concat(fragments);
+      fragments = undefined;
     }
   }
-  if (parts !== undefined) yield undefined;
+  if (fragments !== undefined) yield undefined;
 }
 
-function readPart(
+function readFragment(
   log: Uint8Array,
   at: number,
   blockEnd: number,
@@ -54,16 +59,18 @@ function readPart(
   const end = at + HEADER_SIZE + size0 + 256 * size1;
   if (type < FULL || type > LAST || end > blockEnd) return undefined;
   const masked = (crc0 | (crc1 << 8) | (crc2 << 16) | (crc3 << 24)) >>> 0;
-  if (unmaskedCrc(masked) !== crc32c(log.subarray(at + HEADER_SIZE - 1, end))) return undefined;
+  if (unmaskCrc(masked) !== crc32c(log.subarray(at + HEADER_SIZE - 1, end))) return undefined;
   return { type, data: log.subarray(at + HEADER_SIZE, end) };
 }
 
-/** The sizes of what is damaged are not believed: any byte may be where the next part begins. */
-function nextPart(log: Uint8Array, from: number, blockEnd: number): number {
+/**
+ * Searches byte by byte for the next valid fragment, because the bad one's size cannot be trusted.
+ */
+function findNextFragment(log: Uint8Array, from: number, blockEnd: number): number {
   for (let at = from; at + HEADER_SIZE <= blockEnd; at++) {
     const type = log[at + HEADER_SIZE - 1] ?? 0;
     const isPossible = type >= FULL && type <= LAST;
-    if (isPossible && readPart(log, at, blockEnd) !== undefined) return at;
+    if (isPossible && readFragment(log, at, blockEnd) !== undefined) return at;
   }
   return blockEnd;
 }

@@ -1,107 +1,87 @@
 /**
- * The store on LevelDB. Reads go straight to it; batches go through a group commit, so that many
- * durable ones share a sync. What LevelDB reports becomes a ClusterError here: callers know nothing
- * of its codes.
+ * The KvStore implementation on LevelDB. Reads go straight to the database, and batches go through
+ * a group commit so that they share syncs. LevelDB's errors are translated to ClusterErrors.
  */
 import { randomBytes } from "node:crypto";
 import { Level, type Iterator as LevelIterator } from "level";
 import { concatBytes, EMPTY_BYTES } from "../base/bytes.ts";
 import { ClusterError, type ClusterErrorCode } from "../base/error.ts";
 import { createDirectory, needsDriveCacheFlush, syncDirectory } from "./durable-directory.ts";
-import { type CommitStatistics, GROUP_BYTES_MAX, GroupCommit } from "./group-commit.ts";
+import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
 import { checkFiles } from "./level-check.ts";
-import { isDiskFull, ReserveFile } from "./reserve-file.ts";
 import type { KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
 
 export interface LevelStoreOptions {
-  /** Created if missing. One process at a time. */
+  /** Created if missing. Only one process can open it at a time. */
   readonly directory: string;
-  /** Memory for blocks that were read, 8 MiB by default. */
+  /** Size of the block cache, 8 MiB by default. */
   readonly cacheBytes?: number;
   /**
-   * The log's size before it becomes a table, 4 MiB by default; memory holds up to two of them.
-   * Larger means fewer and larger compactions, and a longer start after a crash.
+   * Size of a memtable, 4 MiB by default. Up to two are in memory. A larger size means fewer,
+   * larger compactions and slower crash recovery.
    */
   readonly writeBufferBytes?: number;
-  /** The size of a table, 2 MiB by default. Larger ones are fewer: each takes a file handle, and a look at every start. */
+  /**
+   * Size of a table file, 2 MiB by default. Each table costs a file handle and a check at startup.
+   */
   readonly tableBytes?: number;
-  /** On by default. Off for values that do not compress: it costs time on each read of a block. */
+  /** On by default. Turn it off for incompressible values: it slows every block read. */
   readonly compression?: boolean;
   /**
-   * Space kept for getting out of a full disk (reserve-file.ts); none by default, otherwise at
-   * least `reserveBytesMin`. The start after the disk ran full can delete and compact in it, unless
-   * a neighbour takes the space first or long scans run meanwhile: until a scan ends, every table
-   * that compactions replace stays. So what is to be deleted should be looked for in short ones.
-   */
-  readonly reserveBytes?: number;
-  /**
-   * Reads every file before anything else, which takes a second for some 300 MB; or of tables only the indexes, in which damage
-   * hides rows. See level-check.ts. Off by default.
+   * Verifies the files before opening them (level-check.ts). "all" reads about 300 MB per second;
+   * "indexes" skips the data blocks of tables. Off by default.
    */
   readonly verifyFiles?: "all" | "indexes";
 }
 
-/** `level` runs in browsers too, so its types leave out what only LevelDB itself can do. */
+/** The types of `level` omit LevelDB-specific methods, because it also supports browsers. */
 type Database = Level<Uint8Array, Uint8Array> & {
   approximateSize(from: Uint8Array, to: Uint8Array): Promise<number>;
   compactRange(from: Uint8Array, to: Uint8Array): Promise<void>;
 };
 type EntryIterator = LevelIterator<Database, Uint8Array, Uint8Array>;
 
-/**
- * What a scan reads at once: enough to make the crossing to LevelDB cheap, little enough to throw
- * away.
- */
+/** Read-ahead of a scan: enough to amortize the native call, but cheap to discard. */
 const READ_AHEAD_BYTES = 64 << 10;
 const READ_AHEAD_ENTRIES = 1000;
-/** What is wanted whole is read in larger pieces. */
+/** Page size of `getRange`, which returns everything and so reads more at a time. */
 const RANGE_BYTES = 1 << 20;
 const RANGE_ENTRIES = 10_000;
-/** LevelDB's binding takes limits as 32-bit integers; below zero there is none. */
-const LIMIT_MAX = 2 ** 31 - 1;
-const LIMIT_NONE = -1;
-
-/** Random bytes appended to a key to make a neighbouring key that cannot exist. */
-const ANCHOR_SUFFIX_BYTES = 16;
-
-const WRITE_BUFFER_BYTES = 4 << 20;
-/** LevelDB stops its writers at twelve tables on level 0; the next open makes two logs into more. */
-const LEVEL0_TABLES_MAX = 12 + 2;
-/** Level 1 is compacted before level 0 once it has more than this for each table of level 0. */
-const LEVEL1_BYTES_PER_TABLE = 2.5 * (1 << 20);
-/** The log being written, the one before it, and the table that becomes of that one. */
-const LOGS_BESIDE_COMPACTION = 3;
+/** The binding takes a limit as a 32-bit integer. A negative one means no limit. */
+const MAX_LIMIT = 2 ** 31 - 1;
+const NO_LIMIT = -1;
 
 /**
- * `sync` is inherited on purpose. `level` spreads own options into a copy of every operation, which
- * makes a batch six times slower (5 against 0.9 µs per write); its binding reads the option by name
- * and so finds it either way. A chained batch would be faster still, but its native memory lives
- * until the garbage collector comes by: 1 GiB after 150 groups of 8 MiB.
+ * Random bytes appended to an anchor key (see `compact`) to make a neighbouring key that is not in
+ * use.
+ */
+const ANCHOR_SUFFIX_BYTES = 16;
+
+/** Sequence number, lengths and filter bits that a table stores with each record. */
+export const TABLE_ROW_OVERHEAD_BYTES = 16;
+/** Greater than every key that does not start with 0xff. */
+export const END_KEY: Uint8Array = Uint8Array.of(0xff);
+const WRITE_BUFFER_BYTES = 4 << 20;
+
+/**
+ * `sync` is deliberately an inherited property. `level` copies own options into every operation,
+ * which makes a batch six times slower (5 µs per write instead of 0.9), whereas the binding looks
+ * the option up by name. A chained batch would be faster still, but holds its native memory until
+ * garbage collection: 1 GiB after 150 groups of 8 MiB.
  */
 const SYNCED: { readonly sync: boolean } = Object.create({ sync: true });
 const UNSYNCED: { readonly sync: boolean } = Object.create({ sync: false });
 
 export class LevelStore implements KvStore {
-  /**
-   * False if none is configured, or if it was given up and there was not yet room to put it back.
-   */
-  readonly reserveHeld: boolean;
   readonly #directory: string;
   readonly #database: Database;
-  readonly #reserve: ReserveFile | undefined;
   readonly #commit = new GroupCommit((writes, sync) => this.#write(writes, sync));
   #rowsWritten = 0;
   #closed: Promise<void> | undefined;
 
-  constructor(
-    directory: string,
-    database: Database,
-    reserve: { readonly file: ReserveFile | undefined; readonly held: boolean },
-  ) {
+  constructor(directory: string, database: Database) {
     this.#directory = directory;
     this.#database = database;
-    this.#reserve = reserve.file;
-    this.reserveHeld = reserve.held;
   }
 
   get statistics(): CommitStatistics {
@@ -133,9 +113,8 @@ export class LevelStore implements KvStore {
   }
 
   /**
-   * LevelDB's snapshot is taken here, before the loop asks for anything. LevelDB passes over a
-   * table that it cannot read and says so at the end of the range: a scan that was left early, or
-   * that reached its limit, may lack entries of a damaged store without a word.
+   * Takes the snapshot immediately. LevelDB skips an unreadable table and reports it only at the
+   * end of the range, so on a corrupt store a scan that stops early may silently miss entries.
    */
   iterate(options: ScanOptions): AsyncIterableIterator<KeyValue> {
     return this.#entries(this.#iterator(options, READ_AHEAD_BYTES));
@@ -169,6 +148,11 @@ export class LevelStore implements KvStore {
     return this.#read(this.#database.approximateSize(from, to));
   }
 
+  /** Returns the size of the table files below `END_KEY`. The log is not included. */
+  tableBytes(): Promise<number> {
+    return this.approximateSize(EMPTY_BYTES, END_KEY);
+  }
+
   /**
    * Writes the memtable to a table, which frees its log. Also unlinks obsolete tables that a read
    * still pinned when their compaction ended.
@@ -179,11 +163,11 @@ export class LevelStore implements KvStore {
   }
 
   /**
-   * Rewrites the tables of a key range without their deleted and overwritten rows.
+   * Rewrites the tables of a key range without their deleted and overwritten records.
    *
    * LevelDB rewrites a table on the deepest level only when a table above overlaps it, so a value
-   * that shares a table with its tombstone would stay forever. A tombstone next to each of the
-   * `anchors`, which should be spread over the range, forces that overlap.
+   * that shares a table with its tombstone would stay forever. To force that overlap, a tombstone
+   * is written next to each key in `anchors`, which should be spread over the range.
    */
   async compact(from: Uint8Array, to: Uint8Array, anchors: readonly Uint8Array[]): Promise<void> {
     await this.flush();
@@ -196,11 +180,11 @@ export class LevelStore implements KvStore {
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#finish();
+    this.#closed ??= this.#close();
     return this.#closed;
   }
 
-  async #finish(): Promise<void> {
+  async #close(): Promise<void> {
     await this.#commit.idle();
     try {
       await this.#database.close();
@@ -211,7 +195,7 @@ export class LevelStore implements KvStore {
 
   #iterator(options: ScanOptions, highWaterMarkBytes: number): EntryIterator {
     this.#requireOpen();
-    const limit = Math.min(options.limit ?? LIMIT_NONE, LIMIT_MAX);
+    const limit = Math.min(options.limit ?? NO_LIMIT, MAX_LIMIT);
     return this.#database.iterator<Uint8Array, Uint8Array>({
       ...options,
       limit,
@@ -219,7 +203,7 @@ export class LevelStore implements KvStore {
     });
   }
 
-  /** An iterator that no loop ever started is freed when the store closes. */
+  /** An iterator that is never started is freed when the store closes. */
   async *#entries(iterator: EntryIterator): AsyncIterableIterator<KeyValue> {
     try {
       for (;;) {
@@ -253,17 +237,8 @@ export class LevelStore implements KvStore {
       // The bundled LevelDB 1.20 calls plain fsync(2) on macOS.
       if (sync && needsDriveCacheFlush()) await syncDirectory(this.#directory);
     } catch (error) {
-      if (isDiskFull(error)) await this.#requestRelease();
       throw storeError(error, "write to", this.#directory);
     }
-  }
-
-  /**
-   * Best effort: what failed the write is what the caller must hear of, and a start that finds no
-   * room releases too.
-   */
-  async #requestRelease(): Promise<void> {
-    await this.#reserve?.requestRelease().catch(() => undefined);
   }
 
   #requireOpen(): void {
@@ -272,67 +247,14 @@ export class LevelStore implements KvStore {
   }
 }
 
-/**
- * What the largest compaction can need while its inputs are still there, and the logs beside it.
- * A delete sets compactions off, and one that finds no room fails the store for good: with less,
- * the reserve would be spent and the disk still full. The largest takes all of levels 0 and 1 and
- * writes no more than it reads. A log, and so a table of level 0, holds a write buffer and the
- * group that overfilled it; a store of larger batches needs what they have beyond a group once for
- * each of these tables and logs.
- */
-export function reserveBytesMin(writeBufferBytes = WRITE_BUFFER_BYTES): number {
-  const tableBytes = writeBufferBytes + GROUP_BYTES_MAX;
-  const compactionBytes = LEVEL0_TABLES_MAX * (tableBytes + LEVEL1_BYTES_PER_TABLE);
-  return compactionBytes + LOGS_BESIDE_COMPACTION * tableBytes;
-}
-
 export async function openLevelStore(options: LevelStoreOptions): Promise<LevelStore> {
-  const { directory } = options;
-  const file = reserveFile(options);
+  const { directory, verifyFiles } = options;
   try {
     await createDirectory(directory);
-    const { verifyFiles } = options;
     if (verifyFiles !== undefined) await checkFiles(directory, verifyFiles);
-    const { database, released } = await openWithReserve(options, file);
-    try {
-      const held = !released && file !== undefined && (await file.restore());
-      return new LevelStore(directory, database, { file, held });
-    } catch (error) {
-      await database.close();
-      throw error;
-    }
+    return new LevelStore(directory, await openDatabase(options));
   } catch (error) {
     throw storeError(error, "open", directory);
-  }
-}
-
-function reserveFile(options: LevelStoreOptions): ReserveFile | undefined {
-  const { directory, reserveBytes = 0, writeBufferBytes } = options;
-  if (reserveBytes === 0) return undefined;
-  const least = reserveBytesMin(writeBufferBytes);
-  if (reserveBytes >= least) return new ReserveFile(directory, reserveBytes);
-  throw new ClusterError(
-    "CONFIG_INVALID",
-    `a reserve of ${reserveBytes} bytes cannot get the store in ${directory} out of a full disk: ` +
-      `give it none or, with its write buffer, at least ${least}`,
-  );
-}
-
-/**
- * Gives up the reserve if the process before died for want of space, or if this open does not get
- * through without.
- */
-async function openWithReserve(
-  options: LevelStoreOptions,
-  reserve: ReserveFile | undefined,
-): Promise<{ database: Database; released: boolean }> {
-  const wasAsked = reserve !== undefined && (await reserve.isReleaseRequested());
-  if (wasAsked) await reserve.release();
-  try {
-    return { database: await openDatabase(options), released: wasAsked };
-  } catch (error) {
-    if (!isDiskFull(error) || !(await reserve?.release())) throw error;
-    return { database: await openDatabase(options), released: true };
   }
 }
 
@@ -358,8 +280,7 @@ const CODES: Readonly<Record<string, ClusterErrorCode>> = {
 };
 
 /**
- * The cause of a failed open is what happened; the error around it only says that the database is
- * not open.
+ * Translates a LevelDB error. A failed open wraps the real error in a generic one, so unwrap it.
  */
 function storeError(error: unknown, action: string, directory: string): ClusterError {
   if (error instanceof ClusterError) return error;
@@ -371,4 +292,17 @@ function storeError(error: unknown, action: string, directory: string): ClusterE
     `cannot ${action} the store in ${directory}: ${text}`,
     { cause: error },
   );
+}
+
+const MAX_CAUSE_DEPTH = 8;
+
+/** Recognizes ENOSPC and EDQUOT, by Node's error code or by the text of LevelDB's message. */
+export function isDiskFull(error: unknown): boolean {
+  let current = error;
+  for (let depth = 0; depth < MAX_CAUSE_DEPTH && current instanceof Error; depth++) {
+    if ("code" in current && (current.code === "ENOSPC" || current.code === "EDQUOT")) return true;
+    if (/No space left on device|Disk quota exceeded/i.test(current.message)) return true;
+    current = current.cause;
+  }
+  return false;
 }

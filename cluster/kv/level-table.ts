@@ -1,13 +1,13 @@
 /**
- * A table file of LevelDB, to see whether it is whole. LevelDB keeps a checksum with each block and, as it is bound to
- * Node, does not look at it when it reads: a damaged index makes it pass over rows without a word, and a damaged row can
- * end the process in an assertion.
+ * Verifies LevelDB table files. LevelDB stores a checksum with each block, but its Node binding
+ * does not verify it on reads: a corrupt index silently hides records, and a corrupt record can
+ * abort the process.
  *
- *   data blocks, filter block, metaindex block, index block, each: contents, type (1), checksum (4)
- *   footer: where the metaindex and the index are, padding, magic number
+ *   data blocks, filter block, metaindex block, index block; each: contents, type (1), CRC (4)
+ *   footer: metaindex handle, index handle, padding, magic number
  */
-import { crc32c } from "../wire/crc32c.ts";
-import { unmaskedCrc } from "./masked-crc.ts";
+import { crc32c } from "../wire/crc.ts";
+import { unmaskCrc } from "./level-log.ts";
 import { type ByteReader, readVarint, snappyUncompress } from "./snappy.ts";
 
 const FOOTER_SIZE = 48;
@@ -16,62 +16,62 @@ const MAGIC = [0x57, 0xfb, 0x80, 0x8b, 0x24, 0x75, 0x47, 0xdb];
 const TRAILER_SIZE = 5;
 const TYPE_PLAIN = 0;
 const TYPE_SNAPPY = 1;
-/** Of one block: a value of the largest size and its neighbours. */
-const BLOCK_SIZE_MAX = 1 << 30;
+/** Limit on the uncompressed size of a block, well above the largest value. */
+const MAX_BLOCK_SIZE = 1 << 30;
 
-interface Handle {
+interface BlockHandle {
   readonly offset: number;
   readonly size: number;
 }
 
-/** What is wrong with a table, or undefined. Every byte of it is looked at. */
-export function tableFlaw(table: Uint8Array): string | undefined {
+/** Verifies every byte of a table. Returns a description of the problem, or undefined. */
+export function verifyTable(table: Uint8Array): string | undefined {
   const footer = readFooter(table);
-  if (footer === undefined) return "its footer is damaged";
-  const blocks: Handle[] = [];
+  if (footer === undefined) return "bad footer";
+  const blocks: BlockHandle[] = [];
   for (const handle of [footer.metaindex, footer.index]) {
     const contents = blockContents(table, handle);
     const handles = contents && readHandles(contents);
-    if (handles === undefined) return `its block at ${handle.offset} is damaged`;
+    if (handles === undefined) return `bad block at offset ${handle.offset}`;
     blocks.push(handle, ...handles);
   }
   blocks.sort((left, right) => left.offset - right.offset);
   let end = 0;
   for (const { offset, size } of blocks) {
-    const isWhole = offset === end && isChecked(table, { offset, size });
-    if (!isWhole) return `its block at ${offset} is damaged`;
+    const isIntact = offset === end && hasValidCrc(table, { offset, size });
+    if (!isIntact) return `bad block at offset ${offset}`;
     end = offset + size + TRAILER_SIZE;
   }
-  return end === table.byteLength - FOOTER_SIZE ? undefined : `it has a gap at ${end}`;
+  return end === table.byteLength - FOOTER_SIZE ? undefined : `gap at offset ${end}`;
 }
 
 export type ReadAt = (offset: number, size: number) => Promise<Uint8Array>;
 
 /**
- * What is wrong with the parts of a table that say where its rows are, or undefined. They are a small part of it, and damage
- * there would hide rows of which no checksum tells.
+ * Verifies a table's footer, metaindex, filters and index. They are small, and corruption there
+ * would hide records, which per-value checksums cannot detect.
  */
-export async function tableIndexFlaw(size: number, readAt: ReadAt): Promise<string | undefined> {
+export async function verifyTableIndex(size: number, readAt: ReadAt): Promise<string | undefined> {
   const footer = readFooter(await readAt(size - FOOTER_SIZE, FOOTER_SIZE));
-  if (footer === undefined) return "its footer is damaged";
-  const readHandlesAt = async (handle: Handle): Promise<Handle[] | undefined> => {
+  if (footer === undefined) return "bad footer";
+  const readHandlesAt = async (handle: BlockHandle): Promise<BlockHandle[] | undefined> => {
     const block = await readAt(handle.offset, handle.size + TRAILER_SIZE);
     const contents = blockContents(block, { offset: 0, size: handle.size });
     return contents && readHandles(contents);
   };
   const filters = await readHandlesAt(footer.metaindex);
-  if (filters === undefined) return `its block at ${footer.metaindex.offset} is damaged`;
+  if (filters === undefined) return `bad block at offset ${footer.metaindex.offset}`;
   for (const { offset, size: filterSize } of filters) {
     const filter = await readAt(offset, filterSize + TRAILER_SIZE);
-    if (!isChecked(filter, { offset: 0, size: filterSize })) {
-      return `its block at ${offset} is damaged`;
+    if (!hasValidCrc(filter, { offset: 0, size: filterSize })) {
+      return `bad block at offset ${offset}`;
     }
   }
   const blocks = await readHandlesAt(footer.index);
-  return blocks === undefined ? `its block at ${footer.index.offset} is damaged` : undefined;
+  return blocks === undefined ? `bad block at offset ${footer.index.offset}` : undefined;
 }
 
-function readFooter(table: Uint8Array): { metaindex: Handle; index: Handle } | undefined {
+function readFooter(table: Uint8Array): { metaindex: BlockHandle; index: BlockHandle } | undefined {
   const footer = table.subarray(-FOOTER_SIZE);
   if (footer.byteLength !== FOOTER_SIZE) return undefined;
   if (MAGIC.some((byte, index) => footer[HANDLES_SIZE + index] !== byte)) return undefined;
@@ -83,38 +83,40 @@ function readFooter(table: Uint8Array): { metaindex: Handle; index: Handle } | u
   return isPadded ? { metaindex, index } : undefined;
 }
 
-function readHandle(reader: ByteReader): Handle | undefined {
+function readHandle(reader: ByteReader): BlockHandle | undefined {
   const offset = readVarint(reader);
   const size = readVarint(reader);
   return offset === undefined || size === undefined ? undefined : { offset, size };
 }
 
-function isChecked(table: Uint8Array, { offset, size }: Handle): boolean {
+function hasValidCrc(table: Uint8Array, { offset, size }: BlockHandle): boolean {
   const checked = table.subarray(offset, offset + size + 1);
   const end = offset + size + TRAILER_SIZE;
   if (checked.byteLength !== size + 1 || end > table.byteLength) return false;
   const view = new DataView(table.buffer, table.byteOffset, table.byteLength);
-  return unmaskedCrc(view.getUint32(end - 4, true)) === crc32c(checked);
+  return unmaskCrc(view.getUint32(end - 4, true)) === crc32c(checked);
 }
 
-function blockContents(table: Uint8Array, handle: Handle): Uint8Array | undefined {
-  if (!isChecked(table, handle)) return undefined;
+function blockContents(table: Uint8Array, handle: BlockHandle): Uint8Array | undefined {
+  if (!hasValidCrc(table, handle)) return undefined;
   const { offset, size } = handle;
   const stored = table.subarray(offset, offset + size);
   const type = table[offset + size];
   if (type === TYPE_PLAIN) return stored;
-  return type === TYPE_SNAPPY ? snappyUncompress(stored, BLOCK_SIZE_MAX) : undefined;
+  return type === TYPE_SNAPPY ? snappyUncompress(stored, MAX_BLOCK_SIZE) : undefined;
 }
 
-/** The values of an index block: where other blocks are. Keys are shared prefix, rest; restart points stand behind. */
-function readHandles(block: Uint8Array): Handle[] | undefined {
+/**
+ * Returns the block handles in an index block, ignoring the keys and the trailing restart points.
+ */
+function readHandles(block: Uint8Array): BlockHandle[] | undefined {
   if (block.byteLength < 4) return undefined;
   const view = new DataView(block.buffer, block.byteOffset, block.byteLength);
   const restartCount = view.getUint32(block.byteLength - 4, true);
   const reader = { bytes: block.subarray(0, block.byteLength - 4 * (restartCount + 1)), at: 0 };
-  const handles: Handle[] = [];
+  const handles: BlockHandle[] = [];
   while (reader.at < reader.bytes.byteLength) {
-    readVarint(reader); // Of the key, what it shares with the one before.
+    readVarint(reader); // Length of the shared key prefix.
     const keySize = readVarint(reader);
     const valueSize = readVarint(reader);
     if (keySize === undefined || valueSize === undefined) return undefined;

@@ -1,7 +1,6 @@
 /**
- * A store that forgets everything when it is closed, unless another one takes it over: for tests,
- * and for state that is not worth a disk. A batch takes effect when it is handed over. Bytes are
- * copied in and out, so that a caller that reuses a buffer changes nothing here.
+ * An in-memory KvStore, for tests and in-process clusters. A batch takes effect immediately. Keys
+ * and values are copied in and out, so callers may reuse their buffers.
  */
 import { ClusterError } from "../base/error.ts";
 import { OrderedMap } from "./ordered-map.ts";
@@ -11,7 +10,7 @@ export class MemoryStore implements KvStore {
   readonly #map: OrderedMap<Uint8Array>;
   #closed = false;
 
-  /** With what is in another one, which is closed, as if both were on one disk. */
+  /** Takes over the contents of `former` and closes it, as if reopening the same disk. */
   constructor(former?: MemoryStore) {
     this.#map = former === undefined ? new OrderedMap() : former.#map;
     if (former !== undefined) former.#closed = true;
@@ -66,11 +65,11 @@ export class MemoryStore implements KvStore {
   }
 
   #requireOpen(): void {
-    if (this.#closed) throw new ClusterError("STORE_CLOSED", "this store in memory is closed");
+    if (this.#closed) throw new ClusterError("STORE_CLOSED", "the in-memory store is closed");
   }
 }
 
-/** Not `slice`: that of a Buffer is a view of the same memory. */
+/** `slice` would not copy a Buffer. */
 function copy(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes);
 }

@@ -1,20 +1,19 @@
 /**
- * Byte keys in order, in memory: a sorted list cut into chunks, so that a write moves at most one
- * chunk's worth of references and 10^5 keys stay cheap.
+ * An in-memory sorted map with byte keys. It is a sorted list divided into chunks, so a write moves
+ * at most one chunk of references.
  *
- * Chunks are copied on write. A clone shares them all and costs nothing until one side changes, and
- * every iteration is over such a clone: it sees the map as it was when it began, whatever is
- * written meanwhile.
+ * Chunks are copied on write. A clone shares all of them, and every iteration runs on such a
+ * snapshot, unaffected by later writes.
  *
- * Invariants: no chunk is empty; keys ascend within a chunk and from chunk to chunk; a chunk
- * changes only while its `owner` is this map's and the list of chunks is not shared. Keys are kept
- * by reference: nobody may change them.
+ * Invariants: no chunk is empty; keys ascend within and across chunks; a chunk is modified only if
+ * this map owns it and the chunk list is not shared. Keys are held by reference and must not be
+ * modified.
  */
 import { assert } from "../base/assert.ts";
 import { compareBytes } from "../base/bytes.ts";
 import type { ScanOptions } from "./store.ts";
 
-const CHUNK_KEYS_MAX = 128;
+const MAX_CHUNK_KEYS = 128;
 
 interface Chunk<V> {
   readonly owner: object;
@@ -39,25 +38,25 @@ export class OrderedMap<V> {
   }
 
   get(key: Uint8Array): V | undefined {
-    const { chunk, index } = before(this.#chunks, key);
-    return this.#holds(chunk, index, key) ? this.#chunks[chunk]?.values[index] : undefined;
+    const { chunk, index } = lowerBound(this.#chunks, key);
+    return this.#hasKeyAt(chunk, index, key) ? this.#chunks[chunk]?.values[index] : undefined;
   }
 
   set(key: Uint8Array, value: V): void {
-    const { chunk: at, index } = before(this.#chunks, key);
-    const isOld = this.#holds(at, index, key);
+    const { chunk: at, index } = lowerBound(this.#chunks, key);
+    const exists = this.#hasKeyAt(at, index, key);
     const chunk = this.#writable(at);
-    chunk.keys.splice(index, isOld ? 1 : 0, key);
-    chunk.values.splice(index, isOld ? 1 : 0, value);
-    if (isOld) return;
+    chunk.keys.splice(index, exists ? 1 : 0, key);
+    chunk.values.splice(index, exists ? 1 : 0, value);
+    if (exists) return;
     this.#size += 1;
-    if (chunk.keys.length > CHUNK_KEYS_MAX) this.#split(at);
+    if (chunk.keys.length > MAX_CHUNK_KEYS) this.#split(at);
   }
 
-  /** False if the key was not there. */
+  /** Returns false if the key was not present. */
   delete(key: Uint8Array): boolean {
-    const { chunk: at, index } = before(this.#chunks, key);
-    if (!this.#holds(at, index, key)) return false;
+    const { chunk: at, index } = lowerBound(this.#chunks, key);
+    if (!this.#hasKeyAt(at, index, key)) return false;
     const chunk = this.#writable(at);
     chunk.keys.splice(index, 1);
     chunk.values.splice(index, 1);
@@ -66,15 +65,21 @@ export class OrderedMap<V> {
     return true;
   }
 
-  /** The entries of a range as they stood when the call was made. */
+  /** Iterates over a snapshot of a range, taken at the time of the call. */
   entries(options: ScanOptions): IterableIterator<readonly [key: Uint8Array, value: V]> {
-    assert(options.gte === undefined || options.gt === undefined, "a range has one lower bound");
-    assert(options.lte === undefined || options.lt === undefined, "a range has one upper bound");
+    assert(
+      options.gte === undefined || options.gt === undefined,
+      "a range must have only one lower bound",
+    );
+    assert(
+      options.lte === undefined || options.lt === undefined,
+      "a range must have only one upper bound",
+    );
     this.#share();
     return walk(this.#chunks, options);
   }
 
-  /** An independent map with the same entries, in constant time. */
+  /** Returns an independent copy in constant time. */
   clone(): OrderedMap<V> {
     this.#share();
     const copy = new OrderedMap<V>();
@@ -84,15 +89,12 @@ export class OrderedMap<V> {
     return copy;
   }
 
-  #holds(chunk: number, index: number, key: Uint8Array): boolean {
+  #hasKeyAt(chunk: number, index: number, key: Uint8Array): boolean {
     const found = this.#chunks[chunk]?.keys[index];
     return found !== undefined && compareBytes(found, key) === 0;
   }
 
-  /**
-   * From now on others may read this list and these chunks, so none of them belongs to this map any
-   * more.
-   */
+  /** Gives up ownership of the chunk list and all chunks, so that the next write copies them. */
   #share(): void {
     this.#shared = true;
     this.#owner = {};
@@ -148,38 +150,37 @@ function* walk<V>(
 }
 
 function firstPosition<V>(chunks: readonly Chunk<V>[], { gte, gt }: ScanOptions): Position {
-  if (gte !== undefined) return before(chunks, gte);
-  return gt === undefined ? { chunk: 0, index: 0 } : after(chunks, gt);
+  if (gte !== undefined) return lowerBound(chunks, gte);
+  return gt === undefined ? { chunk: 0, index: 0 } : upperBound(chunks, gt);
 }
 
 function endPosition<V>(chunks: readonly Chunk<V>[], { lt, lte }: ScanOptions): Position {
-  if (lt !== undefined) return before(chunks, lt);
-  return lte === undefined ? { chunk: chunks.length, index: 0 } : after(chunks, lte);
+  if (lt !== undefined) return lowerBound(chunks, lt);
+  return lte === undefined ? { chunk: chunks.length, index: 0 } : upperBound(chunks, lte);
 }
 
-/** The gap that every smaller key is left of, and the key itself right of. */
-function before<V>(chunks: readonly Chunk<V>[], key: Uint8Array): Position {
-  const chunk = chunkOf(chunks, key);
+/** Returns the position of the first key that is not less than `key`. */
+function lowerBound<V>(chunks: readonly Chunk<V>[], key: Uint8Array): Position {
+  const chunk = findChunk(chunks, key);
   const keys = chunks[chunk]?.keys ?? [];
   return { chunk, index: partition(keys, (other) => compareBytes(other, key) < 0) };
 }
 
-/** The gap that the key itself and every smaller one is left of. */
-function after<V>(chunks: readonly Chunk<V>[], key: Uint8Array): Position {
-  const chunk = chunkOf(chunks, key);
+/** Returns the position of the first key that is greater than `key`. */
+function upperBound<V>(chunks: readonly Chunk<V>[], key: Uint8Array): Position {
+  const chunk = findChunk(chunks, key);
   const keys = chunks[chunk]?.keys ?? [];
   return { chunk, index: partition(keys, (other) => compareBytes(other, key) <= 0) };
 }
 
-/**
- * Where the key is or would be put: the last chunk that does not begin after it, else the first.
- */
-function chunkOf<V>(chunks: readonly Chunk<V>[], key: Uint8Array): number {
-  const beginsUpTo = (chunk: Chunk<V>) => compareBytes(chunk.keys[0] as Uint8Array, key) <= 0;
-  return Math.max(0, partition(chunks, beginsUpTo) - 1);
+/** Returns the last chunk whose first key is not greater than `key`, or else the first chunk. */
+function findChunk<V>(chunks: readonly Chunk<V>[], key: Uint8Array): number {
+  const startsAtOrBeforeKey = (chunk: Chunk<V>) =>
+    compareBytes(chunk.keys[0] as Uint8Array, key) <= 0;
+  return Math.max(0, partition(chunks, startsAtOrBeforeKey) - 1);
 }
 
-/** How many items satisfy a predicate that holds for the first of them and then no more. */
+/** Binary search: returns the length of the prefix of `items` for which `isLeft` holds. */
 function partition<T>(items: readonly T[], isLeft: (item: T) => boolean): number {
   let low = 0;
   let high = items.length;

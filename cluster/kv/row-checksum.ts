@@ -1,70 +1,76 @@
 /**
- * A sealed value ends in the xxh64 over its key and itself, so that a row that came back changed, or
- * from under another key, is noticed by whoever reads it:
+ * Checksums of key-value records ("rows"). Each stored value ends in an xxh64 of the key and the
+ * value, which detects both a changed value and a value returned for the wrong key:
  *
- *   | value | u64 xxh64 (of key, then value) |
+ *   | value | u64 xxh64(key, value) |
  */
 import { xxh64, xxh64OfChunks } from "../wire/checksum.ts";
 
-export const SEAL_SIZE = 8;
-/** Up to here, what is checked is copied together: that is faster than a checksum over two pieces. */
-const JOINED_SIZE_MAX = 64 << 10;
+export const CHECKSUM_SIZE = 8;
+/**
+ * Up to this size, copying key and value into one buffer is faster than hashing them incrementally.
+ */
+const MAX_SCRATCH_SIZE = 64 << 10;
 
-const joined = new Uint8Array(JOINED_SIZE_MAX + SEAL_SIZE);
-const joinedView = new DataView(joined.buffer);
+const scratch = new Uint8Array(MAX_SCRATCH_SIZE + CHECKSUM_SIZE);
+const scratchView = new DataView(scratch.buffer);
 
 /**
- * Sealed values live until they are written, so they share their memory: that costs half of a buffer for each. The key stands
- * before the value there, because what is checked is then in one piece.
+ * Checksummed values are short-lived, so they share a slab, which halves the allocation cost. The
+ * key is copied in before the value, so that the hash input is contiguous.
  */
 const SLAB_SIZE = 256 << 10;
-const SHARING_SIZE_MAX = SLAB_SIZE >> 3;
+const MAX_SLAB_ROW_SIZE = SLAB_SIZE >> 3;
 let slab = new Uint8Array(SLAB_SIZE);
 let slabView = new DataView(slab.buffer);
 let slabUsed = 0;
 
-export function sealValue(key: Uint8Array, value: Uint8Array): Uint8Array {
+export function appendChecksum(key: Uint8Array, value: Uint8Array): Uint8Array {
   const size = key.byteLength + value.byteLength;
-  if (size > SHARING_SIZE_MAX) return sealLarge(key, value);
-  if (slabUsed + size + SEAL_SIZE > SLAB_SIZE) {
+  if (size > MAX_SLAB_ROW_SIZE) return appendChecksumLarge(key, value);
+  if (slabUsed + size + CHECKSUM_SIZE > SLAB_SIZE) {
     slab = new Uint8Array(SLAB_SIZE);
     slabView = new DataView(slab.buffer);
     slabUsed = 0;
   }
   const at = slabUsed;
   const valueAt = at + key.byteLength;
-  slabUsed += size + SEAL_SIZE;
+  slabUsed += size + CHECKSUM_SIZE;
   slab.set(key, at);
   slab.set(value, valueAt);
   slabView.setBigUint64(at + size, xxh64(new Uint8Array(slab.buffer, at, size)), true);
-  return new Uint8Array(slab.buffer, valueAt, value.byteLength + SEAL_SIZE);
+  return new Uint8Array(slab.buffer, valueAt, value.byteLength + CHECKSUM_SIZE);
 }
 
-function sealLarge(key: Uint8Array, value: Uint8Array): Uint8Array {
-  const sealed = Buffer.allocUnsafeSlow(value.byteLength + SEAL_SIZE);
-  sealed.set(value);
-  sealed.writeBigUInt64LE(xxh64OfChunks([key, value]), value.byteLength);
-  return sealed;
+function appendChecksumLarge(key: Uint8Array, value: Uint8Array): Uint8Array {
+  const stored = Buffer.allocUnsafeSlow(value.byteLength + CHECKSUM_SIZE);
+  stored.set(value);
+  stored.writeBigUInt64LE(xxh64OfChunks([key, value]), value.byteLength);
+  return stored;
 }
 
-/** The value as a view of what was read, or undefined if it is not what was sealed under this key. */
-export function unsealValue(key: Uint8Array, sealed: Uint8Array): Uint8Array | undefined {
-  if (sealed.byteLength < SEAL_SIZE) return undefined;
-  const value = withoutSeal(sealed);
+/** Returns the value without copying it, or undefined if the checksum does not match. */
+export function verifyChecksum(key: Uint8Array, stored: Uint8Array): Uint8Array | undefined {
+  if (stored.byteLength < CHECKSUM_SIZE) return undefined;
+  const value = stripChecksum(stored);
   const size = key.byteLength + value.byteLength;
-  if (size > JOINED_SIZE_MAX) {
-    const seal = Buffer.from(sealed.buffer, sealed.byteOffset + value.byteLength, SEAL_SIZE);
-    return seal.readBigUInt64LE() === xxh64OfChunks([key, value]) ? value : undefined;
+  if (size > MAX_SCRATCH_SIZE) {
+    const checksum = Buffer.from(
+      stored.buffer,
+      stored.byteOffset + value.byteLength,
+      CHECKSUM_SIZE,
+    );
+    return checksum.readBigUInt64LE() === xxh64OfChunks([key, value]) ? value : undefined;
   }
-  joined.set(key);
-  joined.set(sealed, key.byteLength);
-  const isSound =
-    joinedView.getBigUint64(size, true) === xxh64(new Uint8Array(joined.buffer, 0, size));
-  return isSound ? value : undefined;
+  scratch.set(key);
+  scratch.set(stored, key.byteLength);
+  const isValid =
+    scratchView.getBigUint64(size, true) === xxh64(new Uint8Array(scratch.buffer, 0, size));
+  return isValid ? value : undefined;
 }
 
-/** The value, whatever its seal says. */
-export function withoutSeal(sealed: Uint8Array): Uint8Array {
-  const size = Math.max(0, sealed.byteLength - SEAL_SIZE);
-  return new Uint8Array(sealed.buffer, sealed.byteOffset, size);
+/** Returns the value without verifying its checksum. */
+export function stripChecksum(stored: Uint8Array): Uint8Array {
+  const size = Math.max(0, stored.byteLength - CHECKSUM_SIZE);
+  return new Uint8Array(stored.buffer, stored.byteOffset, size);
 }

@@ -1,10 +1,10 @@
-/** Snappy's block format, as LevelDB uses it for the blocks of its tables. */
+/** Decompressor for Snappy's block format, which LevelDB uses for table blocks. */
 
-/** Undefined if these are no compressed bytes, or more than `sizeMax` ones. */
-export function snappyUncompress(bytes: Uint8Array, sizeMax: number): Uint8Array | undefined {
+/** Returns undefined if the input is malformed or would exceed `maxSize`. */
+export function snappyUncompress(bytes: Uint8Array, maxSize: number): Uint8Array | undefined {
   const reader = { bytes, at: 0 };
   const size = readVarint(reader);
-  if (size === undefined || size > sizeMax) return undefined;
+  if (size === undefined || size > maxSize) return undefined;
   const out = new Uint8Array(size);
   let length = 0;
   while (reader.at < bytes.byteLength) {
@@ -20,7 +20,7 @@ export interface ByteReader {
   at: number;
 }
 
-/** At most 2^53 - 1. Undefined if the bytes end or it is more. */
+/** Returns undefined if the input is truncated or the value exceeds 2^53 - 1. */
 export function readVarint(reader: ByteReader): number | undefined {
   let value = 0;
   for (let factor = 1; factor <= 2 ** 49; factor *= 128) {
@@ -33,7 +33,7 @@ export function readVarint(reader: ByteReader): number | undefined {
   return undefined;
 }
 
-/** The new length of the output. */
+/** Decodes one literal or copy and returns the new length of the output. */
 function readElement(reader: ByteReader, out: Uint8Array, length: number): number | undefined {
   const tag = reader.bytes[reader.at] ?? 0;
   reader.at += 1;
@@ -51,7 +51,7 @@ interface Output {
 function readLiteral(reader: ByteReader, tag: number, { out, length }: Output): number | undefined {
   const short = tag >> 2;
   const lengthSize = short < 60 ? 0 : short - 59;
-  const size = lengthSize === 0 ? short + 1 : littleEndian(reader, lengthSize) + 1;
+  const size = lengthSize === 0 ? short + 1 : readLittleEndian(reader, lengthSize) + 1;
   const literal = reader.bytes.subarray(reader.at, reader.at + size);
   reader.at += size;
   if (literal.byteLength !== size || length + size > out.byteLength) return undefined;
@@ -64,16 +64,16 @@ function readCopy(reader: ByteReader, tag: number, { out, length }: Output): num
   const size = kind === 1 ? ((tag >> 2) & 7) + 4 : (tag >> 2) + 1;
   const offset =
     kind === 1
-      ? (tag >> 5) * 256 + littleEndian(reader, 1)
-      : littleEndian(reader, kind === 2 ? 2 : 4);
+      ? (tag >> 5) * 256 + readLittleEndian(reader, 1)
+      : readLittleEndian(reader, kind === 2 ? 2 : 4);
   if (offset === 0 || offset > length || length + size > out.byteLength) return undefined;
-  // What is copied may overlap what it is copied to: it then repeats.
+  // Copy byte by byte: the source may overlap the destination, which repeats the pattern.
   for (let at = length; at < length + size; at++) out[at] = out[at - offset] as number;
   return length + size;
 }
 
-/** Bytes that are not there count as zeros; who reads on finds that they are missing. */
-function littleEndian(reader: ByteReader, size: number): number {
+/** Reads missing bytes as zeros. Truncation is left for later checks to detect. */
+function readLittleEndian(reader: ByteReader, size: number): number {
   let value = 0;
   for (let index = 0; index < size; index++) {
     value += (reader.bytes[reader.at + index] ?? 0) * 256 ** index;

@@ -1,70 +1,65 @@
 /**
- * A CRUSH map in rows: a map of ten thousand OSDs has a megabyte, and an edit changes a few of its buckets. Buckets,
- * rules and choose_args are written as in the binary form, which defines them already.
+ * Codecs for storing a CRUSH map as key-value rows (see section.ts). The CRUSH map of 10,000 OSDs
+ * takes a megabyte, while an edit changes only a few buckets. Buckets, rules and choose_args reuse
+ * Ceph's binary encoding.
  */
 
-import { bucketArgsForm, ruleForm } from "../../crush/format/binary.ts";
-import { bucketForm } from "../../crush/format/binary-bucket.ts";
-import { ByteReader, ByteWriter, type Form } from "../../crush/format/binary-form.ts";
+import { bucketArgsCodec, bucketCodec, ruleCodec } from "../../crush/format/binary.ts";
+import { type BinaryCodec, ByteReader, ByteWriter } from "../../crush/format/binary-codec.ts";
 import { CrushError } from "../../crush/map/error.ts";
-import {
-  BUCKET_COUNT_MAX,
-  CHOOSE_ARGS_COUNT_MAX,
-  DEVICE_COUNT_MAX,
-  RULE_COUNT_MAX,
-} from "../../crush/map/limits.ts";
+import { MAX_BUCKETS, MAX_CHOOSE_ARGS, MAX_DEVICES, MAX_RULES } from "../../crush/map/limits.ts";
 import type { BucketArgs, ChooseArgs, CrushBucket, CrushMap, Rule } from "../../crush/map/types.ts";
 import { type Codec, checked, i64, list, map, record, type TypeOf, u32 } from "../wire/codec.ts";
 
 const NO_ARGS: ChooseArgs = new Map();
 
-function formCodec<T>(form: Form<T | undefined>): Codec<T> {
+function fromBinaryCodec<T>(binaryCodec: BinaryCodec<T | undefined>): Codec<T> {
   return {
     encode(out, value) {
       const output = new ByteWriter();
-      form.write(output, value);
+      binaryCodec.write(output, value);
       out.bytes(output.finish());
     },
     decode(input) {
       const bytes = input.bytes();
       try {
         const reader = new ByteReader(bytes);
-        const value = form.read(reader);
+        const value = binaryCodec.read(reader);
         if (value !== undefined && reader.isAtEnd) return value;
       } catch (error) {
         if (!(error instanceof CrushError)) throw error;
         throw input.fail("OUT_OF_RANGE", error.message, bytes.byteLength);
       }
-      throw input.fail("OUT_OF_RANGE", "not what this field allows", bytes.byteLength);
+      throw input.fail("OUT_OF_RANGE", "empty value or trailing bytes", bytes.byteLength);
     },
-    sizeMin: 4,
+    minEntrySize: 4,
   };
 }
 
-export const crushBucket: Codec<CrushBucket> = formCodec(bucketForm());
-export const crushRule: Codec<Rule> = formCodec(ruleForm);
-export const crushBucketArgs: Codec<BucketArgs> = formCodec(bucketArgsForm);
+export const crushBucket: Codec<CrushBucket> = fromBinaryCodec(bucketCodec());
+export const crushRule: Codec<Rule> = fromBinaryCodec(ruleCodec);
+export const crushBucketArgs: Codec<BucketArgs> = fromBinaryCodec(bucketArgsCodec);
 
-function upTo(max: number): Codec<number> {
+function boundedU32(max: number): Codec<number> {
   return checked(u32, (value) => (value <= max ? value : undefined));
 }
 
-/** Indexes of arrays, which grow to them. */
-export const crushSlot = upTo(BUCKET_COUNT_MAX - 1);
-export const crushRuleId = upTo(RULE_COUNT_MAX - 1);
+/** An index into the bucket array. Bounded because decoding grows the array to this index. */
+export const crushSlot = boundedU32(MAX_BUCKETS - 1);
+export const crushRuleId = boundedU32(MAX_RULES - 1);
 
-/** A pool's id, or a number below 0 for a set that belongs to none. */
+/** A pool ID, or a negative number for choose_args that belong to no pool. */
 export const chooseArgsKey: Codec<number> = {
   encode: (out, key) => i64.encode(out, BigInt(key)),
   decode(input) {
     const key = Number(i64.decode(input));
     if (Number.isSafeInteger(key)) return key;
-    throw input.fail("OUT_OF_RANGE", "a key of choose_args has more than 53 bits", 8);
+    throw input.fail("OUT_OF_RANGE", "choose_args key does not fit in 53 bits", 8);
   },
-  sizeMin: 8,
+  minEntrySize: 8,
 };
 
-/** Its entries stand in the order of their keys: equal maps must have equal bytes, however they came about. */
+/** Encodes entries in key order, so that equal maps have equal bytes. */
 export function sortedMap<V>(
   key: Codec<number>,
   value: Codec<V>,
@@ -78,13 +73,13 @@ export function sortedMap<V>(
   };
 }
 
-/** What no row has: the tunables, how many slots there are, empty ones included, and choose_args without buckets. */
-export const crushShape = record({
-  slotCount: upTo(BUCKET_COUNT_MAX),
-  ruleCount: upTo(RULE_COUNT_MAX),
-  maxDevices: upTo(DEVICE_COUNT_MAX),
-  /** A pool that has an empty set of its own is not placed by the default one. */
-  emptyChooseArgs: list(chooseArgsKey, { max: CHOOSE_ARGS_COUNT_MAX }),
+/** The parts of a CRUSH map that have no rows of their own: tunables and array lengths. */
+export const crushHeader = record({
+  slotCount: boundedU32(MAX_BUCKETS),
+  ruleCount: boundedU32(MAX_RULES),
+  maxDevices: boundedU32(MAX_DEVICES),
+  /** Empty choose_args matter: they override the default choose_args for their pool. */
+  emptyChooseArgs: list(chooseArgsKey, { max: MAX_CHOOSE_ARGS }),
   chooseLocalTries: u32,
   chooseLocalFallbackTries: u32,
   chooseTotalTries: u32,
@@ -94,9 +89,9 @@ export const crushShape = record({
   strawCalcVersion: u32,
   allowedBucketAlgs: u32,
 });
-export type CrushShape = TypeOf<typeof crushShape>;
+export type CrushHeader = TypeOf<typeof crushHeader>;
 
-export function shapeOf(map: CrushMap): CrushShape {
+export function crushHeaderOf(map: CrushMap): CrushHeader {
   const { buckets, rules, maxDevices, tunables, chooseArgs } = map;
   const empty = [...chooseArgs].flatMap(([key, args]) => (args.size === 0 ? [key] : []));
   return {
@@ -108,25 +103,22 @@ export function shapeOf(map: CrushMap): CrushShape {
   };
 }
 
-/** After its rows were changed. */
-export function withShape(map: CrushMap, shape: CrushShape): CrushMap {
-  const { slotCount, ruleCount, maxDevices, emptyChooseArgs, ...tunables } = shape;
+/** Applies the header. Call this after applying the other rows. */
+export function withCrushHeader(map: CrushMap, header: CrushHeader): CrushMap {
+  const { slotCount, ruleCount, maxDevices, emptyChooseArgs, ...tunables } = header;
   const { buckets, rules } = map;
   const used = [...map.chooseArgs].filter(([, args]) => args.size > 0);
   return {
     ...map,
-    buckets: ofLength(buckets, slotCount),
-    rules: ofLength(rules, ruleCount),
+    buckets: resize(buckets, slotCount),
+    rules: resize(rules, ruleCount),
     maxDevices,
     tunables,
     chooseArgs: new Map([...emptyChooseArgs.map((key) => [key, NO_ARGS] as const), ...used]),
   };
 }
 
-function ofLength<T>(
-  slots: readonly (T | undefined)[],
-  length: number,
-): readonly (T | undefined)[] {
+function resize<T>(slots: readonly (T | undefined)[], length: number): readonly (T | undefined)[] {
   if (slots.length === length) return slots;
   return Array.from({ length }, (_, slot) => slots[slot]);
 }

@@ -1,5 +1,5 @@
-/** What the map says of an OSD: what is so (`OsdInfo`), and what people or the controller gave it (`OsdShare`). */
-import { DEVICE_COUNT_MAX } from "../../crush/map/limits.ts";
+/** Per-OSD entries of the OSD map: state (`OsdInfo`) and weights (`OsdReweight`). */
+import { MAX_DEVICES } from "../../crush/map/limits.ts";
 import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 import { type Epoch, epoch, type OsdId, osdId, type PeerName } from "../base/ids.ts";
 import {
@@ -15,53 +15,53 @@ import {
   u53,
 } from "../wire/codec.ts";
 
-/** Ids are indexes of arrays, here as in the CRUSH map. */
-export const OSD_COUNT_MAX = DEVICE_COUNT_MAX;
+/** Maximum number of OSD IDs. They are array indexes, as in the CRUSH map. */
+export const MAX_OSD_COUNT = MAX_DEVICES;
 
 export const epochCodec: Codec<Epoch> = checked(u53, epoch);
 export const osdIdCodec: Codec<OsdId> = checked(u32, (id) =>
-  id < OSD_COUNT_MAX ? osdId(id) : undefined,
+  id < MAX_OSD_COUNT ? osdId(id) : undefined,
 );
 
 /** Undefined if the peer is not an OSD. */
 export function osdIdOfPeer(peer: PeerName): OsdId | undefined {
   const id = Number(/^osd\.(\d+)$/.exec(peer)?.[1] ?? Number.NaN);
-  return id < OSD_COUNT_MAX ? osdId(id) : undefined;
+  return id < MAX_OSD_COUNT ? osdId(id) : undefined;
 }
 
-/** How full its disk is, by the thresholds of the map. */
+/** Fullness levels, as defined by the map's full ratios. */
 export const FULLNESS = ["ok", "nearfull", "backfillfull", "full"] as const;
 export type Fullness = (typeof FULLNESS)[number];
 
 export const osdInfo = record({
-  /** Of its store; empty while the id has none: new, or destroyed. */
+  /** UUID of the OSD's store. Empty if the ID is new or destroyed. */
   uuid: str,
-  /** The epoch at which a store of that uuid first booted (C6); 0 before. */
+  /** First boot epoch: the epoch in which this store first booted, or 0 (invariant C6). */
   born: epochCodec,
-  /** Of the process that is or was up, random (C5); 0 before the first. */
+  /** Random ID of the current or last process, or 0 before the first boot (invariant C5). */
   nonce: u53,
   up: bool,
-  /** `host:port` where peers and clients reach it, and where heartbeats go. */
+  /** `host:port` for peers and clients. */
   address: str,
   heartbeatAddress: str,
-  /** The host that it said to run on. */
+  /** The host name that the OSD reported at boot. */
   host: str,
   version: str,
   upFrom: epochCodec,
-  /** It is known to have been alive in that epoch, so PGs may go active in it. */
+  /** The last epoch in which the OSD is known to have been alive (Ceph's up_thru). */
   upThru: epochCodec,
   downAt: epochCodec,
-  /** Up to there an operator gave up what it had; 0 if never. */
+  /** The epoch up to which an operator declared the OSD's data lost, or 0. */
   lostAt: epochCodec,
-  /** The last interval in which it ended cleanly. */
+  /** The last interval that ended with a clean shutdown. */
   cleanFrom: epochCodec,
   cleanTo: epochCodec,
-  /** The id is free for another store. */
+  /** The ID may be reused by a new store. */
   destroyed: bool,
   fullness: oneOf(...FULLNESS),
-  /** What it weighed before it was marked out for being down: given back when it boots. 16.16. */
+  /** The reweight (16.16 fixed point) before an automatic mark-out. Restored at boot. */
   weightBeforeOut: optional(u32),
-  /** It has never been up, so that the first boot marks it in. */
+  /** The OSD has never been up. Its first boot marks it in. */
   isNew: bool,
 });
 export type OsdInfo = TypeOf<typeof osdInfo>;
@@ -89,13 +89,13 @@ export const NEW_OSD: OsdInfo = {
   isNew: true,
 };
 
-/** Both 16.16. */
-export const osdShare = record({
-  /** The share of its data that the OSD takes; at 0 it is out. */
+/** Both values are 16.16 fixed point, from 0 to 1. */
+export const reweightCodec = record({
+  /** The fraction of its CRUSH-assigned data that the OSD accepts. 0 means out. */
   weight: u32,
-  /** The share of its PGs that it may lead. */
+  /** The probability that the OSD accepts the primary role of a PG. */
   primaryAffinity: u32,
 });
-export type OsdShare = TypeOf<typeof osdShare>;
+export type OsdReweight = TypeOf<typeof reweightCodec>;
 
-export const FULL_SHARE: OsdShare = { weight: WEIGHT_ONE, primaryAffinity: WEIGHT_ONE };
+export const DEFAULT_REWEIGHT: OsdReweight = { weight: WEIGHT_ONE, primaryAffinity: WEIGHT_ONE };

@@ -1,10 +1,9 @@
-/** Placement by the cluster map. What an epoch shares with the one before it is made ready once. */
+/** Builds a `Placement` from an OSD map, caching the parts that consecutive epochs share. */
 import type { CrushMap } from "../../crush/map/types.ts";
 import { type OsdId, osdId } from "../base/ids.ts";
-import { CrushMapper } from "./crush-mapper.ts";
 import type { OsdMap } from "./osd-map.ts";
-import { Placement } from "./placement.ts";
-import type { PlacementMap, PlacementOsd } from "./placement-map.ts";
+import type { PlacementMap, PlacementOsd } from "./placement.ts";
+import { CrushMapper, Placement } from "./placement.ts";
 import { placementPool } from "./pool-info.ts";
 
 const ABSENT: PlacementOsd = { exists: false, up: false, weight: 0, primaryAffinity: 0 };
@@ -12,16 +11,16 @@ const ABSENT: PlacementOsd = { exists: false, up: false, weight: 0, primaryAffin
 const mappers = new WeakMap<CrushMap, CrushMapper>();
 const placements = new WeakMap<OsdMap, Placement>();
 
-/** What placement needs of all OSDs, of an epoch that had these. */
-interface Column {
-  readonly shares: OsdMap["shares"];
+/** Cache entry: the per-OSD placement input, and the reweights it was built from. */
+interface CachedOsds {
+  readonly reweights: OsdMap["reweights"];
   readonly osds: readonly PlacementOsd[];
 }
-const columns = new WeakMap<OsdMap["osds"], Column>();
+const osdCache = new WeakMap<OsdMap["osds"], CachedOsds>();
 
 export function placementOf(map: OsdMap): Placement {
-  const known = placements.get(map);
-  if (known !== undefined) return known;
+  const cached = placements.get(map);
+  if (cached !== undefined) return cached;
   const placement = new Placement(placementMapOf(map));
   placements.set(map, placement);
   return placement;
@@ -29,15 +28,15 @@ export function placementOf(map: OsdMap): Placement {
 
 export function placementMapOf(map: OsdMap): PlacementMap {
   const { pools, poolSettings, pgUpmap, pgUpmapItems, pgTemp, primaryTemp } = map;
-  const placed = [...poolSettings].flatMap(([id, settings]) => {
-    const facts = pools.get(id);
-    return facts === undefined ? [] : [[id, placementPool(id, facts, settings)] as const];
+  const entries = [...poolSettings].flatMap(([id, settings]) => {
+    const info = pools.get(id);
+    return info === undefined ? [] : [[id, placementPool(id, info, settings)] as const];
   });
   const crush = mapperOf(map.crush);
   return {
     crush,
     osds: placementOsds(map),
-    pools: new Map(placed),
+    pools: new Map(entries),
     pgUpmap,
     pgUpmapItems,
     pgTemp,
@@ -45,7 +44,7 @@ export function placementMapOf(map: OsdMap): PlacementMap {
   };
 }
 
-/** One more than the largest id that an OSD or a device of the CRUSH map has. */
+/** One more than the highest OSD or CRUSH device ID (Ceph's max_osd). */
 export function osdCount({ osds, crush }: OsdMap): number {
   let count = crush.maxDevices;
   for (const id of osds.keys()) count = Math.max(count, id + 1);
@@ -54,19 +53,19 @@ export function osdCount({ osds, crush }: OsdMap): number {
 
 function placementOsds(map: OsdMap): readonly PlacementOsd[] {
   const length = osdCount(map);
-  const known = columns.get(map.osds);
-  if (known?.shares === map.shares && known.osds.length === length) return known.osds;
+  const cached = osdCache.get(map.osds);
+  if (cached?.reweights === map.reweights && cached.osds.length === length) return cached.osds;
   const osds = Array.from({ length }, (_, id) => placementOsd(map, osdId(id)));
-  columns.set(map.osds, { shares: map.shares, osds });
+  osdCache.set(map.osds, { reweights: map.reweights, osds });
   return osds;
 }
 
-function placementOsd({ osds, shares }: OsdMap, id: OsdId): PlacementOsd {
+function placementOsd({ osds, reweights }: OsdMap, id: OsdId): PlacementOsd {
   const info = osds.get(id);
-  const share = shares.get(id);
-  return info === undefined || share === undefined
+  const reweight = reweights.get(id);
+  return info === undefined || reweight === undefined
     ? ABSENT
-    : { exists: true, up: info.up, ...share };
+    : { exists: true, up: info.up, ...reweight };
 }
 
 function mapperOf(crush: CrushMap): CrushMapper {

@@ -1,5 +1,8 @@
-/** Every collection of the map, under the number that its rows have for ever. */
-import { BUCKET_COUNT_MAX } from "../../crush/map/limits.ts";
+/**
+ * The sections of the OSD map: its collections, each stored as key-value rows (see section.ts).
+ * Section IDs are stored on disk and must never change.
+ */
+import { MAX_BUCKETS } from "../../crush/map/limits.ts";
 import { type CrushMap, NONE } from "../../crush/map/types.ts";
 import { osdId } from "../base/ids.ts";
 import {
@@ -15,75 +18,77 @@ import {
   u53,
 } from "../wire/codec.ts";
 import {
-  type CrushShape,
+  type CrushHeader,
   chooseArgsKey,
   crushBucket,
   crushBucketArgs,
+  crushHeader,
+  crushHeaderOf,
   crushRule,
   crushRuleId,
-  crushShape,
   crushSlot,
-  shapeOf,
   sortedMap,
-  withShape,
+  withCrushHeader,
 } from "./crush-rows.ts";
-import { POOL_SIZE_MAX } from "./map-problems.ts";
-import { epochCodec, OSD_COUNT_MAX, osdIdCodec, osdInfo, osdShare } from "./osd-info.ts";
+import { epochCodec, MAX_OSD_COUNT, osdIdCodec, osdInfo, reweightCodec } from "./osd-info.ts";
 import { MAP_FLAGS, type MapFlag, type OsdMap } from "./osd-map.ts";
 import { formatPgId, type PgId } from "./pg-id.ts";
-import type { OsdOrNone } from "./placement-map.ts";
-import { poolFacts, poolIdCodec, poolSettings } from "./pool-info.ts";
+import type { OsdOrNone } from "./placement.ts";
+import { poolIdCodec, poolInfo, poolSettings } from "./pool-info.ts";
 import {
   byPgTable,
   mapTable,
   type NestedKey,
   nestedTable,
+  type Section,
+  type SectionDeclaration,
+  section,
   setTable,
   singleTable,
   slotTable,
-} from "./row-table.ts";
-import { type Declaration, type Section, section } from "./section.ts";
+} from "./section.ts";
+import { MAX_POOL_SIZE } from "./validate.ts";
 
-const nothing: Codec<undefined> = { encode: () => {}, decode: () => undefined };
-/** What is a set has no values. */
-const present: Codec<true> = { encode: () => {}, decode: () => true };
+const noKey: Codec<undefined> = { encode: () => {}, decode: () => undefined };
+/** Set members are rows with an empty value. */
+const noValue: Codec<true> = { encode: () => {}, decode: () => true };
 const pgKey: Codec<PgId> = record({ pool: poolIdCodec, seed: u32 });
 const argsKey: Codec<NestedKey> = record({ outer: chooseArgsKey, inner: i32 });
 const upmapPair = record({ from: osdIdCodec, to: osdIdCodec });
 const ratios = record({ nearfull: f64, backfillfull: f64, full: f64 });
-const osdRow = list(osdIdCodec, { max: POOL_SIZE_MAX });
+const osdList = list(osdIdCodec, { max: MAX_POOL_SIZE });
 const osdOrNone: Codec<OsdOrNone> = checked(u32, (id) =>
-  id === NONE ? NONE : id < OSD_COUNT_MAX ? osdId(id) : undefined,
+  id === NONE ? NONE : id < MAX_OSD_COUNT ? osdId(id) : undefined,
 );
 const flag: Codec<MapFlag> = oneOf(...MAP_FLAGS);
 
-type Part<C, K, V> = Pick<
-  Declaration<C, K, V>,
+type FieldDeclaration<C, K, V> = Pick<
+  SectionDeclaration<C, K, V>,
   "id" | "name" | "table" | "key" | "value" | "format"
 >;
 
-/** A field of the map, as it is. */
+/** A section for a field of the OSD map. */
 function field<F extends keyof OsdMap, K, V>(
   name: F,
-  isIntent: boolean,
-  part: Part<OsdMap[F], K, V>,
+  isUndoable: boolean,
+  declaration: FieldDeclaration<OsdMap[F], K, V>,
 ): Section {
   return section({
-    ...part,
-    isIntent,
+    ...declaration,
+    isUndoable,
     read: (osdMap) => osdMap[name],
     write: (osdMap, collection) => ({ ...osdMap, [name]: collection }),
   });
 }
 
-/** A field of the CRUSH map in it. */
+/** A section for a field of the CRUSH map. */
 function crushField<F extends keyof CrushMap, K, V>(
   name: F,
-  part: Part<CrushMap[F], K, V>,
+  declaration: FieldDeclaration<CrushMap[F], K, V>,
 ): Section {
   return section({
-    ...part,
-    isIntent: true,
+    ...declaration,
+    isUndoable: true,
     read: ({ crush }) => crush[name],
     write: (osdMap, collection) => ({
       ...osdMap,
@@ -92,75 +97,81 @@ function crushField<F extends keyof CrushMap, K, V>(
   });
 }
 
-const intent = true;
-const fact = false;
+const UNDOABLE = true;
+const NOT_UNDOABLE = false;
 
-/** In the order in which they are applied. */
+/** Incrementals are applied in this order. */
 export const SECTIONS: readonly Section[] = [
-  field("osds", fact, { id: 1, name: "osd", table: mapTable(), key: osdIdCodec, value: osdInfo }),
-  field("shares", intent, {
+  field("osds", NOT_UNDOABLE, {
+    id: 1,
+    name: "osd",
+    table: mapTable(),
+    key: osdIdCodec,
+    value: osdInfo,
+  }),
+  field("reweights", UNDOABLE, {
     id: 2,
     name: "weight of osd",
     table: mapTable(),
     key: osdIdCodec,
-    value: osdShare,
+    value: reweightCodec,
   }),
-  field("pools", fact, {
+  field("pools", NOT_UNDOABLE, {
     id: 3,
     name: "pool",
     table: mapTable(),
     key: poolIdCodec,
-    value: poolFacts,
+    value: poolInfo,
   }),
-  field("poolSettings", intent, {
+  field("poolSettings", UNDOABLE, {
     id: 4,
     name: "settings of pool",
     table: mapTable(),
     key: poolIdCodec,
     value: poolSettings,
   }),
-  field("poolIdMax", fact, {
+  field("poolIdMax", NOT_UNDOABLE, {
     id: 5,
     name: "last pool id",
     table: singleTable(),
-    key: nothing,
+    key: noKey,
     value: u53,
     format: () => "",
   }),
-  field("flags", intent, { id: 6, name: "flag", table: setTable(), key: flag, value: present }),
-  field("ratios", intent, {
+  field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),
+  field("ratios", UNDOABLE, {
     id: 7,
     name: "full ratios",
     table: singleTable(),
-    key: nothing,
+    key: noKey,
     value: ratios,
     format: () => "",
   }),
-  field("pgUpmap", intent, {
+  field("pgUpmap", UNDOABLE, {
     id: 8,
     name: "upmap of PG",
     table: byPgTable(),
     key: pgKey,
-    value: osdRow,
+    value: osdList,
     format: formatPgId,
   }),
-  field("pgUpmapItems", intent, {
+  field("pgUpmapItems", UNDOABLE, {
     id: 9,
     name: "upmap items of PG",
     table: byPgTable(),
     key: pgKey,
-    value: list(upmapPair, { max: POOL_SIZE_MAX }),
+    value: list(upmapPair, { max: MAX_POOL_SIZE }),
     format: formatPgId,
   }),
-  field("pgTemp", fact, {
+  field("pgTemp", NOT_UNDOABLE, {
     id: 10,
     name: "temporary acting set of PG",
     table: byPgTable(),
     key: pgKey,
-    value: list(osdOrNone, { max: POOL_SIZE_MAX }),
+    value: list(osdOrNone, { max: MAX_POOL_SIZE }),
     format: formatPgId,
   }),
-  field("primaryTemp", fact, {
+  field("primaryTemp", NOT_UNDOABLE, {
     id: 11,
     name: "temporary primary of PG",
     table: byPgTable(),
@@ -168,7 +179,7 @@ export const SECTIONS: readonly Section[] = [
     value: osdIdCodec,
     format: formatPgId,
   }),
-  field("creating", fact, {
+  field("creating", NOT_UNDOABLE, {
     id: 12,
     name: "creation of PG",
     table: byPgTable(),
@@ -176,7 +187,7 @@ export const SECTIONS: readonly Section[] = [
     value: epochCodec,
     format: formatPgId,
   }),
-  field("blocklist", fact, {
+  field("blocklist", NOT_UNDOABLE, {
     id: 13,
     name: "blocked client",
     table: mapTable(),
@@ -238,8 +249,8 @@ export const SECTIONS: readonly Section[] = [
     name: "shadow tree of CRUSH bucket",
     table: mapTable(),
     key: i32,
-    // One for each class: those that a file brings are not counted.
-    value: sortedMap(i32, i32, { max: BUCKET_COUNT_MAX }),
+    // One entry per device class. An imported map may have any number of classes.
+    value: sortedMap(i32, i32, { max: MAX_BUCKETS }),
   }),
   crushField("chooseArgs", {
     id: 40,
@@ -252,12 +263,12 @@ export const SECTIONS: readonly Section[] = [
   section({
     id: 41,
     name: "CRUSH tunables",
-    isIntent: true,
-    table: singleTable<CrushShape>(),
-    key: nothing,
-    value: crushShape,
-    read: ({ crush }) => shapeOf(crush),
-    write: (osdMap, shape) => ({ ...osdMap, crush: withShape(osdMap.crush, shape) }),
+    isUndoable: true,
+    table: singleTable<CrushHeader>(),
+    key: noKey,
+    value: crushHeader,
+    read: ({ crush }) => crushHeaderOf(crush),
+    write: (osdMap, header) => ({ ...osdMap, crush: withCrushHeader(osdMap.crush, header) }),
     format: () => "",
   }),
 ];

@@ -1,18 +1,22 @@
 /**
- * The cluster map of one epoch, as plain data that is never changed in place. An edit is a function from a map to a map
- * that shares what stayed the same; what was edited is found by comparing (osd-map-delta.ts).
+ * The OSD map of one epoch, as immutable data (Ceph's OSDMap).
  *
- * What people ask for (weights, pool settings, CRUSH, upmaps, flags) is kept apart from what is so (who is up, which
- * pools exist): only the former can be undone, and no edit of one touches the other by accident.
+ * An edit returns a new map that shares its unchanged parts with the old one; incremental.ts finds
+ * the changes by comparing the two.
+ *
+ * Configuration (reweights, pool settings, CRUSH, upmaps, flags) is kept separate from cluster
+ * state (which OSDs are up, which pools exist). Only configuration can be undone (invariant C8).
  */
-import type { CrushMap } from "../../crush/map/types.ts";
-import type { Epoch, OsdId, PoolId } from "../base/ids.ts";
-import type { OsdInfo, OsdShare } from "./osd-info.ts";
-import type { PgTable } from "./pg-table.ts";
-import type { OsdOrNone, UpmapPair } from "./placement-map.ts";
-import type { PoolFacts, PoolSettings } from "./pool-info.ts";
 
-/** Each stops a part of what goes on by itself, or clients' work, in the whole cluster. */
+import { OPTIMAL_TUNABLES } from "../../crush/map/tunables.ts";
+import type { CrushMap } from "../../crush/map/types.ts";
+import { type Epoch, epoch, type OsdId, type PoolId } from "../base/ids.ts";
+import type { OsdInfo, OsdReweight } from "./osd-info.ts";
+import type { PgTable } from "./pg-table.ts";
+import type { OsdOrNone, UpmapPair } from "./placement.ts";
+import type { PoolInfo, PoolSettings } from "./pool-info.ts";
+
+/** Cluster-wide flags, with the same meanings as in Ceph. */
 export const MAP_FLAGS = [
   "pause",
   "noup",
@@ -27,7 +31,7 @@ export const MAP_FLAGS = [
 ] as const;
 export type MapFlag = (typeof MAP_FLAGS)[number];
 
-/** From which share of its disk on an OSD counts as that full. */
+/** Disk utilization thresholds, from 0 to 1. */
 export interface FullRatios {
   readonly nearfull: number;
   readonly backfillfull: number;
@@ -36,27 +40,66 @@ export interface FullRatios {
 
 export interface OsdMap {
   readonly epoch: Epoch;
-  /** The sum of its rows' hashes (osd-map-delta.ts): equal maps have equal ones, however they came about. */
+  /**
+   * The sum of the hashes of all entries. Equal maps have equal digests, regardless of their
+   * history.
+   */
   readonly digest: bigint;
 
-  // What people ask for.
+  // Configuration, which can be undone.
   readonly crush: CrushMap;
-  readonly shares: ReadonlyMap<OsdId, OsdShare>;
+  readonly reweights: ReadonlyMap<OsdId, OsdReweight>;
   readonly poolSettings: ReadonlyMap<PoolId, PoolSettings>;
   readonly pgUpmap: PgTable<readonly OsdId[]>;
   readonly pgUpmapItems: PgTable<readonly UpmapPair[]>;
   readonly flags: ReadonlySet<MapFlag>;
   readonly ratios: FullRatios;
 
-  // What is so.
+  // Cluster state.
   readonly osds: ReadonlyMap<OsdId, OsdInfo>;
-  readonly pools: ReadonlyMap<PoolId, PoolFacts>;
-  /** Pool ids up to here are used or were. */
+  readonly pools: ReadonlyMap<PoolId, PoolInfo>;
+  /** The highest pool ID ever allocated. IDs are never reused. */
   readonly poolIdMax: number;
   readonly pgTemp: PgTable<readonly OsdOrNone[]>;
   readonly primaryTemp: PgTable<OsdId>;
-  /** PGs that nobody has yet, and the epoch in which they were created (C7). */
+  /** PGs that no OSD has created yet, with their creation epochs (invariant C7). */
   readonly creating: PgTable<Epoch>;
-  /** Addresses of clients that must not be served any more, and until when, by the wall clock. */
+  /** Blocklisted client addresses, with their wall-clock expiry times. */
   readonly blocklist: ReadonlyMap<string, number>;
 }
+
+const EMPTY = new Map();
+
+export const EMPTY_CRUSH: CrushMap = {
+  buckets: [],
+  rules: [],
+  maxDevices: 0,
+  tunables: OPTIMAL_TUNABLES,
+  typeNames: EMPTY,
+  itemNames: EMPTY,
+  ruleNames: EMPTY,
+  classNames: EMPTY,
+  itemClasses: EMPTY,
+  classBuckets: EMPTY,
+  chooseArgs: EMPTY,
+};
+
+/** The map of epoch 0 without its digest. Use EMPTY_MAP instead. */
+export const BLANK_MAP: OsdMap = {
+  epoch: epoch(0),
+  digest: 0n,
+  crush: EMPTY_CRUSH,
+  reweights: EMPTY,
+  poolSettings: EMPTY,
+  pgUpmap: EMPTY,
+  pgUpmapItems: EMPTY,
+  flags: new Set(),
+  ratios: { nearfull: 0.85, backfillfull: 0.9, full: 0.95 },
+  osds: EMPTY,
+  pools: EMPTY,
+  poolIdMax: 0,
+  pgTemp: EMPTY,
+  primaryTemp: EMPTY,
+  creating: EMPTY,
+  blocklist: EMPTY,
+};

@@ -1,7 +1,9 @@
 /**
- * Who has to do with a PG by a map. While that stays the same, epoch after epoch, it is one interval of the PG: what its
- * primary and its replicas agreed on holds, and a client's operation is where it belongs. Whoever follows the map compares
- * each epoch with the one before, for A, B, A again is three intervals and looks like one from its ends.
+ * PG mappings and intervals (compare Ceph's PastIntervals::is_new_interval).
+ *
+ * An interval is a run of epochs in which a PG's mapping does not change. The result of peering is
+ * valid for one interval. Callers must compare each epoch with the previous one: the mappings A, B,
+ * A are three intervals, although the first and last are equal (invariant C7).
  */
 import type { Epoch, OsdId } from "../base/ids.ts";
 import type { OsdMap } from "./osd-map.ts";
@@ -9,22 +11,21 @@ import { placementOf } from "./osd-map-placement.ts";
 import type { PgId } from "./pg-id.ts";
 import { isOsd, type OsdSet } from "./placement.ts";
 
-export interface PgSituation {
-  /** Who should hold it, and who serves it now. */
+export interface PgMapping {
   readonly up: OsdSet;
   readonly acting: OsdSet;
   readonly size: number;
   readonly minSize: number;
   readonly pgNum: number;
-  /** Since which epoch each member has been up, in the order of the acting and then of the up set: a restart is a change. */
+  /** The up_from epoch of each acting OSD, then of each up OSD, so that a restart is a change. */
   readonly upFrom: readonly Epoch[];
 }
 
-/** Undefined if the map does not have the PG. */
-export function situationOf(map: OsdMap, pg: PgId): PgSituation | undefined {
-  const facts = map.pools.get(pg.pool);
+/** Returns undefined if the PG does not exist in the map. */
+export function pgMappingOf(map: OsdMap, pg: PgId): PgMapping | undefined {
+  const info = map.pools.get(pg.pool);
   const settings = map.poolSettings.get(pg.pool);
-  if (facts === undefined || settings === undefined || pg.seed >= facts.pgNum) return undefined;
+  if (info === undefined || settings === undefined || pg.seed >= info.pgNum) return undefined;
   const placement = placementOf(map);
   const up = placement.pgToUp(pg);
   const acting = placement.pgToActing(pg);
@@ -32,12 +33,12 @@ export function situationOf(map: OsdMap, pg: PgId): PgSituation | undefined {
   const upFrom = [...acting.osds, ...up.osds].flatMap(
     (osd) => map.osds.get(osd as OsdId)?.upFrom ?? [],
   );
-  return { up, acting, size, minSize, pgNum: facts.pgNum, upFrom };
+  return { up, acting, size, minSize, pgNum: info.pgNum, upFrom };
 }
 
-export function isSameSituation(
-  left: PgSituation | undefined,
-  right: PgSituation | undefined,
+export function isSamePgMapping(
+  left: PgMapping | undefined,
+  right: PgMapping | undefined,
 ): boolean {
   if (left === undefined || right === undefined) return left === right;
   return (
@@ -46,28 +47,28 @@ export function isSameSituation(
     left.size === right.size &&
     left.minSize === right.minSize &&
     left.pgNum === right.pgNum &&
-    isSameRow(left.upFrom, right.upFrom)
+    isSameList(left.upFrom, right.upFrom)
   );
 }
 
-/** The OSDs of a set, without the holes that a set of shards can have. */
+/** The OSDs of a set, without the holes of an erasure-coded set. */
 export function membersOf({ osds }: OsdSet): OsdId[] {
   return osds.filter(isOsd);
 }
 
 function isSameSet(left: OsdSet, right: OsdSet): boolean {
-  return left.primary === right.primary && isSameRow(left.osds, right.osds);
+  return left.primary === right.primary && isSameList(left.osds, right.osds);
 }
 
-export function isSameRow(left: readonly number[], right: readonly number[]): boolean {
+export function isSameList(left: readonly number[], right: readonly number[]): boolean {
   return left.length === right.length && left.every((value, index) => value === right[index]);
 }
 
-/** False if every PG is where it was: most epochs only say that somebody was alive, or how full it is. */
+/** Returns false only if no PG mapping changed. Most epochs update just up_thru or fullness. */
 export function mayMovePgs(before: OsdMap, after: OsdMap): boolean {
   return (
     before.crush !== after.crush ||
-    before.shares !== after.shares ||
+    before.reweights !== after.reweights ||
     before.pools !== after.pools ||
     before.poolSettings !== after.poolSettings ||
     before.pgUpmap !== after.pgUpmap ||
@@ -76,8 +77,8 @@ export function mayMovePgs(before: OsdMap, after: OsdMap): boolean {
     before.primaryTemp !== after.primaryTemp ||
     before.osds.size !== after.osds.size ||
     [...after.osds].some(([id, { up, upFrom }]) => {
-      const known = before.osds.get(id);
-      return known?.up !== up || known.upFrom !== upFrom;
+      const previous = before.osds.get(id);
+      return previous?.up !== up || previous.upFrom !== upFrom;
     })
   );
 }

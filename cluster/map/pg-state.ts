@@ -1,4 +1,4 @@
-/** What a PG is doing, in Ceph's words: a set of them, as bits whose numbers never change. */
+/** Ceph's PG states. The index is the bit number on the wire, so only append. */
 export const PG_STATES = [
   "creating",
   "peering",
@@ -32,7 +32,7 @@ export const PG_STATES = [
 ] as const;
 export type PgStateName = (typeof PG_STATES)[number];
 
-/** Bits, by the index in PG_STATES. 0: nobody has said anything of it. */
+/** A bit set indexed by PG_STATES. 0 means unknown. */
 export type PgState = number;
 
 export function pgState(...names: readonly PgStateName[]): PgState {
@@ -43,7 +43,7 @@ export function isInState(state: PgState, name: PgStateName): boolean {
   return (state & (1 << PG_STATES.indexOf(name))) !== 0;
 }
 
-/** As Ceph prints it: `active+clean`. */
+/** Formats a state as Ceph does: `active+clean`. */
 export function formatPgState(state: PgState): string {
   const names = PG_STATES.filter((name) => isInState(state, name));
   return names.length === 0 ? "unknown" : names.join("+");

@@ -1,41 +1,92 @@
 /**
- * From a PG to the OSDs that hold it, the same as Ceph computes it (release 16), in four stages:
+ * Maps a PG to its OSDs exactly as Ceph 16 does, in four stages:
  *
- *   raw      what CRUSH gives, without OSDs that are not there
- *   upmap    with the PG's upmaps applied: where its data belongs
- *   up       without OSDs that are down; led by the first one that its primary affinity lets lead
- *   acting   who serves the PG: as up, unless pg_temp and primary_temp say otherwise
+ *   raw      the CRUSH result, without nonexistent OSDs
+ *   upmap    after applying the PG's upmaps
+ *   up       without down OSDs; the primary is chosen by primary affinity
+ *   acting   the up set, unless pg_temp or primary_temp override it
  */
 
-import { NONE } from "../../crush/map/types.ts";
+import { type ChooseArgs, type CrushMap, chooseArgsFor, NONE } from "../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../crush/map/weight.ts";
+import { type CompiledMap, compile } from "../../crush/mapper/compiled.ts";
 import { hash2 } from "../../crush/mapper/hash.ts";
-import { assert, present } from "../base/assert.ts";
+import { assert, assertDefined } from "../base/assert.ts";
 import type { OsdId, PoolId } from "../base/ids.ts";
 import type { PgId } from "./pg-id.ts";
-import { pgEntry } from "./pg-table.ts";
-import type { OsdOrNone, PlacementMap, UpmapPair } from "./placement-map.ts";
+import { type PgTable, pgEntry } from "./pg-table.ts";
 import { type PlacementPool, placementSeed, ruleIdOf } from "./pool.ts";
+
+/** A CRUSH map and its compiled forms, built on demand. Shared by all epochs with that map. */
+export class CrushMapper {
+  readonly map: CrushMap;
+  /** Keyed by choose_args, so most pools share one entry. */
+  readonly #compiled = new Map<ChooseArgs | undefined, CompiledMap>();
+
+  constructor(map: CrushMap) {
+    this.map = map;
+  }
+
+  forPool(pool: PoolId): CompiledMap {
+    const args = chooseArgsFor(this.map, pool);
+    const compiled = this.#compiled.get(args) ?? compile(this.map, args);
+    this.#compiled.set(args, compiled);
+    return compiled;
+  }
+}
+
+export interface PlacementOsd {
+  readonly exists: boolean;
+  readonly up: boolean;
+  /** The reweight, in 16.16 fixed point. 0 means out. */
+  readonly weight: number;
+  /** In 16.16 fixed point. */
+  readonly primaryAffinity: number;
+}
+
+/** NONE is a hole in the OSD list of an erasure-coded PG. */
+export type OsdOrNone = OsdId | typeof NONE;
+
+/** A pg_upmap_items entry: use `to` instead of `from`. */
+export interface UpmapPair {
+  readonly from: OsdId;
+  readonly to: OsdId;
+}
+
+/** The subset of the OSD map that determines placement. */
+export interface PlacementMap {
+  readonly crush: CrushMapper;
+  /** Indexed by OSD ID. */
+  readonly osds: readonly PlacementOsd[];
+  readonly pools: ReadonlyMap<PoolId, PlacementPool>;
+  /** Replaces the whole CRUSH result. */
+  readonly pgUpmap: PgTable<readonly OsdId[]>;
+  /** Applied in order, after `pgUpmap`. */
+  readonly pgUpmapItems: PgTable<readonly UpmapPair[]>;
+  /** Overrides the acting set while the up set is not ready to serve. */
+  readonly pgTemp: PgTable<readonly OsdOrNone[]>;
+  readonly primaryTemp: PgTable<OsdId>;
+}
 
 export interface OsdSet {
   readonly osds: readonly OsdOrNone[];
   readonly primary: OsdId | undefined;
 }
 
-const NOWHERE: OsdSet = { osds: [], primary: undefined };
+const EMPTY_SET: OsdSet = { osds: [], primary: undefined };
 
-/** All PGs of a pool, each with a row of as many entries as the pool's size. */
-export interface PgRows {
+/** The mappings of all PGs in a pool. */
+export interface PoolMappings {
   readonly size: number;
-  /** The row of seed s starts at s * size and ends with NONE where fewer OSDs were found. */
+  /** The OSDs of seed s start at index s * size, padded with NONE. */
   readonly osds: Int32Array;
-  /** By seed; NONE where there is none. */
+  /** Indexed by seed. NONE if the PG has no primary. */
   readonly primaries: Int32Array;
 }
 
 export type PlacementStage = "raw" | "upmap" | "up" | "acting";
 
-/** One epoch's map, made ready. PGs that the map does not have are nowhere. */
+/** Computes PG mappings for one epoch. A nonexistent PG maps to the empty set. */
 export class Placement {
   readonly map: PlacementMap;
   readonly #weights: Uint32Array;
@@ -51,7 +102,7 @@ export class Placement {
     this.#affinities = new Uint32Array(osds.length);
     this.#exists = new Uint8Array(osds.length);
     this.#isUp = new Uint8Array(osds.length);
-    // Every epoch with ten thousand OSDs comes by here, and typed arrays of mapped ones are slow to make.
+    // This runs for every epoch, and `TypedArray.from` is slow with 10,000 OSDs.
     for (const [id, { exists, up, weight, primaryAffinity }] of osds.entries()) {
       this.#weights[id] = weight;
       this.#affinities[id] = primaryAffinity;
@@ -61,33 +112,33 @@ export class Placement {
     this.#ruleIds = new Map([...pools].map(([id, pool]) => [id, ruleIdOf(crush.map, pool)]));
   }
 
-  /** The rule that places the pool; undefined if none fits it, and then its PGs are nowhere. */
+  /** Undefined if no rule matches the pool. Its PGs then map to the empty set. */
   ruleIdOf(pool: PoolId): number | undefined {
     return this.#ruleIds.get(pool);
   }
 
   pgToRaw(pg: PgId): OsdSet {
     const pool = this.#poolOf(pg);
-    return pool === undefined ? NOWHERE : ledByFirst(this.#raw(pool, pg));
+    return pool === undefined ? EMPTY_SET : withFirstAsPrimary(this.#raw(pool, pg));
   }
 
   pgToUpmap(pg: PgId): OsdSet {
     const pool = this.#poolOf(pg);
-    return pool === undefined ? NOWHERE : ledByFirst(this.#upmap(pool, pg));
+    return pool === undefined ? EMPTY_SET : withFirstAsPrimary(this.#upmap(pool, pg));
   }
 
   pgToUp(pg: PgId): OsdSet {
     const pool = this.#poolOf(pg);
-    return pool === undefined ? NOWHERE : this.#up(pool, pg);
+    return pool === undefined ? EMPTY_SET : this.#up(pool, pg);
   }
 
   pgToActing(pg: PgId): OsdSet {
     const pool = this.#poolOf(pg);
-    return pool === undefined ? NOWHERE : this.#acting(pool, pg);
+    return pool === undefined ? EMPTY_SET : this.#acting(pool, pg);
   }
 
-  mapPool(id: PoolId, stage: PlacementStage): PgRows {
-    const { size, pgNum } = present(this.map.pools.get(id), `pool ${id}`);
+  mapPool(id: PoolId, stage: PlacementStage): PoolMappings {
+    const { size, pgNum } = assertDefined(this.map.pools.get(id), `pool ${id}`);
     const map = {
       raw: (pg: PgId) => this.pgToRaw(pg),
       upmap: (pg: PgId) => this.pgToUpmap(pg),
@@ -115,61 +166,62 @@ export class Placement {
     if (ruleId === undefined) return [];
     const x = placementSeed(pool, seed);
     const mapper = this.map.crush.forPool(pool.id);
-    const row = mapper.doRule(ruleId, x, pool.size, this.#weights) as OsdOrNone[];
-    return without(pool, row, this.#exists);
+    const list = mapper.doRule(ruleId, x, pool.size, this.#weights) as OsdOrNone[];
+    return filterOsds(pool, list, this.#exists);
   }
 
   #upmap(pool: PlacementPool, pg: PgId): OsdOrNone[] {
-    const row = this.#raw(pool, pg);
-    const whole = pgEntry(this.map.pgUpmap, pg);
-    // One target that is out takes all of the PG's upmaps out of force.
-    if (whole?.some((osd) => this.#isOut(osd))) return row;
-    const upmapped = whole === undefined ? row : [...whole];
+    const list = this.#raw(pool, pg);
+    const fullUpmap = pgEntry(this.map.pgUpmap, pg);
+    // As in Ceph, one out target disables all of the PG's upmaps.
+    if (fullUpmap?.some((osd) => this.#isOut(osd))) return list;
+    const upmapped = fullUpmap === undefined ? list : [...fullUpmap];
     for (const pair of pgEntry(this.map.pgUpmapItems, pg) ?? []) this.#applyPair(upmapped, pair);
     return upmapped;
   }
 
-  #applyPair(row: OsdOrNone[], { from, to }: UpmapPair): void {
-    if (row.includes(to) || this.#isOut(to)) return;
-    const position = row.indexOf(from);
-    if (position >= 0) row[position] = to;
+  #applyPair(list: OsdOrNone[], { from, to }: UpmapPair): void {
+    if (list.includes(to) || this.#isOut(to)) return;
+    const position = list.indexOf(from);
+    if (position >= 0) list[position] = to;
   }
 
   #up(pool: PlacementPool, pg: PgId): OsdSet {
-    const row = without(pool, this.#upmap(pool, pg), this.#isUp);
-    const leader = this.#leaderOf(row, placementSeed(pool, pg.seed));
-    const primary = row[leader];
-    if (primary === undefined || !isOsd(primary)) return { osds: row, primary: undefined };
-    // Whoever leads stands first where the order says nothing else.
-    if (pool.type === "replicated" && leader > 0) row.unshift(...row.splice(leader, 1));
-    return { osds: row, primary };
+    const list = filterOsds(pool, this.#upmap(pool, pg), this.#isUp);
+    const primaryIndex = this.#choosePrimary(list, placementSeed(pool, pg.seed));
+    const primary = list[primaryIndex];
+    if (primary === undefined || !isOsd(primary)) return { osds: list, primary: undefined };
+    // In a replicated pool the primary moves to the front.
+    if (pool.type === "replicated" && primaryIndex > 0)
+      list.unshift(...list.splice(primaryIndex, 1));
+    return { osds: list, primary };
   }
 
   /**
-   * The position of the primary. An OSD of affinity a/65536 declines in the rest of the cases,
-   * always the same PGs; if all decline, the first one must.
+   * Returns the position of the primary. An OSD accepts the role with probability affinity / 65536,
+   * decided by a hash. If all decline, the first OSD is the primary.
    */
-  #leaderOf(row: readonly OsdOrNone[], x: number): number {
+  #choosePrimary(list: readonly OsdOrNone[], x: number): number {
     const accepts = (osd: OsdOrNone): boolean => {
       const affinity = this.#affinities[osd] ?? WEIGHT_ONE;
       return isOsd(osd) && (affinity >= WEIGHT_ONE || hash2(x, osd) >>> 16 < affinity);
     };
-    const willing = row.findIndex(accepts);
-    return willing >= 0 ? willing : row.findIndex(isOsd);
+    const accepted = list.findIndex(accepts);
+    return accepted >= 0 ? accepted : list.findIndex(isOsd);
   }
 
   #acting(pool: PlacementPool, pg: PgId): OsdSet {
-    const temporary = without(pool, pgEntry(this.map.pgTemp, pg) ?? [], this.#isUp);
-    // Taken as it is even if that OSD is down: whoever set it takes it back.
-    const chosen = pgEntry(this.map.primaryTemp, pg);
+    const temporary = filterOsds(pool, pgEntry(this.map.pgTemp, pg) ?? [], this.#isUp);
+    // primary_temp applies even if that OSD is down, until it is cleared.
+    const primaryTemp = pgEntry(this.map.primaryTemp, pg);
     if (temporary.length > 0) {
-      return { osds: temporary, primary: chosen ?? temporary.find(isOsd) };
+      return { osds: temporary, primary: primaryTemp ?? temporary.find(isOsd) };
     }
     const up = this.#up(pool, pg);
-    return { osds: up.osds, primary: chosen ?? up.primary };
+    return { osds: up.osds, primary: primaryTemp ?? up.primary };
   }
 
-  /** OSDs beyond the end of the map are not out. */
+  /** IDs beyond the end of the map do not count as out. */
   #isOut(osd: OsdId): boolean {
     return this.#weights[osd] === 0;
   }
@@ -179,12 +231,16 @@ export function isOsd(entry: OsdOrNone): entry is OsdId {
   return entry !== NONE;
 }
 
-function ledByFirst(osds: readonly OsdOrNone[]): OsdSet {
+function withFirstAsPrimary(osds: readonly OsdOrNone[]): OsdSet {
   return { osds, primary: osds.find(isOsd) };
 }
 
-/** Only those OSDs whose column says yes: the others leave holes where positions matter. */
-function without(pool: PlacementPool, row: readonly OsdOrNone[], column: Uint8Array): OsdOrNone[] {
-  if (pool.type === "replicated") return row.filter((osd) => column[osd] === 1);
-  return row.map((osd) => (column[osd] === 1 ? osd : NONE));
+/** Keeps the OSDs whose flag is set. In an erasure-coded pool the others leave holes. */
+function filterOsds(
+  pool: PlacementPool,
+  list: readonly OsdOrNone[],
+  flags: Uint8Array,
+): OsdOrNone[] {
+  if (pool.type === "replicated") return list.filter((osd) => flags[osd] === 1);
+  return list.map((osd) => (flags[osd] === 1 ? osd : NONE));
 }

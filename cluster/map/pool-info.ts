@@ -1,4 +1,4 @@
-/** What the map says of a pool: what never changes by a setting (`PoolFacts`), and its settings. */
+/** Per-pool entries of the OSD map: state (`PoolInfo`) and operator settings (`PoolSettings`). */
 import { RULE_TYPE } from "../../crush/map/types.ts";
 import { type PoolId, poolId } from "../base/ids.ts";
 import {
@@ -22,36 +22,36 @@ export const GATEWAY_APPLICATION = "s3";
 
 const POOL_TYPES = Object.keys(RULE_TYPE) as (keyof typeof RULE_TYPE)[];
 
-export const poolFacts = record({
+export const poolInfo = record({
   created: epochCodec,
   type: oneOf(...POOL_TYPES),
   pgNum: u32,
   pgpNum: u32,
   hashpspool: bool,
   objectHash: u32,
-  /** Its quota is used up: OSDs refuse writes that add to it. */
+  /** The quota is reached, so OSDs reject writes that add data. */
   isQuotaFull: bool,
 });
-export type PoolFacts = TypeOf<typeof poolFacts>;
+export type PoolInfo = TypeOf<typeof poolInfo>;
 
 export const poolSettings = record({
   name: str,
   size: u32,
   minSize: u32,
-  /** The ruleset of its CRUSH rule. */
+  /** A CRUSH ruleset number. */
   rule: u32,
-  /** What it is for: "s3", say. Empty if nobody said. */
+  /** For example "s3". Empty if unset. */
   application: str,
-  /** It cannot be deleted while this is set. */
+  /** Prevents deletion of the pool. */
   nodelete: bool,
-  /** 0 for none. */
+  /** 0 means no quota. */
   quotaBytes: u53,
   quotaObjects: u53,
 });
 export type PoolSettings = TypeOf<typeof poolSettings>;
 
-export function placementPool(id: PoolId, facts: PoolFacts, settings: PoolSettings): PlacementPool {
-  const { type, pgNum, pgpNum, hashpspool, objectHash } = facts;
+export function placementPool(id: PoolId, info: PoolInfo, settings: PoolSettings): PlacementPool {
+  const { type, pgNum, pgpNum, hashpspool, objectHash } = info;
   const { size, rule } = settings;
   return { id, type, size, pgNum, pgpNum, rule, hashpspool, objectHash };
 }

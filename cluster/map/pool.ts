@@ -1,7 +1,4 @@
-/**
- * The part of a pool that placement looks at, and the way from an object's name to its PG and from
- * there to the number that CRUSH maps.
- */
+/** Maps an object name to its PG, and a PG to its CRUSH input (Ceph's pg_pool_t). */
 
 import { type CrushMap, RULE_TYPE } from "../../crush/map/types.ts";
 import { hash2, hashString } from "../../crush/mapper/hash.ts";
@@ -12,38 +9,36 @@ import type { PgId } from "./pg-id.ts";
 export interface PlacementPool {
   readonly id: PoolId;
   /**
-   * Each shard of an erasure-coded object is another, so a missing OSD leaves a hole at its
-   * position. Replicas are alike, so those after a missing one move up.
+   * In an erasure-coded pool positions matter, so a missing OSD leaves a hole. In a replicated pool
+   * the remaining OSDs shift left.
    */
   readonly type: keyof typeof RULE_TYPE;
-  /** Replicas, or data and coding shards together. */
+  /** The number of replicas, or of data plus coding shards. */
   readonly size: number;
   readonly pgNum: number;
-  /** PGs whose seeds agree modulo this number are placed alike; below `pgNum` only amid a split. */
+  /** PGs whose seeds are equal modulo this number share a placement. At most `pgNum`. */
   readonly pgpNum: number;
-  /** The ruleset that a fitting rule must have. */
+  /** A CRUSH ruleset number. */
   readonly rule: number;
-  /**
-   * Without it PG s of pool p is placed as PG s+1 of pool p-1: such pools pile up on the same OSDs.
-   */
+  /** Without this flag, PG s of pool p is placed like PG s+1 of pool p-1. */
   readonly hashpspool: boolean;
-  /** A kind of `STRING_HASH`. */
+  /** One of `STRING_HASH`. */
   readonly objectHash: number;
 }
 
-/** What places an object besides its name. */
+/** Optional inputs to object placement (Ceph's object_locator_t). */
 export interface ObjectLocator {
-  /** Takes the place of the name, so that objects with one key share a PG. */
+  /** Hashed instead of the name, so objects with the same key share a PG. */
   readonly key?: string;
   readonly namespace?: string;
-  /** Takes the place of the hash of all that. */
+  /** Overrides the computed hash. */
   readonly hash?: number;
 }
 
-/** No name can hold it, so no two pairs of namespace and name run together into one string. */
+/** Separates the namespace from the name. It cannot occur in either. */
 const NAMESPACE_END = "\u001f";
 
-/** Of an object that has nothing but a name. */
+/** The hash of an object that has no locator. */
 export function objectHashOf(
   { objectHash }: Pick<PlacementPool, "objectHash">,
   name: string,
@@ -51,28 +46,28 @@ export function objectHashOf(
   return hashString(objectHash, utf8(name));
 }
 
-/** The seed of the PG that objects with this hash are in. */
+/** Returns the seed of the PG that contains this object hash. */
 export function pgOfHash({ pgNum }: Pick<PlacementPool, "pgNum">, hash: number): number {
   return stableMod(hash, pgNum);
 }
 
 export function objectToPg(pool: PlacementPool, name: string, locator: ObjectLocator = {}): PgId {
   const { key = "", namespace = "" } = locator;
-  const own = key === "" ? name : key;
-  const full = namespace === "" ? own : `${namespace}${NAMESPACE_END}${own}`;
+  const hashKey = key === "" ? name : key;
+  const full = namespace === "" ? hashKey : `${namespace}${NAMESPACE_END}${hashKey}`;
   const hash = locator.hash ?? hashString(pool.objectHash, utf8(full));
   return { pool: pool.id, seed: stableMod(hash, pool.pgNum) };
 }
 
-/** The x that CRUSH maps for a PG. */
+/** Returns the CRUSH input x for a PG (Ceph's raw_pg_to_pps). */
 export function placementSeed(pool: PlacementPool, seed: number): number {
   const folded = stableMod(seed, pool.pgpNum);
   return pool.hashpspool ? hash2(folded, pool.id) : (folded + pool.id) >>> 0;
 }
 
 /**
- * A number below `count` that changes for as few values as possible when the count grows: up to the
- * next power of two, each new number takes its values from a single old one.
+ * Ceph's ceph_stable_mod: a modulo for which increasing `count` by one splits exactly one PG and
+ * leaves the others unchanged.
  */
 export function stableMod(value: number, count: number): number {
   const mask = count <= 1 ? 0 : 2 ** (32 - Math.clz32(count - 1)) - 1;
@@ -80,7 +75,7 @@ export function stableMod(value: number, count: number): number {
   return wide < count ? wide : (value & (mask >>> 1)) >>> 0;
 }
 
-/** The id of the first rule of the pool's ruleset that is meant for its type and size. */
+/** Returns the ID of the first rule that matches the pool's ruleset, type and size. */
 export function ruleIdOf(map: CrushMap, pool: PlacementPool): number | undefined {
   const id = map.rules.findIndex(
     (rule) =>

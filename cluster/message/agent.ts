@@ -1,6 +1,6 @@
 /**
- * What is said to an agent: whoever starts the daemons of a host, and can end them. It is found by its registration below
- * `/kelp/agent`, one for each of its hosts, and is the peer `agent.<uuid>` of what stands there.
+ * Messages to and from a host agent, the process that starts and stops a host's daemons. Each host
+ * has one agent, which registers under `/kelp/agent` and has the peer name `agent.<uuid>`.
  */
 import { osdIdCodec } from "../map/osd-info.ts";
 import { optional, record, str, type TypeOf, u53 } from "../wire/codec.ts";
@@ -13,18 +13,18 @@ const message = <const F extends Parameters<typeof record>[0]>(fields: F) =>
 const done = record({ text: str, osd: optional(osdIdCodec) });
 
 export const agentRegistry = createRegistry({
-  /** Lets an OSD run that was stopped or killed. */
+  /** Restarts a stopped or killed OSD. */
   startOsd: { id: 0x0600, body: message({ osd: osdIdCodec }) },
-  /** Ends it at once; it stays down until it is started. */
+  /** Kills an OSD. It stays down until `startOsd`. */
   killOsd: { id: 0x0601, body: message({ osd: osdIdCodec }) },
-  /** Makes another one: on that host, or where the agent thinks best. */
+  /** Creates an OSD. The agent chooses the host if none is given. */
   addOsd: { id: 0x0602, body: message({ host: optional(str) }) },
-  /** Ends all daemons in order, and then the agent, whose process says by its own end that they are gone. */
+  /** Shutdown: stops all daemons and then the agent. The agent's exit signals completion. */
   endAll: { id: 0x0603, body: message({}) },
-  askAgent: { id: 0x0604, body: message({}) },
-  /** Deletes what is left of an OSD that was stopped or killed. */
+  queryAgent: { id: 0x0604, body: message({}) },
+  /** Deletes the data of a stopped or killed OSD. */
   removeOsd: { id: 0x0605, body: message({ osd: osdIdCodec }) },
-  /** Lets it close; it stays down until it is started. */
+  /** Stops an OSD gracefully. It stays down until `startOsd`. */
   stopOsd: { id: 0x0606, body: message({ osd: osdIdCodec }) },
 
   agentDone: { id: 0x0610, body: versioned(1, done) },

@@ -1,9 +1,9 @@
 /**
- * What operators ask of the controller. All commands are one message, so that whoever sends, records or refuses one needs
- * to know none of them; each is carried out by a function in monitor/controller/command/. A request id makes a command
- * safe to repeat: one that was done is answered and not done again (C2).
+ * Operator commands to the controller, implemented in monitor/controller/commands/.
  *
- * Names are texts as people typed them, and numbers any: the controller refuses with a sentence what cannot be.
+ * All commands share one message type, so the code that sends and records them is generic. The
+ * request ID makes a command idempotent (invariant C2). Arguments are sent unvalidated; the
+ * controller validates them and returns a descriptive error.
  */
 import { epochCodec, osdIdCodec } from "../map/osd-info.ts";
 import { MAP_FLAGS } from "../map/osd-map.ts";
@@ -26,22 +26,25 @@ import {
 import { versioned } from "../wire/versioned.ts";
 import { pgIdCodec } from "./osd-report.ts";
 
-export const OSDS_PER_COMMAND_MAX = 1_024;
-/** Of a request id, and of the name of who asks: they stay in the history. */
-export const COMMAND_NAME_LENGTH_MAX = 256;
-const UPMAP_ROW_MAX = 64;
+export const MAX_OSDS_PER_COMMAND = 1_024;
+/** Maximum length of request IDs and author names, which are stored in the map history. */
+export const MAX_COMMAND_NAME_LENGTH = 256;
+const MAX_UPMAP_LENGTH = 64;
 
 const shortText: Codec<string> = checked(str, (text) =>
-  text.length <= COMMAND_NAME_LENGTH_MAX ? text : undefined,
+  text.length <= MAX_COMMAND_NAME_LENGTH ? text : undefined,
 );
-const osds = list(osdIdCodec, { max: OSDS_PER_COMMAND_MAX });
+const osds = list(osdIdCodec, { max: MAX_OSDS_PER_COMMAND });
 const flags = list(oneOf(...MAP_FLAGS), { max: 256 });
 const upmapPair = record({ from: osdIdCodec, to: osdIdCodec });
 const ruleType = oneOf("replicated", "erasure");
 
-/** Numbers are never used for another command. `confirm` is the operator's word that it is meant. */
+/**
+ * All commands with their wire IDs, which must never be reused. `confirm` corresponds to
+ * --yes-i-really-mean-it.
+ */
 const COMMANDS = {
-  /** Without an id the lowest one that is free. */
+  /** `osd` defaults to the lowest free ID. */
   osdNew: { id: 1, body: record({ uuid: str, osd: optional(osdIdCodec) }) },
   osdIn: { id: 2, body: record({ osds }) },
   osdOut: { id: 3, body: record({ osds }) },
@@ -61,7 +64,7 @@ const COMMANDS = {
       pgNum: optional(u32),
       size: optional(u32),
       minSize: optional(u32),
-      /** By its name; without it the first one for replicated pools. */
+      /** A rule name. Defaults to the first matching replicated rule. */
       rule: optional(str),
       application: str,
       confirm: bool,
@@ -69,7 +72,7 @@ const COMMANDS = {
   },
   poolDelete: { id: 21, body: record({ name: str, nameAgain: str, confirm: bool }) },
   poolRename: { id: 22, body: record({ from: str, to: str }) },
-  /** What is not given stays. */
+  /** Omitted settings are unchanged. */
   poolSet: {
     id: 23,
     body: record({
@@ -99,7 +102,7 @@ const COMMANDS = {
   crushRemove: { id: 35, body: record({ item: str }) },
   crushRename: { id: 36, body: record({ from: str, to: str }) },
   crushSwap: { id: 37, body: record({ first: str, second: str }) },
-  /** Of a bucket, every device below it. */
+  /** For a bucket, sets the weight of every device under it. */
   crushReweight: { id: 38, body: record({ item: str, weight: f64 }) },
   crushSetDeviceClass: { id: 39, body: record({ osds, deviceClass: str }) },
   crushRemoveDeviceClass: { id: 40, body: record({ osds }) },
@@ -115,7 +118,7 @@ const COMMANDS = {
   },
   crushRemoveRule: { id: 42, body: record({ name: str }) },
   crushTunables: { id: 43, body: record({ profile: str }) },
-  /** A whole map, in its text or its binary form. */
+  /** A complete CRUSH map, in text or binary format. */
   crushSetMap: { id: 44, body: record({ map: bytes }) },
 
   flagSet: { id: 50, body: record({ flags }) },
@@ -124,23 +127,23 @@ const COMMANDS = {
     id: 52,
     body: record({ nearfull: optional(f64), backfillfull: optional(f64), full: optional(f64) }),
   },
-  /** For an hour if not given. */
+  /** The duration defaults to one hour. */
   blocklistAdd: { id: 53, body: record({ address: str, durationMs: optional(u53) }) },
   blocklistRemove: { id: 54, body: record({ address: str }) },
 
   upmapSet: {
     id: 60,
-    body: record({ pg: pgIdCodec, osds: list(osdIdCodec, { max: UPMAP_ROW_MAX }) }),
+    body: record({ pg: pgIdCodec, osds: list(osdIdCodec, { max: MAX_UPMAP_LENGTH }) }),
   },
   upmapRemove: { id: 61, body: record({ pg: pgIdCodec }) },
   upmapItemsSet: {
     id: 62,
-    body: record({ pg: pgIdCodec, items: list(upmapPair, { max: UPMAP_ROW_MAX }) }),
+    body: record({ pg: pgIdCodec, items: list(upmapPair, { max: MAX_UPMAP_LENGTH }) }),
   },
   upmapItemsRemove: { id: 63, body: record({ pg: pgIdCodec }) },
-  /** Of its temporary acting set and primary; for repair, its primary asks again where it needs them. */
+  /** Clears pg_temp and primary_temp. The primary requests them again if it needs them. */
   pgTempClear: { id: 64, body: record({ pg: pgIdCodec }) },
-  /** Of which no OSD has anything any more. */
+  /** Recreates a PG that is lost on all OSDs (Ceph's force-create-pg). */
   pgRecreate: { id: 65, body: record({ pg: pgIdCodec, confirm: bool }) },
 
   undo: { id: 70, body: record({ epoch: epochCodec }) },
@@ -151,7 +154,7 @@ export type Command = TypeOf<typeof commandCodec>;
 export type CommandName = Command["type"];
 export type CommandOf<Name extends CommandName> = Extract<Command, { readonly type: Name }>;
 
-/** Answered with `commandDone`, or with `refused` or `notController` of osd-report.ts. */
+/** The response is `commandDone`, `refused` or `notController` (see osd-report.ts). */
 export const COMMAND_MESSAGES = {
   command: {
     id: 0x0340,
@@ -171,10 +174,10 @@ export const COMMAND_MESSAGES = {
     body: versioned(
       1,
       record({
-        /** The map of that epoch has it. */
+        /** The epoch that contains the change. */
         epoch: epochCodec,
         text: str,
-        /** What the command found out or made, for programs. */
+        /** The machine-readable result. */
         json: optional(str),
       }),
     ),

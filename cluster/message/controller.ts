@@ -1,17 +1,19 @@
-/** Everything that is said to a controller and by it. */
-import { bool, optional, record, str, type TypeOf, u53 } from "../wire/codec.ts";
+/** The registry of all messages to and from the controller. */
+import { bool, optional, record, str, u53 } from "../wire/codec.ts";
 import { createRegistry, type MessageOf } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
 import { COMMAND_MESSAGES } from "./command.ts";
-import { CONTROLLER_ANSWERS, OSD_REPORTS } from "./osd-report.ts";
+import { CONTROLLER_RESPONSES, OSD_REPORTS } from "./osd-report.ts";
 import { PROBE_MESSAGES } from "./probe.ts";
-import { QUERIES, QUERY_ANSWERS } from "./query.ts";
+import { QUERIES, QUERY_RESPONSES } from "./query.ts";
 
-/** Mutes are no part of the map: they change what people are shown, and nothing else. Answered with `health`. */
-export const MUTE_MESSAGES = {
+/** Mutes affect only health reporting and are not part of the map. The response is `health`. */
+const MUTE_MESSAGES = {
   mute: {
     id: 0x0380,
-    /** Without a duration for good. A sticky one stays when the check gets worse. */
+    /**
+     * Without a duration the mute does not expire. A sticky mute stays even if the check worsens.
+     */
     body: versioned(1, record({ code: str, durationMs: optional(u53), isSticky: bool })),
   },
   unmute: { id: 0x0381, body: versioned(1, record({ code: str })) },
@@ -19,15 +21,14 @@ export const MUTE_MESSAGES = {
 
 export const controllerRegistry = createRegistry({
   ...OSD_REPORTS,
-  ...CONTROLLER_ANSWERS,
+  ...CONTROLLER_RESPONSES,
   ...PROBE_MESSAGES,
   ...COMMAND_MESSAGES,
   ...QUERIES,
-  ...QUERY_ANSWERS,
+  ...QUERY_RESPONSES,
   ...MUTE_MESSAGES,
 });
 export type ControllerMessage = MessageOf<typeof controllerRegistry>;
 
-/** What its node in the election holds: who it is, and where it is asked. */
+/** The data of a controller's election znode. */
 export const controllerAddress = versioned(1, record({ name: str, address: str }));
-export type ControllerAddress = TypeOf<typeof controllerAddress>;

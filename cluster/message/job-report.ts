@@ -1,7 +1,7 @@
 /** The outcome of a gateway's background jobs, as published for the controller and the CLI. */
 import { list, oneOf, record, str, type TypeOf, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
-import { HEALTH_DETAILS_MAX } from "./query.ts";
+import { MAX_HEALTH_DETAILS } from "./query.ts";
 
 /** Health codes that a job can raise. Codes are encoded by position, so only append. */
 export const JOB_HEALTH_CODES = ["GC_FAILED", "LIFECYCLE_FAILED", "GATEWAY_CLOCK_SKEW"] as const;
@@ -13,9 +13,8 @@ const jobAlert = record({
   code: oneOf(...JOB_HEALTH_CODES),
   /** Number of occurrences. `details` describes the first few. */
   count: u53,
-  details: list(str, { max: HEALTH_DETAILS_MAX }),
+  details: list(str, { max: MAX_HEALTH_DETAILS }),
 });
 export type JobAlert = TypeOf<typeof jobAlert>;
 
 export const jobReport = versioned(1, record({ alerts: list(jobAlert, { max: MAX_ALERTS }) }));
-export type JobReport = TypeOf<typeof jobReport>;

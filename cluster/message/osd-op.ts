@@ -1,10 +1,12 @@
 /**
- * What clients ask OSDs. An operation is a list of steps on one object, all or nothing, that the primary of its PG checks and
- * carries out. Bytes of the object travel in the payload: those of writes one after the other in the order of their steps,
- * and likewise those of reads in the answer.
+ * Messages between clients and OSDs (Ceph's MOSDOp).
  *
- * A step that reads sees what the steps before it made of attributes and of the omap. The object's data is read by operations
- * that change nothing.
+ * An operation is a list of steps (Ceph's OSDOp) on one object, which the PG's primary executes
+ * atomically. In step names, a row is an omap entry. Object data travels in the frame payload,
+ * concatenated in step order: writes in the request, reads in the response.
+ *
+ * A read step sees the attribute and omap changes of earlier steps. Object data can be read only by
+ * read-only operations.
  */
 import { epochCodec } from "../map/osd-info.ts";
 import {
@@ -26,139 +28,143 @@ import { versioned } from "../wire/versioned.ts";
 import { objectVersion } from "./object-version.ts";
 import { pgIdCodec } from "./osd-report.ts";
 
-/** In UTF-8. */
-export const OBJECT_NAME_SIZE_MAX = 2_048;
-export const OBJECT_SIZE_MAX = 128 << 20;
-/** What one operation can write, and what it can read. */
-export const OPERATION_BYTES_MAX = 16 << 20;
-export const STEPS_MAX = 256;
-export const ATTRIBUTES_MAX = 256;
-export const ATTRIBUTE_NAME_SIZE_MAX = 256;
-export const ATTRIBUTES_SIZE_MAX = 64 << 10;
-export const OMAP_KEY_SIZE_MAX = 4_096;
-export const OMAP_VALUE_SIZE_MAX = 1 << 20;
-/** Rows that a step names, and that an answer holds. */
-export const OMAP_ROWS_MAX = 10_000;
-export const LIST_PAGE_MAX = 1_000;
+/** Maximum object name length in UTF-8 bytes. */
+export const MAX_OBJECT_NAME_SIZE = 2_048;
+export const MAX_OBJECT_SIZE = 128 << 20;
+/** Maximum bytes that one operation can write or read. */
+export const MAX_OPERATION_BYTES = 16 << 20;
+export const MAX_OPERATION_STEPS = 256;
+export const MAX_ATTRIBUTES = 256;
+export const MAX_ATTRIBUTE_NAME_SIZE = 256;
+export const MAX_ATTRIBUTES_SIZE = 64 << 10;
+export const MAX_OMAP_KEY_SIZE = 4_096;
+export const MAX_OMAP_VALUE_SIZE = 1 << 20;
+/** Maximum omap entries per step and per result. */
+export const MAX_OMAP_ENTRIES = 10_000;
+export const MAX_LIST_PAGE_SIZE = 1_000;
 
-const rowKeys = list(bytes, { max: OMAP_ROWS_MAX });
-export const omapRow = record({ key: bytes, value: bytes });
-export type OmapRow = TypeOf<typeof omapRow>;
-const omapRows = list(omapRow, { max: OMAP_ROWS_MAX });
-const attributes = map(str, bytes, { max: ATTRIBUTES_MAX });
+const omapKeys = list(bytes, { max: MAX_OMAP_ENTRIES });
+const omapEntry = record({ key: bytes, value: bytes });
+export type OmapEntry = TypeOf<typeof omapEntry>;
+const omapEntries = list(omapEntry, { max: MAX_OMAP_ENTRIES });
+const attributes = map(str, bytes, { max: MAX_ATTRIBUTES });
 
 export const objectStep = union({
-  // Conditions: all that follows happens only if they hold.
+  // Guards: the operation fails unless they hold.
   assertExists: { id: 1, body: record({}) },
   assertAbsent: { id: 2, body: record({}) },
   assertVersion: { id: 3, body: record({ version: objectVersion }) },
-  /** Undefined: there is no such attribute, or row. */
+  /** A value of undefined asserts that the attribute or omap key is absent. */
   compareAttribute: { id: 4, body: record({ name: str, value: optional(bytes) }) },
   compareRow: { id: 5, body: record({ key: bytes, value: optional(bytes) }) },
 
-  /** Up to the end of the object if it is shorter. */
+  /** Returns fewer bytes if the object ends first. */
   read: { id: 16, body: record({ offset: u53, length: u53 }) },
   stat: { id: 17, body: record({}) },
   getAttributes: { id: 18, body: record({}) },
-  getRows: { id: 19, body: record({ keys: rowKeys }) },
-  /** Rows from `from` on and before `until`, in order. */
+  getRows: { id: 19, body: record({ keys: omapKeys }) },
+  /** Omap entries in the range [from, until), in key order. */
   getRange: {
     id: 20,
     body: record({ from: bytes, until: optional(bytes), limit: u32 }),
   },
 
-  /** Makes the object if it is not there. */
+  /** Creates the object if it does not exist. */
   create: { id: 32, body: record({ isExclusive: bool }) },
   write: { id: 33, body: record({ offset: u53, length: u53 }) },
-  /** What it had of data is gone; attributes and rows stay. */
+  /** Replaces the data, keeping attributes and omap. */
   writeFull: { id: 34, body: record({ length: u53 }) },
   append: { id: 35, body: record({ length: u53 }) },
   zero: { id: 36, body: record({ offset: u53, length: u53 }) },
   truncate: { id: 37, body: record({ size: u53 }) },
-  /** With all that it has. */
+  /** Deletes data, attributes and omap. */
   remove: { id: 38, body: record({}) },
   setAttributes: { id: 39, body: record({ attributes }) },
-  removeAttributes: { id: 40, body: record({ names: list(str, { max: ATTRIBUTES_MAX }) }) },
-  setRows: { id: 41, body: record({ rows: omapRows }) },
-  removeRows: { id: 42, body: record({ keys: rowKeys }) },
+  removeAttributes: { id: 40, body: record({ names: list(str, { max: MAX_ATTRIBUTES }) }) },
+  setRows: { id: 41, body: record({ rows: omapEntries }) },
+  removeRows: { id: 42, body: record({ keys: omapKeys }) },
   removeRange: { id: 43, body: record({ from: bytes, until: optional(bytes) }) },
 
-  /** A method of a class that the OSDs have (osd/class). */
+  /** Calls an object class method (see osd/class). */
   call: { id: 64, body: record({ class: str, method: str, input: bytes }) },
 });
 export type ObjectStep = TypeOf<typeof objectStep>;
 
 export const stepResult = union({
-  /** Of a step that says nothing but that it is done. */
+  /** The step has no output. */
   done: { id: 1, body: record({}) },
-  /** So many bytes of the payload. */
+  /** The output is the next `length` bytes of the payload. */
   data: { id: 2, body: record({ length: u53 }) },
   stat: { id: 3, body: record({ size: u53, version: objectVersion }) },
   attributes: { id: 4, body: record({ attributes }) },
-  /** Those of the rows that are there. */
-  rows: { id: 5, body: record({ rows: omapRows, isComplete: bool }) },
+  /** Keys that do not exist are omitted. */
+  rows: { id: 5, body: record({ rows: omapEntries, isComplete: bool }) },
   output: { id: 6, body: record({ output: bytes }) },
 });
 export type StepResult = TypeOf<typeof stepResult>;
 
-/** Why an operation did nothing: outcomes that its caller expects. */
+/** The errors that an operation can return. A failed operation changes nothing. */
 export const OPERATION_FAILURES = {
   NOT_FOUND: "the object does not exist",
-  EXISTS: "the object exists already",
-  MISMATCH: "a condition does not hold",
-  INVALID: "the operation makes no sense, or is larger than allowed",
-  NO_CLASS: "the OSDs have no such class or method",
-  /** The method's own code is in the text. */
-  CLASS_REFUSED: "a method refused",
-  FULL: "an OSD is full, or the pool's quota is used up",
-  BLOCKED: "the client is on the blocklist",
-  UNFOUND: "no copy of the object is left that can be read",
+  EXISTS: "the object already exists",
+  MISMATCH: "a precondition failed",
+  INVALID: "the operation is invalid or too large",
+  NO_CLASS: "unknown object class or method",
+  /** `detail` contains the method's own error code. */
+  CLASS_REFUSED: "a class method returned an error",
+  FULL: "an OSD is full or the pool quota is reached",
+  BLOCKED: "the client is blocklisted",
+  UNFOUND: "the object is unfound: no readable replica is left",
   CLASS_FAILED: "a class method threw an unexpected exception",
 } as const;
 export type OperationFailure = keyof typeof OPERATION_FAILURES;
 const FAILURE_CODES = Object.keys(OPERATION_FAILURES) as OperationFailure[];
 
-export const failure = record({
+const failure = record({
   code: oneOf(...FAILURE_CODES),
-  /** The index of the step that it is about. */
+  /** The index of the step that failed. */
   step: u32,
   detail: str,
 });
 export type Failure = TypeOf<typeof failure>;
 
-export const PG_ORDERS = [
+const PG_COMMANDS = [
   "scrub",
   "deep-scrub",
-  /** A deep scrub after which what the primary has counts where nobody can tell which copy is right. */
+  /** A deep scrub that takes the primary's copy as authoritative if there is no clear winner. */
   "repair",
-  /** Objects of which nobody has what was written last: the newest version that is left counts, or none. */
+  /** Ceph's mark_unfound_lost: revert to the newest surviving version, or delete the object. */
   "revert-unfound",
   "delete-unfound",
 ] as const;
-export type PgOrder = (typeof PG_ORDERS)[number];
+export type PgCommand = (typeof PG_COMMANDS)[number];
 
 export const CLIENT_MESSAGES = {
+  /** An object operation. The response is `operated`, `failed` or `retarget`. */
   operate: {
     id: 0x0400,
     body: versioned(
       1,
       record({
         pg: pgIdCodec,
-        /** Of the map by which the client found the PG and its primary. */
+        /** The epoch of the map that the client used to find the primary. */
         epoch: epochCodec,
         object: str,
         /**
-         * The client's number of this operation; the same when it is sent again, and then it is not carried out twice (O4).
-         * The client is whom the connection says.
+         * The client's sequence number for this operation. A retry reuses it, so the OSD can detect
+         * duplicates (invariant O4). The connection identifies the client.
          */
         number: u53,
-        /** All numbers below have been answered, so that nobody needs to remember them. */
+        /**
+         * The sequence number of the client's oldest in-flight operation. The OSD can discard its
+         * deduplication records for all lower numbers.
+         */
         unanswered: u53,
-        steps: list(objectStep, { max: STEPS_MAX }),
+        steps: list(objectStep, { max: MAX_OPERATION_STEPS }),
       }),
     ),
   },
-  /** Objects of a PG in the order in which it holds them, behind a cursor. */
+  /** Lists a PG's objects in storage order, starting after `cursor`. */
   listObjects: {
     id: 0x0401,
     body: versioned(
@@ -167,15 +173,15 @@ export const CLIENT_MESSAGES = {
     ),
   },
 
-  /** For people and their programs: what its primary knows of a PG, as JSON. */
+  /** Returns the primary's view of a PG as JSON (`kelp pg query`). */
   describePg: {
     id: 0x0402,
     body: versioned(1, record({ pg: pgIdCodec, epoch: epochCodec })),
   },
-  /** Something that is done for a PG because somebody asks. */
-  orderPg: {
+  /** Runs an operator command on a PG. `order` is the command name. */
+  pgCommand: {
     id: 0x0403,
-    body: versioned(1, record({ pg: pgIdCodec, epoch: epochCodec, order: oneOf(...PG_ORDERS) })),
+    body: versioned(1, record({ pg: pgIdCodec, epoch: epochCodec, order: oneOf(...PG_COMMANDS) })),
   },
 
   operated: {
@@ -183,25 +189,25 @@ export const CLIENT_MESSAGES = {
     body: versioned(
       1,
       record({
-        /** Of the object after the operation; undefined if it is not there. */
+        /** The object's version after the operation, or undefined if it does not exist. */
         version: optional(objectVersion),
-        results: list(stepResult, { max: STEPS_MAX }),
+        results: list(stepResult, { max: MAX_OPERATION_STEPS }),
       }),
     ),
   },
   /** Nothing was changed. */
   failed: { id: 0x0411, body: versioned(1, failure) },
-  /** Not here, or not any more: look at the map, at least of that epoch, and ask again. */
+  /** Sent to the wrong OSD: the client must fetch a map of at least this epoch and resend. */
   retarget: { id: 0x0412, body: versioned(1, record({ epoch: epochCodec })) },
   describedPg: { id: 0x0414, body: versioned(1, record({ json: str })) },
-  orderedPg: { id: 0x0415, body: versioned(1, record({ text: str })) },
+  pgCommandDone: { id: 0x0415, body: versioned(1, record({ text: str })) },
   listed: {
     id: 0x0413,
     body: versioned(
       1,
       record({
-        objects: list(record({ name: str, size: u53 }), { max: LIST_PAGE_MAX }),
-        /** Undefined at the end. */
+        objects: list(record({ name: str, size: u53 }), { max: MAX_LIST_PAGE_SIZE }),
+        /** Undefined on the last page. */
         cursor: optional(bytes),
       }),
     ),

@@ -1,6 +1,6 @@
 /**
- * What OSDs tell the controller, each as a request that is answered. Whoever is no controller (any more) answers
- * `notController`; the sender then looks up who is, and asks again.
+ * Requests from OSDs to the controller. A controller that is not the leader responds with
+ * `notController`; the sender then looks up the leader and retries.
  */
 
 import { epochCodec, osdIdCodec } from "../map/osd-info.ts";
@@ -22,26 +22,26 @@ import {
 import { versioned } from "../wire/versioned.ts";
 import { osdPort } from "./probe.ts";
 
-export const PGS_PER_REPORT_MAX = 4_096;
-const PG_ROW_MAX = 64;
+export const MAX_PGS_PER_REPORT = 4_096;
+const MAX_OSDS_PER_PG = 64;
 
 export const pgIdCodec: Codec<PgId> = record({ pool: poolIdCodec, seed: u32 });
-const osdRow = list(osdIdCodec, { max: PG_ROW_MAX });
+const osdList = list(osdIdCodec, { max: MAX_OSDS_PER_PG });
 
-/** Of a PG, by its primary. */
-export const pgStat = record({
+/** PG statistics, reported by the primary. */
+const pgStat = record({
   pg: pgIdCodec,
   /** Bits of PG_STATES. */
   state: u32,
-  /** Grows with every change of the PG; of two reports of one epoch the larger counts. */
+  /** Increases with every change to the PG. Orders reports within an epoch. */
   sequence: u53,
-  up: osdRow,
-  acting: osdRow,
-  /** Everything needed before it, of the map, may be forgotten for this PG (C7). */
+  up: osdList,
+  acting: osdList,
+  /** Ceph's last_epoch_clean. The PG needs no maps from before this epoch (invariant C7). */
   lastClean: epochCodec,
   objects: u53,
   bytes: u53,
-  /** Copies that are missing, are not where they belong, and objects of which no copy is found. */
+  /** `degraded` and `misplaced` count replicas; `unfound` counts objects. */
   degraded: u53,
   misplaced: u53,
   unfound: u53,
@@ -49,18 +49,21 @@ export const pgStat = record({
 });
 export type PgStat = TypeOf<typeof pgStat>;
 
-export const osdStat = record({
+const osdStat = record({
   totalBytes: u53,
   usedBytes: u53,
   /** Identifies the file system. In-memory OSDs omit this field and the next two. */
   diskId: optional(str),
-  /** The OSD's own part of `usedBytes`, and an upper estimate of the deleted data in that part. */
+  /**
+   * The part of `usedBytes` that this OSD's store occupies, and an upper estimate of how much of
+   * the store is deleted data that has not been reclaimed yet.
+   */
   storeBytes: optional(u53),
   garbageBytes: optional(u53),
-  /** Operations that wait for longer than they should, and how long the oldest does. */
+  /** The number of slow operations, and the age of the oldest. */
   slowOps: u32,
   oldestSlowMs: u53,
-  /** Since the last report. */
+  /** Counters since the previous report. */
   readOps: u53,
   writeOps: u53,
   readBytes: u53,
@@ -74,12 +77,12 @@ export const osdStat = record({
 export type OsdStat = TypeOf<typeof osdStat>;
 
 /** Maximum number of peers that a booting OSD checks its connectivity with. */
-export const CHECKED_PEERS_MAX = 64;
+export const MAX_CHECKED_PEERS = 64;
 
 /** A connection between a booting OSD and a peer that could not be established. */
 const failedCheck = record({
   peer: osdIdCodec,
-  /** Seen from the booting OSD. */
+  /** The direction of the connection, as seen from the booting OSD. */
   direction: oneOf("inbound", "outbound"),
   port: osdPort,
 });
@@ -97,7 +100,7 @@ const message = <const F extends Parameters<typeof record>[0]>(fields: F) =>
   versioned(1, record(fields));
 
 export const OSD_REPORTS = {
-  /** An empty directory asks for an id; asked again with the same uuid, it gets the same one. */
+  /** Allocates an ID for a new store. Idempotent for a given `uuid`. */
   osdCreate: {
     id: 0x0301,
     body: message({ uuid: str, host: str, deviceClass: str, bytes: u53 }),
@@ -111,53 +114,54 @@ export const OSD_REPORTS = {
       address: str,
       heartbeatAddress: str,
       host: str,
-      /** Empty if it has none. */
+      /** Empty if the OSD has no device class. */
       deviceClass: str,
       bytes: u53,
       version: str,
-      /** The newest map that it has. */
+      /** The epoch of the OSD's newest map. */
       epoch: epochCodec,
+      /** The last interval that ended with a clean shutdown (Ceph's last_clean_interval). */
       cleanFrom: epochCodec,
       cleanTo: epochCodec,
-      /** It was never down: a map that says so is wrong, and it comes back with the nonce that it had. */
+      /** The OSD was marked down while running, and boots again with the same nonce. */
       wasWronglyDown: bool,
-      failedChecks: list(failedCheck, { max: CHECKED_PEERS_MAX }),
+      failedChecks: list(failedCheck, { max: MAX_CHECKED_PEERS }),
     }),
   },
-  /** A peer has been silent to the reporter for so long, or refuses connections. */
+  /** A failure report about a peer (Ceph's MOSDFailure). */
   failure: {
     id: 0x0303,
     body: message({
       reporter: osdIdCodec,
       osd: osdIdCodec,
-      /** Of the incarnation that is reported. */
+      /** Identifies the incarnation of the reported OSD. */
       upFrom: epochCodec,
       kind: failureKind,
       silentMs: u53,
     }),
   },
-  /** Takes a failure report back. */
+  /** Cancels a failure report. */
   alive: {
     id: 0x0304,
     body: message({ reporter: osdIdCodec, osd: osdIdCodec, upFrom: epochCodec }),
   },
   upThru: { id: 0x0305, body: message({ osd: osdIdCodec, nonce: u53, epoch: epochCodec }) },
-  /** An empty row takes a pg_temp away. */
+  /** An empty OSD list removes the pg_temp entry. */
   pgTemp: {
     id: 0x0306,
     body: message({
       osd: osdIdCodec,
       nonce: u53,
-      entries: list(record({ pg: pgIdCodec, osds: osdRow }), { max: PGS_PER_REPORT_MAX }),
+      entries: list(record({ pg: pgIdCodec, osds: osdList }), { max: MAX_PGS_PER_REPORT }),
     }),
   },
-  /** PGs that exist now on all that they are to be on. */
+  /** Reports PGs that now exist on all of their OSDs. */
   pgsCreated: {
     id: 0x0307,
     body: message({
       osd: osdIdCodec,
       nonce: u53,
-      pgs: list(pgIdCodec, { max: PGS_PER_REPORT_MAX }),
+      pgs: list(pgIdCodec, { max: MAX_PGS_PER_REPORT }),
     }),
   },
   stats: {
@@ -167,15 +171,15 @@ export const OSD_REPORTS = {
       nonce: u53,
       epoch: epochCodec,
       stat: osdStat,
-      pgs: list(pgStat, { max: PGS_PER_REPORT_MAX }),
+      pgs: list(pgStat, { max: MAX_PGS_PER_REPORT }),
     }),
   },
-  /** It is about to stop, in order: it goes down without waiting for witnesses. */
+  /** Announces a clean shutdown, so the OSD is marked down at once (Ceph's MOSDMarkMeDown). */
   stopping: { id: 0x0309, body: message({ osd: osdIdCodec, nonce: u53 }) },
 } as const;
 
-export const CONTROLLER_ANSWERS = {
-  /** The report is taken; what it asked for is in the map of that epoch, if it asked for something. */
+export const CONTROLLER_RESPONSES = {
+  /** Acknowledgement of a report. Any requested change is in the map of this epoch. */
   taken: { id: 0x0320, body: message({ epoch: epochCodec }) },
   osdCreated: { id: 0x0321, body: message({ osd: osdIdCodec, epoch: epochCodec }) },
   refused: { id: 0x0322, body: message({ code: str, message: str }) },

@@ -1,27 +1,30 @@
 /**
- * Whether a daemon is there: OSDs ask each other, and the controller asks those that are reported or have no session. Who is
- * asked hands over what its asker lacks of the map, so that a change reaches everybody without a read of the tree by each.
+ * Liveness probes. OSDs send them to each other as heartbeats, and the controller sends them to
+ * OSDs that are reported failed or have no session.
+ *
+ * The response carries the incrementals that the sender lacks, so map changes spread without every
+ * OSD reading them from the monitors.
  */
 import { epochCodec } from "../map/osd-info.ts";
 import { bytes, list, oneOf, optional, record, str, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 
-/** Increments that are handed over at once. */
-export const HANDOVER_MAX = 100;
+/** Maximum number of incrementals in one response. */
+const MAX_SHARED_EPOCHS = 100;
 
 export const osdPort = oneOf("data", "heartbeat");
 
 export const PROBE_MESSAGES = {
-  /** With the epoch of the map that the asker has. */
+  /** Carries the sender's map epoch. */
   probe: { id: 0x0310, body: versioned(1, record({ epoch: epochCodec })) },
-  /** By the process with that nonce; the records that come next, encoded. */
+  /** `records` holds the encoded epoch records that follow the sender's epoch. */
   probed: {
     id: 0x0311,
     body: versioned(
       1,
       record({
         nonce: u53,
-        records: list(bytes, { max: HANDOVER_MAX }),
+        records: list(bytes, { max: MAX_SHARED_EPOCHS }),
         /** How long the responder has been unable to reach the sender, if at all. */
         unreachableMs: optional(u53),
       }),

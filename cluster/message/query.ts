@@ -1,8 +1,8 @@
 /**
- * What operators ask the controller, and what it answers. These records are also what it computes: there is no other form
- * of a health report or of a row of `osd df`. Bits of PG states stay numbers until somebody prints them (map/pg-state.ts).
+ * Read-only queries to the controller, and their responses. The controller computes these records
+ * directly, and the CLI prints them as `--json` output.
  *
- * Sums over the cluster are floats: they can pass 2^53, where an answer must not fail.
+ * Cluster-wide sums are floats because they can exceed 2^53.
  */
 import { epochCodec, osdIdCodec } from "../map/osd-info.ts";
 import { poolIdCodec } from "../map/pool-info.ts";
@@ -21,56 +21,57 @@ import {
 import { versioned } from "../wire/versioned.ts";
 import { pgIdCodec } from "./osd-report.ts";
 
-export const PG_PAGE_MAX = 1_000;
-export const HEALTH_DETAILS_MAX = 50;
-export const PROGRESS_EVENTS_MAX = 128;
-const CHECKS_MAX = 128;
-/** What one frame can hold; of more, the first are answered. */
-export const OSDS_MAX = 1 << 15;
-export const POOLS_MAX = 1 << 14;
-const MONITORS_MAX = 64;
-const PG_ROW_MAX = 64;
-export const PG_STATE_KINDS_MAX = 4_096;
+export const MAX_PG_PAGE_SIZE = 1_000;
+export const MAX_HEALTH_DETAILS = 50;
+export const MAX_PROGRESS_EVENTS = 128;
+const MAX_HEALTH_CHECKS = 128;
+/** Maximum OSDs in a response, set by the frame size. Longer lists are truncated. */
+export const MAX_LISTED_OSDS = 1 << 15;
+export const MAX_LISTED_POOLS = 1 << 14;
+const MAX_LISTED_MONITORS = 64;
+const MAX_OSDS_PER_PG = 64;
+export const MAX_LISTED_PG_STATES = 4_096;
 
-/** Ways in which a PG is stuck, in Ceph's words. */
-export const PG_TROUBLES = ["inactive", "unclean", "undersized", "stale"] as const;
-export type PgTrouble = (typeof PG_TROUBLES)[number];
+/** The states of Ceph's `pg dump_stuck`. */
+export const STUCK_STATES = ["inactive", "unclean", "undersized", "stale"] as const;
+export type StuckState = (typeof STUCK_STATES)[number];
 
 export const HEALTH_STATUSES = ["HEALTH_OK", "HEALTH_WARN", "HEALTH_ERR"] as const;
 export type HealthStatus = (typeof HEALTH_STATUSES)[number];
 
-export const healthCheck = record({
-  /** Never changes its meaning: "OSD_DOWN". */
+const healthCheck = record({
+  /** A stable identifier, such as "OSD_DOWN". */
   code: str,
   severity: oneOf(...HEALTH_STATUSES),
   summary: str,
-  /** What it means, whatever the case at hand. */
+  /** A fixed description of the code. */
   explanation: str,
-  /** The command that helps, or that shows what does. */
+  /** A command that fixes or diagnoses the problem. */
   command: str,
-  /** What grows as it gets worse: OSDs, PGs, objects. */
+  /** The size of the problem: a number of OSDs, PGs or objects. */
   count: f64,
-  /** At most HEALTH_DETAILS_MAX, and then one line that says how many more there are. */
-  details: list(str, { max: HEALTH_DETAILS_MAX + 1 }),
+  /** Up to MAX_HEALTH_DETAILS lines, plus one that counts the omitted lines. */
+  details: list(str, { max: MAX_HEALTH_DETAILS + 1 }),
   isMuted: bool,
 });
 export type HealthCheck = TypeOf<typeof healthCheck>;
 
-export const healthReport = record({
-  /** Of the checks that are not muted. */
+const healthReport = record({
+  /** The worst severity among the checks that are not muted. */
   status: oneOf(...HEALTH_STATUSES),
-  checks: list(healthCheck, { max: CHECKS_MAX }),
+  checks: list(healthCheck, { max: MAX_HEALTH_CHECKS }),
 });
 export type HealthReport = TypeOf<typeof healthReport>;
 
-const trouble = optional(u53);
+const stuckMs = optional(u53);
 
-export const pgRow = record({
+/** One PG in the output of `kelp pg ls`. */
+const pgRow = record({
   pg: pgIdCodec,
   state: u32,
-  up: list(u32, { max: PG_ROW_MAX }),
+  up: list(u32, { max: MAX_OSDS_PER_PG }),
   upPrimary: optional(u32),
-  acting: list(u32, { max: PG_ROW_MAX }),
+  acting: list(u32, { max: MAX_OSDS_PER_PG }),
   actingPrimary: optional(u32),
   objects: u53,
   bytes: u53,
@@ -78,28 +79,29 @@ export const pgRow = record({
   misplaced: u53,
   unfound: u53,
   scrubErrors: u32,
-  /** Of its last report; 0 if there was none. */
+  /** The epoch of the last report, or 0 if there was none. */
   reportEpoch: epochCodec,
   sequence: u53,
   lastClean: epochCodec,
-  /** For how long it has been in each trouble that it is in. */
-  troubleMs: record({ inactive: trouble, unclean: trouble, undersized: trouble, stale: trouble }),
+  /** Stuck durations: how long the PG has been in each stuck state that applies to it. */
+  troubleMs: record({ inactive: stuckMs, unclean: stuckMs, undersized: stuckMs, stale: stuckMs }),
 });
 export type PgRow = TypeOf<typeof pgRow>;
 
-export const pgFilter = record({
+const pgFilter = record({
   pool: optional(poolIdCodec),
-  /** It is in the up or the acting set. */
+  /** Matches PGs with this OSD in the up or acting set. */
   osd: optional(osdIdCodec),
-  /** Every one of these bits is set; 0 asks for nothing. */
+  /** Matches PGs with all of these state bits. 0 matches all. */
   states: u32,
-  /** Those of which nobody has said anything. */
+  /** Matches only PGs that have not been reported. */
   unknown: bool,
-  stuck: optional(record({ trouble: oneOf(...PG_TROUBLES), sinceMs: u53 })),
+  /** Matches PGs that have been in the stuck state `trouble` for at least `sinceMs`. */
+  stuck: optional(record({ trouble: oneOf(...STUCK_STATES), sinceMs: u53 })),
 });
 export type PgFilter = TypeOf<typeof pgFilter>;
 
-export const ioRates = record({
+const ioRates = record({
   readOps: f64,
   writeOps: f64,
   readBytes: f64,
@@ -107,114 +109,137 @@ export const ioRates = record({
   recoveredObjects: f64,
   recoveredBytes: f64,
 });
-/** Per second. */
+/** I/O rates per second. */
 export type IoRates = TypeOf<typeof ioRates>;
 
-export const osdDfRow = record({
+/** One OSD in the output of `kelp osd df`. */
+const osdDfRow = record({
   osd: osdIdCodec,
   host: str,
   deviceClass: str,
-  /** Its weight in the CRUSH map and its reweight, as numbers: 1 is one. */
+  /** `crushWeight` and `reweight` are plain numbers, not 16.16 fixed point. */
   crushWeight: f64,
   reweight: f64,
   isUp: bool,
   totalBytes: u53,
   usedBytes: u53,
-  /** The OSD's own part of `usedBytes`, and an upper estimate of the deleted data in that part. */
+  /**
+   * The part of `usedBytes` that this OSD's store occupies, and an upper estimate of how much of
+   * the store is deleted data that has not been reclaimed yet.
+   */
   storeBytes: optional(u53),
   garbageBytes: optional(u53),
-  /** Used of total, 0 to 1, and that in relation to the average. */
+  /**
+   * Used bytes divided by total bytes. `variance` is its ratio to the cluster average (Ceph's VAR).
+   */
   utilization: f64,
   variance: f64,
   pgCount: u32,
-  /** Of the objects in PGs that it serves: several OSDs may share a disk, of which `usedBytes` tells. */
+  /**
+   * The size of the objects in the OSD's PGs. `usedBytes` covers the whole, possibly shared, disk.
+   */
   dataBytes: f64,
   rates: ioRates,
-  /** False of one that has said nothing yet, whose figures are then 0. */
+  /** Whether the OSD has reported statistics. If it has not, they are all 0. */
   isHeard: bool,
 });
 export type OsdDfRow = TypeOf<typeof osdDfRow>;
 
-export const osdDf = record({
-  rows: list(osdDfRow, { max: OSDS_MAX }),
+const osdDf = record({
+  rows: list(osdDfRow, { max: MAX_LISTED_OSDS }),
   totalBytes: f64,
   usedBytes: f64,
   utilization: f64,
   minVariance: f64,
   maxVariance: f64,
-  /** Of the utilization, 0 to 1. */
+  /** The standard deviation of the utilization, from 0 to 1. */
   deviation: f64,
 });
 export type OsdDf = TypeOf<typeof osdDf>;
 
-export const poolDfRow = record({
+/** One pool in the output of `kelp pool df`. */
+const poolDfRow = record({
   pool: poolIdCodec,
   name: str,
   pgNum: u32,
   objects: f64,
   storedBytes: f64,
-  /** On all OSDs together. */
+  /** Raw usage, including replicas. */
   usedBytes: f64,
-  /** What can still be stored before the first OSD is full; undefined while nobody can tell. */
+  /** Bytes that can be stored until the first OSD is full. Undefined if unknown. */
   maxAvailBytes: optional(f64),
-  /** Stored of what could be stored in all, 0 to 1. */
+  /** stored / (stored + maxAvail). */
   usedRatio: f64,
-  /** 0 for none. */
+  /** 0 means no quota. */
   quotaBytes: u53,
   quotaObjects: u53,
-  /** The fuller of the two, 0 to 1 or more; undefined without a quota. */
+  /**
+   * The used fraction of whichever quota is closer to its limit; can exceed 1. Undefined if the
+   * pool has no quota.
+   */
   quotaRatio: optional(f64),
   degraded: f64,
   misplaced: f64,
   unfound: f64,
+  /**
+   * The pg_num recommendation. `isFarOff` means that the current pg_num differs from it by more
+   * than a factor of 3, the threshold of Ceph's pg_autoscaler.
+   */
   advice: optional(record({ pgNum: u32, isFarOff: bool })),
 });
 export type PoolDfRow = TypeOf<typeof poolDfRow>;
 
-export const progressEvent = record({
+const progressEvent = record({
   id: str,
   title: str,
   startedAgoMs: u53,
-  /** Undefined while it goes on. */
+  /** Undefined while in progress. */
   finishedAgoMs: optional(u53),
+  /** The unit of `done` and `total`: object replicas or PGs. */
   unit: oneOf("copies", "pgs"),
   done: f64,
   total: f64,
-  /** What was added to the total after the event had begun; `done` never falls, the share may because of this. */
+  /**
+   * Growth of `total`: work discovered after the event began. It can lower `fraction`, but `done`
+   * never decreases.
+   */
   grown: f64,
-  /** Done of total, 0 to 1. */
+  /** done / total. */
   fraction: f64,
   perSecond: f64,
-  /** Undefined while nothing moves or it is too early to tell. */
+  /** Undefined while stalled or too early to estimate. */
   etaMs: optional(u53),
 });
 export type ProgressEvent = TypeOf<typeof progressEvent>;
-const progressEvents = list(progressEvent, { max: PROGRESS_EVENTS_MAX });
+const progressEvents = list(progressEvent, { max: MAX_PROGRESS_EVENTS });
 
-export const monitorRow = record({ name: str, isInQuorum: bool, isLeader: bool });
-export type MonitorRow = TypeOf<typeof monitorRow>;
-const monitors = list(monitorRow, { max: MONITORS_MAX });
+const monitorStatus = record({ name: str, isInQuorum: bool, isLeader: bool });
+export type MonitorStatus = TypeOf<typeof monitorStatus>;
+const monitors = list(monitorStatus, { max: MAX_LISTED_MONITORS });
 
-export const clusterStatus = record({
+const clusterStatus = record({
   clusterId: str,
   epoch: epochCodec,
   health: healthReport,
-  /** Empty on a tree that is not Kelp's own. */
+  /** Empty if the coordinator is not Kelp's own monitors. */
   monitors,
   controller: record({ name: str, electedAgoMs: u53 }),
   osds: record({
     count: u32,
     up: u32,
     in: u32,
-    /** Since when, as far as this controller knows. */
+    /**
+     * Time since an OSD last went up or down, and in or out. Undefined if that has not happened
+     * since this controller was elected.
+     */
     upChangedAgoMs: optional(u53),
     inChangedAgoMs: optional(u53),
   }),
   poolCount: u32,
   pgCount: u32,
-  pgStates: list(record({ state: u32, count: u32 }), { max: PG_STATE_KINDS_MAX }),
+  pgStates: list(record({ state: u32, count: u32 }), { max: MAX_LISTED_PG_STATES }),
   objects: f64,
-  /** Objects, each as often as its pool wants it. */
+  /** The expected number of replicas: objects times pool size. */
   copies: f64,
   degraded: f64,
   misplaced: f64,
@@ -231,33 +256,33 @@ const message = <const F extends Parameters<typeof record>[0]>(fields: F) =>
   versioned(1, record(fields));
 
 export const QUERIES = {
-  askStatus: { id: 0x0360, body: message({}) },
-  askHealth: { id: 0x0361, body: message({}) },
-  askPgs: {
+  queryStatus: { id: 0x0360, body: message({}) },
+  queryHealth: { id: 0x0361, body: message({}) },
+  queryPgs: {
     id: 0x0362,
-    /** In the order of pools and seeds, those behind `after`. */
+    /** Returns the PGs that follow `after`, ordered by pool and seed. */
     body: message({ filter: pgFilter, after: optional(pgIdCodec), limit: u32 }),
   },
-  askOsdDf: { id: 0x0363, body: message({}) },
-  askPoolDf: { id: 0x0364, body: message({}) },
-  askProgress: { id: 0x0365, body: message({}) },
-  askQuorum: { id: 0x0366, body: message({}) },
+  queryOsdDf: { id: 0x0363, body: message({}) },
+  queryPoolDf: { id: 0x0364, body: message({}) },
+  queryProgress: { id: 0x0365, body: message({}) },
+  queryQuorum: { id: 0x0366, body: message({}) },
 } as const;
 
-/** A controller that was deposed answers `notController` (osd-report.ts). */
-export const QUERY_ANSWERS = {
+/** A controller that is not the leader responds with `notController` (see osd-report.ts). */
+export const QUERY_RESPONSES = {
   status: { id: 0x0370, body: message({ status: clusterStatus }) },
   health: { id: 0x0371, body: message({ health: healthReport }) },
   pgs: {
     id: 0x0372,
     body: message({
-      rows: list(pgRow, { max: PG_PAGE_MAX }),
-      /** What to ask for next; undefined at the end. */
+      rows: list(pgRow, { max: MAX_PG_PAGE_SIZE }),
+      /** The `after` value for the next page. Undefined on the last page. */
       next: optional(pgIdCodec),
     }),
   },
   osdDf: { id: 0x0373, body: message({ df: osdDf }) },
-  poolDf: { id: 0x0374, body: message({ rows: list(poolDfRow, { max: POOLS_MAX }) }) },
+  poolDf: { id: 0x0374, body: message({ rows: list(poolDfRow, { max: MAX_LISTED_POOLS }) }) },
   progress: { id: 0x0375, body: message({ events: progressEvents }) },
   quorum: { id: 0x0376, body: message({ monitors }) },
 } as const;

@@ -1,14 +1,16 @@
 /**
- * One connection between two members of the cluster: the handshake, then requests, answers, cancellations and one-way
- * messages in both directions.
+ * One connection between two peers: the handshake, then requests, responses, cancellations and
+ * one-way messages in both directions.
  *
- * - Before the handshake succeeded nothing but its own small frames is parsed, and it must succeed within HANDSHAKE_MS.
- * - Memory is bounded. While the process has too much unfinished, or the peer does not take our answers, the connection
- *   is not read. Our own requests do not count there: their answers must be read, or two peers that ask each other much
- *   would wait for each other. They are bounded by whoever sends: `isOverBudget` says when to stop.
+ * - Until the handshake succeeds, only small handshake frames are parsed. It must finish within
+ *   HANDSHAKE_TIMEOUT_MS.
+ * - Memory is bounded by backpressure. Reading pauses while too much inbound work is in progress or
+ *   too many response bytes are unsent.
+ * - Unsent requests do not pause reading, or two peers sending each other many requests would
+ *   deadlock. Senders bound them by checking `isSendQueueFull`.
  */
 import { assert } from "../base/assert.ts";
-import { wellFormed } from "../base/bytes.ts";
+import { toWellFormed } from "../base/bytes.ts";
 import type { Clock, Timer } from "../base/clock.ts";
 import { CLUSTER_ERRORS, ClusterError, type ClusterErrorCode } from "../base/error.ts";
 import { decode, record, str } from "../wire/codec.ts";
@@ -22,31 +24,31 @@ import {
 } from "../wire/handshake.ts";
 import { FIRST_MESSAGE_ID, type Registry } from "../wire/registry.ts";
 import { FramedStream } from "./framed-stream.ts";
-import { assertWithinLimits, MESSAGE_LIMITS, MESSAGE_OVERHEAD, payloadSize } from "./outgoing.ts";
-import { Serving } from "./request-server.ts";
+import { RequestServer } from "./request-server.ts";
 import { RequestTable, type TimedOptions } from "./request-table.ts";
 import type { ByteStream } from "./stream.ts";
-import type { Outgoing, Received, TransportHandler } from "./transport.ts";
+import type { InboundMessage, OutboundMessage, TransportHandler } from "./transport.ts";
+import { assertWithinLimits, MESSAGE_LIMITS, MESSAGE_OVERHEAD, payloadSize } from "./transport.ts";
 
-export const HANDSHAKE_MS = 5_000;
-/** For a peer that does not say how long it waits. */
+export const HANDSHAKE_TIMEOUT_MS = 5_000;
+/** Default for requests that specify no timeout. */
 export const REQUEST_TIMEOUT_MS = 30_000;
-export const OUTBOUND_BYTES_MAX = 32 << 20;
+export const MAX_OUTBOUND_BYTES = 32 << 20;
 
-const FLAG_ANSWER = 1;
-const FAILURE_TEXT_MAX = 2048;
+const FLAG_RESPONSE = 1;
+const MAX_FAILURE_MESSAGE_LENGTH = 2048;
 const failureBody = record({ code: str, message: str });
 
-/** Who owns connections: the messenger. */
+/** Callbacks from a connection to the messenger. */
 export interface ConnectionOwner<Message>
-  extends Pick<TransportHandler<Message>, "receive" | "answer"> {
+  extends Pick<TransportHandler<Message>, "receive" | "handleRequest"> {
   /** The handshake succeeded. */
   ready(connection: Connection<Message>): void;
-  /** What was over budget is under it again. */
+  /** The send queue has drained after being full. */
   writable(connection: Connection<Message>): void;
-  /** Once, last. Every request has been rejected by then. */
+  /** Called once, last, after all pending requests have been rejected. */
   closed(connection: Connection<Message>, reason: string): void;
-  /** A handler showed a bug; the process must end. */
+  /** A handler threw an unexpected error. The process must exit. */
   fail(error: unknown): void;
 }
 
@@ -62,70 +64,75 @@ export class Connection<Message> {
   readonly #options: ConnectionOptions<Message>;
   readonly #frames: FramedStream;
   readonly #requests: RequestTable<Message>;
-  readonly #serving: Serving<Message>;
+  readonly #server: RequestServer<Message>;
   #session: HandshakeSession | undefined;
-  /** Until the handshake has succeeded; later, until a graceful end must be over. */
+  /** The handshake timeout at first, later the graceful shutdown timeout. */
   #deadline: Timer;
-  /** Of answers, since everything had last been sent: at most so many of them are still here. */
-  #answerBytes = 0;
-  #wasOverBudget = false;
-  #isFinishing = false;
+  /**
+   * Response bytes written since the send queue last drained: an upper bound on those still unsent.
+   */
+  #responseBytes = 0;
+  #wasSendQueueFull = false;
+  #isDraining = false;
 
   constructor(options: ConnectionOptions<Message>) {
     const { stream, clock, handshake, owner } = options;
     this.#options = options;
-    this.#requests = new RequestTable(clock, () => this.#maybeSayGoodbye());
-    this.#serving = new Serving({
+    this.#requests = new RequestTable(clock, () => this.#maybeSendGoodbye());
+    this.#server = new RequestServer({
       clock,
       handler: owner,
-      respond: (correlation, outgoing) => this.#writeAnswer(correlation, outgoing),
-      refuse: (correlation, error) => this.#writeFailure(correlation, error),
-      changed: () => this.#servingChanged(),
+      respond: (correlation, outgoing) => this.#writeResponse(correlation, outgoing),
+      respondWithError: (correlation, error) => this.#writeFailure(correlation, error),
+      changed: () => this.#onServerChanged(),
       close: (reason) => this.close(reason),
       fail: (error) => owner.fail(error),
     });
-    this.#deadline = clock.after(HANDSHAKE_MS, () => {
-      this.close(`no handshake within ${HANDSHAKE_MS} ms`);
+    this.#deadline = clock.after(HANDSHAKE_TIMEOUT_MS, () => {
+      this.close(`handshake timed out after ${HANDSHAKE_TIMEOUT_MS} ms`);
     });
     this.#frames = new FramedStream(stream, HANDSHAKE_LIMITS, clock, {
-      frame: (frame) => this.#frame(frame),
-      drained: () => this.#drained(),
-      closed: (reason) => this.#closed(reason),
+      frame: (frame) => this.#onFrame(frame),
+      drained: () => this.#onDrained(),
+      closed: (reason) => this.#onClosed(reason),
     });
     if ("start" in handshake) this.#frames.write(handshake.start());
     this.#frames.start();
   }
 
-  /** Undefined until the handshake succeeded. */
+  /** Undefined until the handshake succeeds. */
   get session(): HandshakeSession | undefined {
     return this.#session;
   }
 
-  /** The peer as a log line names it. */
+  /** Describes the peer in log and error messages. */
   get label(): string {
     const { remoteAddress } = this.#frames;
     return this.#session === undefined ? remoteAddress : `${this.#session.peer} (${remoteAddress})`;
   }
 
-  /** Open for business: the handshake is done and nobody has begun to end it. */
+  /** True after the handshake and before shutdown begins. */
   get isOpen(): boolean {
-    return this.#session !== undefined && !this.#isFinishing && !this.#frames.isClosed;
+    return this.#session !== undefined && !this.#isDraining && !this.#frames.isClosed;
   }
 
   get lastReceivedMs(): number {
     return this.#frames.lastReceivedMs;
   }
 
-  /** So much waits to be sent that nothing should be added; `writable` will tell. */
-  get isOverBudget(): boolean {
-    return this.#frames.queuedBytes > OUTBOUND_BYTES_MAX;
+  /** While this is true, senders should wait for the `writable` callback. */
+  get isSendQueueFull(): boolean {
+    return this.#frames.queuedBytes > MAX_OUTBOUND_BYTES;
   }
 
-  send(outgoing: Outgoing<Message>): void {
+  send(outgoing: OutboundMessage<Message>): void {
     this.#write(this.#encode({ flags: 0, correlation: 0, timeoutMs: 0 }, outgoing));
   }
 
-  request(outgoing: Outgoing<Message>, options: TimedOptions): Promise<Received<Message>> {
+  request(
+    outgoing: OutboundMessage<Message>,
+    options: TimedOptions,
+  ): Promise<InboundMessage<Message>> {
     const correlation = this.#requests.nextCorrelation();
     const timeoutMs = Math.ceil(options.timeoutMs);
     this.#write(this.#encode({ flags: 0, correlation, timeoutMs }, outgoing));
@@ -135,32 +142,32 @@ export class Connection<Message> {
   }
 
   /**
-   * Refuses new requests, waits until running ones are answered and our own have their answers, for `graceMs` at most,
-   * then ends.
+   * Shuts down gracefully: rejects new requests, waits up to `graceMs` for in-flight requests in
+   * both directions, then closes.
    */
-  finish(graceMs: number): void {
-    if (this.#frames.isClosed || this.#isFinishing) return;
+  drain(graceMs: number): void {
+    if (this.#frames.isClosed || this.#isDraining) return;
     if (this.#session === undefined) {
-      this.close("shut down"); // Nothing was promised before the handshake.
+      this.close("shut down"); // No requests are in flight before the handshake.
       return;
     }
-    this.#isFinishing = true;
+    this.#isDraining = true;
     this.#deadline.cancel();
     this.#deadline = this.#options.clock.after(graceMs, () => this.close("shut down"));
-    this.#maybeSayGoodbye();
+    this.#maybeSendGoodbye();
   }
 
   close(reason: string): void {
     this.#frames.close(reason);
   }
 
-  #frame(frame: Frame): void {
+  #onFrame(frame: Frame): void {
     if (this.#session === undefined) {
-      this.#shakeHands(frame);
+      this.#onHandshakeFrame(frame);
     } else if (frame.type >= FIRST_MESSAGE_ID) {
-      this.#message(frame, this.#session);
+      this.#onMessage(frame, this.#session);
     } else if (frame.type === TRANSPORT_FRAMES.CANCEL) {
-      this.#serving.cancel(frame.correlation);
+      this.#server.cancel(frame.correlation);
     } else if (frame.type === TRANSPORT_FRAMES.FAILURE) {
       const { code, message } = decode(failureBody, frame.control);
       this.#requests.reject(frame.correlation, remoteError(code, `${this.label}: ${message}`));
@@ -171,7 +178,7 @@ export class Connection<Message> {
     }
   }
 
-  #shakeHands(frame: Frame): void {
+  #onHandshakeFrame(frame: Frame): void {
     try {
       const { send, session } = this.#options.handshake.receive(frame);
       this.#frames.write(send);
@@ -187,50 +194,50 @@ export class Connection<Message> {
     }
   }
 
-  #message(frame: Frame, session: HandshakeSession): void {
+  #onMessage(frame: Frame, session: HandshakeSession): void {
     const { correlation, control, payload } = frame;
     const message = this.#options.registry.decode(frame.type, control);
     const received = { from: session.peer, message, payload };
     const bytes = control.byteLength + payload.byteLength + MESSAGE_OVERHEAD;
-    if ((frame.flags & FLAG_ANSWER) !== 0) {
+    if ((frame.flags & FLAG_RESPONSE) !== 0) {
       this.#requests.resolve(correlation, received);
     } else if (correlation === 0) {
-      this.#serving.receive(received, bytes);
-    } else if (this.#isFinishing) {
+      this.#server.receive(received, bytes);
+    } else if (this.#isDraining) {
       this.#writeFailure(correlation, new ClusterError("INTERRUPTED", "shutting down"));
     } else {
       const timeoutMs = frame.timeoutMs === 0 ? REQUEST_TIMEOUT_MS : frame.timeoutMs;
-      this.#serving.answer(received, { correlation, timeoutMs, bytes });
+      this.#server.handleRequest(received, { correlation, timeoutMs, bytes });
     }
   }
 
-  #servingChanged(): void {
+  #onServerChanged(): void {
     this.#updateReading();
-    this.#maybeSayGoodbye();
+    this.#maybeSendGoodbye();
   }
 
   #updateReading(): void {
-    const unsentAnswers = Math.min(this.#answerBytes, this.#frames.queuedBytes);
-    this.#frames.setReading(this.#serving.hasRoom && unsentAnswers <= OUTBOUND_BYTES_MAX);
+    const unsentResponseBytes = Math.min(this.#responseBytes, this.#frames.queuedBytes);
+    this.#frames.setReading(this.#server.hasCapacity && unsentResponseBytes <= MAX_OUTBOUND_BYTES);
   }
 
-  #drained(): void {
-    this.#answerBytes = 0;
+  #onDrained(): void {
+    this.#responseBytes = 0;
     this.#updateReading();
-    if (!this.#wasOverBudget) return;
-    this.#wasOverBudget = false;
+    if (!this.#wasSendQueueFull) return;
+    this.#wasSendQueueFull = false;
     if (this.isOpen) this.#options.owner.writable(this);
   }
 
-  #maybeSayGoodbye(): void {
-    if (!this.#isFinishing || !this.#serving.isIdle || this.#requests.size > 0) return;
+  #maybeSendGoodbye(): void {
+    if (!this.#isDraining || !this.#server.isIdle || this.#requests.size > 0) return;
     this.#writeControl(TRANSPORT_FRAMES.GOODBYE, 0);
     this.#frames.end();
   }
 
-  #closed(reason: string): void {
+  #onClosed(reason: string): void {
     this.#deadline.cancel();
-    this.#serving.cancelAll();
+    this.#server.cancelAll();
     const text = `lost the connection to ${this.label}: ${reason}`;
     this.#requests.rejectAll(new ClusterError("CONNECTION_LOST", text));
     this.#options.owner.closed(this, reason);
@@ -238,9 +245,9 @@ export class Connection<Message> {
 
   #encode(
     header: { flags: number; correlation: number; timeoutMs: number },
-    outgoing: Outgoing<Message>,
+    outgoing: OutboundMessage<Message>,
   ): Uint8Array[] {
-    assert(this.#session !== undefined, "nothing is sent before the handshake succeeded");
+    assert(this.#session !== undefined, "cannot send before the handshake has succeeded");
     const { registry } = this.#options;
     const { message, payload } = outgoing;
     const chunks = encodeFrame(header, (out) => registry.encode(out, message), payload);
@@ -251,12 +258,12 @@ export class Connection<Message> {
 
   #write(chunks: readonly Uint8Array[]): void {
     this.#frames.write(chunks);
-    this.#wasOverBudget ||= this.isOverBudget;
+    this.#wasSendQueueFull ||= this.isSendQueueFull;
   }
 
-  #writeAnswer(correlation: number, outgoing: Outgoing<Message>): void {
-    const chunks = this.#encode({ flags: FLAG_ANSWER, correlation, timeoutMs: 0 }, outgoing);
-    this.#answerBytes += sizeOf(chunks);
+  #writeResponse(correlation: number, outgoing: OutboundMessage<Message>): void {
+    const chunks = this.#encode({ flags: FLAG_RESPONSE, correlation, timeoutMs: 0 }, outgoing);
+    this.#responseBytes += sizeOf(chunks);
     this.#write(chunks);
   }
 
@@ -265,7 +272,7 @@ export class Connection<Message> {
   }
 
   #writeFailure(correlation: number, error: ClusterError): void {
-    const message = wellFormed(error.message.slice(0, FAILURE_TEXT_MAX));
+    const message = toWellFormed(error.message.slice(0, MAX_FAILURE_MESSAGE_LENGTH));
     this.#write(
       encodeFrame({ flags: 0, correlation, timeoutMs: 0 }, (out) => {
         failureBody.encode(out, { code: error.code, message });
@@ -279,7 +286,7 @@ function sizeOf(chunks: readonly Uint8Array[]): number {
   return chunks.reduce((bytes, chunk) => bytes + chunk.byteLength, 0);
 }
 
-/** A code that this version does not know is still a failure of the peer. */
+/** Error codes unknown to this version become REMOTE_FAILED. */
 function remoteError(code: string, message: string): ClusterError {
   const isKnown = Object.hasOwn(CLUSTER_ERRORS, code);
   return new ClusterError(isKnown ? (code as ClusterErrorCode) : "REMOTE_FAILED", message);

@@ -1,15 +1,14 @@
 /**
- * Frames over a byte stream, with signs of life.
+ * Framing, write batching and keepalives over a byte stream.
  *
- * - Small frames of one turn leave in few writes: a busy connection pays for system calls per turn, not per message.
- * - Half-open connections end. Each side sends something at least every KEEPALIVE_MS and believes the other gone
- *   after SILENCE_MS without a byte. A side that stopped reading on purpose still sends, so being slow is not being
- *   dead. While it does not read it cannot hear the peer, and judges it by whether it takes what is sent.
- * - Who was itself stopped judges nobody by that time.
- * - Frames that arrived while reading was on and are not handled when it goes off wait, so `setReading` is exact.
+ * - Small frames written in one event loop iteration are batched into few system calls.
+ * - Half-open connections are detected. Each side sends at least every KEEPALIVE_MS and closes
+ *   after IDLE_TIMEOUT_MS without input. A side that has paused reading still sends keepalives, and
+ *   checks instead that the peer consumes its output.
+ * - Time during which this process was stalled does not count against the peer.
+ * - `setReading(false)` takes effect at once: frames that are already buffered wait.
  */
-import type { Clock, Timer } from "../base/clock.ts";
-import { TICK_LATE_MS } from "../runtime/core.ts";
+import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../base/clock.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import {
   encodeFrame,
@@ -21,22 +20,22 @@ import {
 import type { ByteStream } from "./stream.ts";
 
 export const KEEPALIVE_MS = 2_000;
-export const SILENCE_MS = 5_000;
-/** All connections are looked at in the same moments, so that an idle process is not woken for each. */
+export const IDLE_TIMEOUT_MS = 5_000;
+/** Timer slack, so that an idle process checks all its connections in one wakeup. */
 const SLACK_MS = 500;
 /**
- * With so much, or so many, the peer can begin with what there is. Otherwise a gateway that parses a dozen requests in a turn and the
- * OSD that they are for work by turns, each while the other waits.
+ * Flush early at these thresholds so that the peer can start working. Otherwise a gateway that
+ * parses many requests per iteration and its OSD would alternate instead of running in parallel.
  */
 const FLUSH_BYTES = 16 << 10;
 const FLUSH_CHUNKS = 8;
 
 export interface FrameHandler {
-  /** May throw CodecError: the peer's bytes make no sense, and the stream is closed. */
+  /** May throw CodecError for malformed input, which closes the stream. */
   frame(frame: Frame): void;
-  /** Everything that waited has left. */
+  /** The send queue has drained. */
   drained(): void;
-  /** Exactly once, last. */
+  /** Called exactly once, last. */
   closed(reason: string): void;
 }
 
@@ -46,17 +45,17 @@ export class FramedStream {
   readonly #clock: Clock;
   readonly #handler: FrameHandler;
   readonly #decoder: FrameDecoder;
-  #gathered: Uint8Array[] = [];
-  #gatheredBytes = 0;
+  #pendingChunks: Uint8Array[] = [];
+  #pendingBytes = 0;
   #lastSentMs: number;
   #lastReceivedMs: number;
   #writtenBytes = 0;
-  /** How much of it had left the process when that last became more, and when that was. */
-  #takenBytes = 0;
-  #lastTakenMs: number;
-  #lifeTimer: Timer;
+  /** Bytes handed to the kernel as of the last check, and when the peer last made progress. */
+  #flushedBytes = 0;
+  #lastProgressMs: number;
+  #keepaliveTimer: Timer;
   #isReading = true;
-  #isPulling = false;
+  #isDelivering = false;
   #isEnded = false;
   #isClosed = false;
 
@@ -68,26 +67,26 @@ export class FramedStream {
     this.#decoder = new FrameDecoder(limits);
     this.#lastSentMs = clock.nowMs();
     this.#lastReceivedMs = clock.nowMs();
-    this.#lastTakenMs = clock.nowMs();
-    this.#lifeTimer = this.#planLifeCheck();
+    this.#lastProgressMs = clock.nowMs();
+    this.#keepaliveTimer = this.#scheduleKeepalive();
   }
 
-  /** Not in the constructor: a stream may call back at once, and whoever is told must know this object. */
+  /** Separate from the constructor, because callbacks may need a reference to this object. */
   start(): void {
     this.#stream.start({
       data: (chunk) => this.#receive(chunk),
-      room: () => this.#decoder.room(),
+      receiveBuffer: () => this.#decoder.receiveBuffer(),
       drain: () => this.#handler.drained(),
       close: (reason) => this.close(reason),
     });
   }
 
-  /** Bytes that have not left the process. */
+  /** Bytes not yet handed to the kernel. */
   get queuedBytes(): number {
-    return this.#gatheredBytes + this.#stream.queuedBytes;
+    return this.#pendingBytes + this.#stream.queuedBytes;
   }
 
-  /** When bytes last arrived. Time during which this side was not reading is not silence. */
+  /** When bytes last arrived, or the current time while reading is paused. */
   get lastReceivedMs(): number {
     return this.#isReading ? this.#lastReceivedMs : this.#clock.nowMs();
   }
@@ -100,17 +99,20 @@ export class FramedStream {
     this.#decoder.setLimits(limits);
   }
 
-  /** Nothing is sent any more after `end`: bytes behind the end would cost those before it. */
+  /**
+   * Ignored after `end`, because a write after end would destroy the socket and its unsent data.
+   */
   write(chunks: readonly Uint8Array[]): void {
     if (this.#isClosed || this.#isEnded) return;
-    const isFirst = this.#gathered.length === 0;
+    const isFirst = this.#pendingChunks.length === 0;
     for (const chunk of chunks) {
-      this.#gathered.push(chunk);
-      this.#gatheredBytes += chunk.byteLength;
+      this.#pendingChunks.push(chunk);
+      this.#pendingBytes += chunk.byteLength;
       this.#writtenBytes += chunk.byteLength;
     }
-    const isMuch = this.#gatheredBytes >= FLUSH_BYTES || this.#gathered.length >= FLUSH_CHUNKS;
-    if (isMuch) this.#flush();
+    const shouldFlush =
+      this.#pendingBytes >= FLUSH_BYTES || this.#pendingChunks.length >= FLUSH_CHUNKS;
+    if (shouldFlush) this.#flush();
     else if (isFirst) this.#clock.soon(this.#flush);
   }
 
@@ -118,13 +120,13 @@ export class FramedStream {
     if (reading === this.#isReading) return;
     this.#isReading = reading;
     if (!reading) {
-      this.#lastTakenMs = this.#clock.nowMs();
+      this.#lastProgressMs = this.#clock.nowMs();
       this.#stream.pause();
       return;
     }
-    this.#lastReceivedMs = this.#clock.nowMs(); // What the peer sent meanwhile is still to be read.
+    this.#lastReceivedMs = this.#clock.nowMs(); // Restart the idle timeout after the pause.
     this.#clock.soon(() => {
-      this.#pull();
+      this.#deliverFrames();
       if (this.#isReading && !this.#isClosed) this.#stream.resume();
     });
   }
@@ -139,18 +141,18 @@ export class FramedStream {
 
   close(reason: string): void {
     if (this.#isClosed) return;
-    this.#flush(); // A last word, such as why a handshake was refused.
+    this.#flush(); // Send any final frame, such as a handshake rejection.
     this.#isClosed = true;
-    this.#lifeTimer.cancel();
+    this.#keepaliveTimer.cancel();
     this.#stream.destroy();
     this.#handler.closed(reason);
   }
 
   readonly #flush = (): void => {
-    if (this.#gathered.length === 0 || this.#isClosed) return;
-    const chunks = this.#gathered;
-    this.#gathered = [];
-    this.#gatheredBytes = 0;
+    if (this.#pendingChunks.length === 0 || this.#isClosed) return;
+    const chunks = this.#pendingChunks;
+    this.#pendingChunks = [];
+    this.#pendingBytes = 0;
     this.#lastSentMs = this.#clock.nowMs();
     this.#stream.write(chunks);
   };
@@ -159,13 +161,13 @@ export class FramedStream {
     this.#lastReceivedMs = this.#clock.nowMs();
     if (this.#isClosed) return;
     this.#decoder.push(chunk);
-    this.#pull();
+    this.#deliverFrames();
   }
 
-  /** Hands on the frames that are complete, until its handler has enough. */
-  #pull(): void {
-    if (this.#isPulling) return;
-    this.#isPulling = true;
+  /** Delivers complete frames until there are none left or reading is paused. */
+  #deliverFrames(): void {
+    if (this.#isDelivering) return;
+    this.#isDelivering = true;
     try {
       while (this.#isReading && !this.#isClosed) {
         const frame = this.#decoder.next();
@@ -174,45 +176,45 @@ export class FramedStream {
       }
     } catch (error) {
       if (!(error instanceof CodecError)) throw error;
-      this.close(`the peer sent what makes no sense: ${error.message}`);
+      this.close(`protocol error: ${error.message}`);
     } finally {
-      this.#isPulling = false;
+      this.#isDelivering = false;
     }
   }
 
-  /** A peer that has nothing left to take owes nothing. */
-  #noteTaken(nowMs: number): void {
-    const takenBytes = this.#writtenBytes - this.queuedBytes;
-    if (takenBytes > this.#takenBytes || this.queuedBytes === 0) this.#lastTakenMs = nowMs;
-    this.#takenBytes = takenBytes;
+  /** Records whether the peer is consuming output. An empty send queue counts as progress. */
+  #recordProgress(nowMs: number): void {
+    const flushedBytes = this.#writtenBytes - this.queuedBytes;
+    if (flushedBytes > this.#flushedBytes || this.queuedBytes === 0) this.#lastProgressMs = nowMs;
+    this.#flushedBytes = flushedBytes;
   }
 
-  #planLifeCheck(): Timer {
+  #scheduleKeepalive(): Timer {
     const latestMs = this.#clock.nowMs() + KEEPALIVE_MS / 2 + SLACK_MS;
-    return this.#clock.after(KEEPALIVE_MS / 2, () => this.#checkLife(latestMs), SLACK_MS);
+    return this.#clock.after(KEEPALIVE_MS / 2, () => this.#checkKeepalive(latestMs), SLACK_MS);
   }
 
-  /** It was to be called by then. */
-  #checkLife(latestMs: number): void {
+  /** `latestMs` is the latest time at which the timer should have fired. */
+  #checkKeepalive(latestMs: number): void {
     const nowMs = this.#clock.nowMs();
-    this.#noteTaken(nowMs);
-    // This process did not run for a while: what the peer did meanwhile is still in the kernel.
-    if (nowMs - latestMs > TICK_LATE_MS) {
+    this.#recordProgress(nowMs);
+    // This process was stalled, so the peer's data may be waiting in the kernel.
+    if (nowMs - latestMs > STALL_THRESHOLD_MS) {
       this.#lastReceivedMs = nowMs;
-      this.#lastTakenMs = nowMs;
+      this.#lastProgressMs = nowMs;
     }
-    const isSilent = this.#isReading
-      ? nowMs - this.#lastReceivedMs > SILENCE_MS
-      : nowMs - this.#lastTakenMs > SILENCE_MS;
-    if (isSilent) {
-      const what = this.#isReading ? "sent" : "took";
-      this.close(`the peer ${what} nothing for ${SILENCE_MS} ms`);
+    const isTimedOut = this.#isReading
+      ? nowMs - this.#lastReceivedMs > IDLE_TIMEOUT_MS
+      : nowMs - this.#lastProgressMs > IDLE_TIMEOUT_MS;
+    if (isTimedOut) {
+      const verb = this.#isReading ? "sent" : "read";
+      this.close(`the peer ${verb} nothing for ${IDLE_TIMEOUT_MS} ms`);
       return;
     }
-    // The next look may be too late.
+    // Ping now if waiting for the next check could exceed KEEPALIVE_MS.
     const isDue = nowMs - this.#lastSentMs >= KEEPALIVE_MS / 2 - SLACK_MS;
     if (isDue && this.queuedBytes === 0) this.write(PING);
-    this.#lifeTimer = this.#planLifeCheck();
+    this.#keepaliveTimer = this.#scheduleKeepalive();
   }
 }
 

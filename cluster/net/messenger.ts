@@ -1,11 +1,11 @@
 /**
- * The production Transport: messages over connections over byte streams.
+ * The production Transport, comparable to Ceph's AsyncMessenger.
  *
- * Each side sends its requests and one-way messages on the connection that it dialled itself, so two daemons that talk
- * both ways hold two connections and never argue about which one counts. A peer whose address is unknown (a client) is
- * reached on the connection that it dialled.
+ * Each side sends requests and one-way messages on the connection that it dialed. Two daemons that
+ * talk in both directions therefore have two connections, and simultaneous dials need no tie-break.
+ * A peer without a known address (a client) is reached over its inbound connection.
  */
-import { assert, present } from "../base/assert.ts";
+import { assert, assertDefined } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import type { PeerName } from "../base/ids.ts";
@@ -23,24 +23,24 @@ import { PeerLink } from "./peer-link.ts";
 import type { ByteStream, Listener, StreamNetwork } from "./stream.ts";
 import type {
   Connectivity,
-  Outgoing,
-  Received,
+  InboundMessage,
+  OutboundMessage,
   RequestOptions,
   Transport,
   TransportHandler,
 } from "./transport.ts";
 
-/** Accepted connections; further ones are closed at once. */
-export const ACCEPTED_MAX = 8192;
+/** Maximum inbound connections. Further ones are closed immediately. */
+const MAX_ACCEPTED_CONNECTIONS = 8192;
 /**
- * Accepted connections that have not proven themselves yet: what a stranger can make us hold. A further one displaces
- * the oldest, which a member would have left behind by now: strangers that sit and wait then lock nobody out.
+ * Maximum inbound connections still in the handshake. A new one evicts the oldest, so idle
+ * unauthenticated connections cannot lock out real peers, which finish the handshake quickly.
  */
-export const UNPROVEN_MAX = 256;
+export const MAX_UNAUTHENTICATED_CONNECTIONS = 256;
 const GRACE_MS = 5_000;
-const REQUEST_TIMEOUT_MS_MAX = 24 * 3600 * 1000;
-/** Anybody can make these happen, so they get no more of the log than this. */
-const REFUSALS_LOG_MS = 1_000;
+const MAX_REQUEST_TIMEOUT_MS = 24 * 3600 * 1000;
+/** Minimum time between logged rejections, which unauthenticated peers can trigger. */
+const REJECTION_LOG_INTERVAL_MS = 1_000;
 
 export interface MessengerOptions<Message> {
   readonly identity: HandshakeIdentity;
@@ -48,32 +48,32 @@ export interface MessengerOptions<Message> {
   readonly network: StreamNetwork;
   readonly clock: Clock;
   readonly log: Log;
-  /** For jitter. */
+  /** Source of jitter for reconnect delays. */
   readonly prng: Prng;
-  /** For nonces: from the system's generator, except in a simulation. */
+  /** Source of nonces. It must be cryptographically secure outside simulations. */
   readonly randomBytes: (size: number) => Uint8Array;
   readonly handler: TransportHandler<Message>;
-  /** A handler threw what is no ClusterError. Says so and ends the process. */
+  /** Called when a handler throws an unexpected error. It must log it and terminate the process. */
   readonly fail: (error: unknown) => void;
 }
 
 /** Receives the events of an outgoing connection. */
-type Dialer<Message> = Pick<PeerLink<Message>, "opened" | "lost" | "release">;
+type OutboundListener<Message> = Pick<PeerLink<Message>, "opened" | "lost" | "flushQueue">;
 
 export class Messenger<Message> implements Transport<Message>, Connectivity {
   readonly #options: MessengerOptions<Message>;
   readonly #links = new Map<PeerName, PeerLink<Message>>();
   readonly #listeners: Listener[] = [];
-  /** Every connection that is not closed yet; of those we accepted, also whether it has proven itself. */
+  /** All open connections. `#accepted` and `#unauthenticated` are subsets. */
   readonly #connections = new Set<Connection<Message>>();
   readonly #accepted = new Set<Connection<Message>>();
-  readonly #unproven = new Set<Connection<Message>>();
-  /** Proven ones by peer, the newest last. */
-  readonly #proven = new Map<PeerName, Connection<Message>[]>();
+  readonly #unauthenticated = new Set<Connection<Message>>();
+  /** Authenticated connections by peer, newest last. */
+  readonly #authenticated = new Map<PeerName, Connection<Message>[]>();
   #closing: Promise<void> | undefined;
-  /** Asked whenever a connection is gone: ends a wait of `close`. */
-  #connectionGone: () => void = () => {};
-  #refusals = { loggedAtMs: Number.NEGATIVE_INFINITY, unloggedCount: 0 };
+  /** Called whenever a connection closes, to wake up `close`. */
+  #notifyClosed: () => void = () => {};
+  #rejections = { loggedAtMs: Number.NEGATIVE_INFINITY, unloggedCount: 0 };
 
   constructor(options: MessengerOptions<Message>) {
     this.#options = options;
@@ -83,7 +83,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
     return this.#options.identity.name;
   }
 
-  /** Answers with the address that was really taken. */
+  /** Returns the bound address. */
   async listen(address: string): Promise<string> {
     const listener = await this.#options.network.listen(address, (stream) => this.#accept(stream));
     this.#listeners.push(listener);
@@ -91,7 +91,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
   }
 
   route(peer: PeerName, address: string | undefined): void {
-    assert(peer !== this.self, "a process sends nothing to itself");
+    assert(peer !== this.self, "cannot add a route to self");
     const existing = this.#links.get(peer);
     if (existing?.address === address || this.#isClosing) return;
     this.#links.delete(peer);
@@ -113,35 +113,35 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
     this.#links.set(peer, link);
   }
 
-  send(peer: PeerName, outgoing: Outgoing<Message>): boolean {
+  send(peer: PeerName, outgoing: OutboundMessage<Message>): boolean {
     const link = this.#links.get(peer);
     if (link !== undefined) return link.send(outgoing);
-    const connection = this.#newest(peer);
-    if (connection === undefined || connection.isOverBudget) return false;
+    const connection = this.#newestConnection(peer);
+    if (connection === undefined || connection.isSendQueueFull) return false;
     connection.send(outgoing);
     return true;
   }
 
   request(
     peer: PeerName,
-    outgoing: Outgoing<Message>,
+    outgoing: OutboundMessage<Message>,
     options: RequestOptions = {},
-  ): Promise<Received<Message>> {
+  ): Promise<InboundMessage<Message>> {
     const { timeoutMs = REQUEST_TIMEOUT_MS } = options;
-    assert(timeoutMs > 0, `a request waits for some time: ${timeoutMs} ms`);
+    assert(timeoutMs > 0, `request timeout must be positive, got ${timeoutMs} ms`);
     assert(
-      timeoutMs <= REQUEST_TIMEOUT_MS_MAX,
-      `a request waits for a day at most: ${timeoutMs} ms`,
+      timeoutMs <= MAX_REQUEST_TIMEOUT_MS,
+      `request timeout must be at most one day, got ${timeoutMs} ms`,
     );
     const timed = { ...options, timeoutMs };
     const link = this.#links.get(peer);
     if (link !== undefined) return link.request(outgoing, timed);
-    const connection = this.#newest(peer);
+    const connection = this.#newestConnection(peer);
     if (connection === undefined) {
-      return Promise.reject(new ClusterError("UNREACHABLE", `no way to ${peer} is known`));
+      return Promise.reject(new ClusterError("UNREACHABLE", `no route to ${peer}`));
     }
-    if (connection.isOverBudget) {
-      return Promise.reject(new ClusterError("OVERLOADED", `too much already waits for ${peer}`));
+    if (connection.isSendQueueFull) {
+      return Promise.reject(new ClusterError("OVERLOADED", `send queue to ${peer} is full`));
     }
     return connection.request(outgoing, timed);
   }
@@ -162,7 +162,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
         connection = this.#connect(stream, new HandshakeInitiator(identity, this.#nonce(), peer), {
           opened: () => resolve(true),
           lost: () => resolve(false),
-          release: () => {},
+          flushQueue: () => {},
         });
       });
     } catch (error) {
@@ -175,7 +175,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
   }
 
   close(graceMs = GRACE_MS): Promise<void> {
-    this.#closing ??= this.#finish(graceMs);
+    this.#closing ??= this.#drain(graceMs);
     return this.#closing;
   }
 
@@ -183,57 +183,59 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
     return this.#closing !== undefined;
   }
 
-  /** Who asked us first: to answer them we may have to ask others, so our own ways stay open until then. */
-  async #finish(graceMs: number): Promise<void> {
+  /** Drains inbound connections first, because their handlers may still need outbound ones. */
+  async #drain(graceMs: number): Promise<void> {
     const { clock } = this.#options;
     const deadlineMs = clock.nowMs() + graceMs;
     await Promise.all(this.#listeners.map((listener) => listener.close()));
-    for (const connection of this.#accepted) connection.finish(graceMs);
-    await this.#untilGone(this.#accepted);
+    for (const connection of this.#accepted) connection.drain(graceMs);
+    await this.#waitUntilClosed(this.#accepted);
     const error = new ClusterError("INTERRUPTED", `${this.self} is shutting down`);
     for (const link of this.#links.values()) link.stop(error);
-    const leftMs = Math.max(0, deadlineMs - clock.nowMs());
-    for (const connection of this.#connections) connection.finish(leftMs);
-    await this.#untilGone(this.#connections);
+    const remainingMs = Math.max(0, deadlineMs - clock.nowMs());
+    for (const connection of this.#connections) connection.drain(remainingMs);
+    await this.#waitUntilClosed(this.#connections);
   }
 
-  #untilGone(connections: ReadonlySet<Connection<Message>>): Promise<void> {
+  #waitUntilClosed(connections: ReadonlySet<Connection<Message>>): Promise<void> {
     return new Promise((resolve) => {
-      this.#connectionGone = () => {
+      this.#notifyClosed = () => {
         if (connections.size === 0) resolve();
       };
-      this.#connectionGone();
+      this.#notifyClosed();
     });
   }
 
   #accept(stream: ByteStream): void {
     const { identity } = this.#options;
-    if (this.#accepted.size >= ACCEPTED_MAX || this.#isClosing) {
-      if (!this.#isClosing) this.#logRefusal(stream.remoteAddress, "too many connections");
+    if (this.#accepted.size >= MAX_ACCEPTED_CONNECTIONS || this.#isClosing) {
+      if (!this.#isClosing) this.#logRejection(stream.remoteAddress, "too many connections");
       stream.destroy();
       return;
     }
-    if (this.#unproven.size >= UNPROVEN_MAX) {
-      const [oldest] = this.#unproven;
-      oldest?.close(`${UNPROVEN_MAX} newer connections wait for their handshakes`);
+    if (this.#unauthenticated.size >= MAX_UNAUTHENTICATED_CONNECTIONS) {
+      const [oldest] = this.#unauthenticated;
+      oldest?.close(
+        `evicted: ${MAX_UNAUTHENTICATED_CONNECTIONS} newer connections are in the handshake`,
+      );
     }
     const connection = this.#connect(stream, new HandshakeAcceptor(identity, this.#nonce()));
     this.#accepted.add(connection);
-    this.#unproven.add(connection);
+    this.#unauthenticated.add(connection);
   }
 
   #connect(
     stream: ByteStream,
     handshake: HandshakeInitiator | HandshakeAcceptor,
-    link?: Dialer<Message>,
+    link?: OutboundListener<Message>,
   ): Connection<Message> {
     const { registry, clock, handler, fail } = this.#options;
     const owner: ConnectionOwner<Message> = {
-      ready: (connection) => this.#ready(connection, link),
-      writable: () => link?.release(),
-      closed: (connection, reason) => this.#closed(connection, reason, link),
+      ready: (connection) => this.#onReady(connection, link),
+      writable: () => link?.flushQueue(),
+      closed: (connection, reason) => this.#onClosed(connection, reason, link),
       receive: (received) => handler.receive(received),
-      answer: (received, context) => handler.answer(received, context),
+      handleRequest: (received, context) => handler.handleRequest(received, context),
       fail,
     };
     const connection = new Connection({ stream, handshake, registry, clock, owner });
@@ -241,52 +243,52 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
     return connection;
   }
 
-  #ready(connection: Connection<Message>, link: Dialer<Message> | undefined): void {
-    const { peer } = present(connection.session, "the session of a ready connection");
-    this.#unproven.delete(connection);
-    const others = this.#proven.get(peer) ?? [];
-    this.#proven.set(peer, [...others, connection]);
+  #onReady(connection: Connection<Message>, link: OutboundListener<Message> | undefined): void {
+    const { peer } = assertDefined(connection.session, "the session of a ready connection");
+    this.#unauthenticated.delete(connection);
+    const others = this.#authenticated.get(peer) ?? [];
+    this.#authenticated.set(peer, [...others, connection]);
     if (others.length === 0) this.#options.handler.connectionChanged?.(peer, true, "connected");
     if (link !== undefined) link.opened(connection);
-    else this.#links.get(peer)?.hurry();
+    else this.#links.get(peer)?.resetBackoff();
   }
 
-  #closed(
+  #onClosed(
     connection: Connection<Message>,
     reason: string,
-    link: Dialer<Message> | undefined,
+    link: OutboundListener<Message> | undefined,
   ): void {
     const { log, handler } = this.#options;
     this.#connections.delete(connection);
     this.#accepted.delete(connection);
-    this.#unproven.delete(connection);
+    this.#unauthenticated.delete(connection);
     link?.lost(connection, reason);
     const peer = connection.session?.peer;
     if (peer === undefined) {
-      this.#logRefusal(connection.label, reason);
+      this.#logRejection(connection.label, reason);
     } else {
-      log.debug("connection ended", { peer: connection.label, reason });
-      const others = this.#proven.get(peer)?.filter((other) => other !== connection) ?? [];
-      if (others.length > 0) this.#proven.set(peer, others);
-      else this.#proven.delete(peer);
+      log.debug("connection closed", { peer: connection.label, reason });
+      const others = this.#authenticated.get(peer)?.filter((other) => other !== connection) ?? [];
+      if (others.length > 0) this.#authenticated.set(peer, others);
+      else this.#authenticated.delete(peer);
       if (others.length === 0) handler.connectionChanged?.(peer, false, reason);
     }
-    this.#connectionGone();
+    this.#notifyClosed();
   }
 
-  #logRefusal(from: string, reason: string): void {
+  #logRejection(from: string, reason: string): void {
     const { log, clock } = this.#options;
     const nowMs = clock.nowMs();
-    if (nowMs - this.#refusals.loggedAtMs < REFUSALS_LOG_MS) {
-      this.#refusals.unloggedCount += 1;
+    if (nowMs - this.#rejections.loggedAtMs < REJECTION_LOG_INTERVAL_MS) {
+      this.#rejections.unloggedCount += 1;
       return;
     }
-    log.warn("refused a connection", { from, reason, notLogged: this.#refusals.unloggedCount });
-    this.#refusals = { loggedAtMs: nowMs, unloggedCount: 0 };
+    log.warn("refused a connection", { from, reason, notLogged: this.#rejections.unloggedCount });
+    this.#rejections = { loggedAtMs: nowMs, unloggedCount: 0 };
   }
 
-  #newest(peer: PeerName): Connection<Message> | undefined {
-    return this.#proven.get(peer)?.findLast((connection) => connection.isOpen);
+  #newestConnection(peer: PeerName): Connection<Message> | undefined {
+    return this.#authenticated.get(peer)?.findLast((connection) => connection.isOpen);
   }
 
   #nonce(): Uint8Array {

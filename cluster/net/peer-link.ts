@@ -1,25 +1,25 @@
 /**
- * The way to one peer whose address is known: a connection that is dialled when first needed and again after it was
- * lost, with a pause that grows and is jittered, so that a thousand clients do not come back in the same moment.
+ * Outbound link to one peer. It dials on first use and reconnects with exponential backoff and
+ * jitter.
  *
- * What is sent meanwhile waits, in order, for the outcome of the next attempt: sent if it succeeds, UNREACHABLE if not.
- * The waiting room is bounded in messages and bytes.
+ * Messages sent while disconnected are queued in order until the next attempt ends: they are sent
+ * if it succeeds and fail with UNREACHABLE otherwise. The queue is bounded in count and bytes.
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import { ClusterError } from "../base/error.ts";
 import type { PeerName } from "../base/ids.ts";
 import { type Prng, randomFloat } from "../base/prng.ts";
 import type { Registry } from "../wire/registry.ts";
-import { type Connection, OUTBOUND_BYTES_MAX } from "./connection.ts";
-import { messageSize } from "./outgoing.ts";
+import { type Connection, MAX_OUTBOUND_BYTES } from "./connection.ts";
 import type { TimedOptions } from "./request-table.ts";
 import type { ByteStream, StreamNetwork } from "./stream.ts";
-import type { Outgoing, Received } from "./transport.ts";
+import type { InboundMessage, OutboundMessage } from "./transport.ts";
+import { messageSize } from "./transport.ts";
 
-const DIAL_MS = 5_000;
-const PAUSE_MS_MIN = 50;
-const PAUSE_MS_MAX = 5_000;
-const WAITING_MAX = 4096;
+const DIAL_TIMEOUT_MS = 5_000;
+const MIN_BACKOFF_MS = 50;
+const MAX_BACKOFF_MS = 5_000;
+const MAX_QUEUED_MESSAGES = 4096;
 
 export interface PeerLinkOptions<Message> {
   readonly peer: PeerName;
@@ -32,7 +32,7 @@ export interface PeerLinkOptions<Message> {
   open(stream: ByteStream, link: PeerLink<Message>): Connection<Message>;
 }
 
-interface Waiting<Message> {
+interface QueuedMessage<Message> {
   readonly bytes: number;
   start(connection: Connection<Message>): void;
   fail(error: ClusterError): void;
@@ -40,11 +40,11 @@ interface Waiting<Message> {
 
 export class PeerLink<Message> {
   readonly #options: PeerLinkOptions<Message>;
-  readonly #waiting = new Set<Waiting<Message>>();
-  #waitingBytes = 0;
+  readonly #queue = new Set<QueuedMessage<Message>>();
+  #queuedBytes = 0;
   #connection: Connection<Message> | undefined;
   #dial: AbortController | undefined;
-  #pause: Timer | undefined;
+  #backoffTimer: Timer | undefined;
   #openedAtMs = 0;
   #failures = 0;
   #stopped: ClusterError | undefined;
@@ -57,32 +57,35 @@ export class PeerLink<Message> {
     return this.#options.address;
   }
 
-  send(outgoing: Outgoing<Message>): boolean {
-    const connection = this.#usable();
+  send(outgoing: OutboundMessage<Message>): boolean {
+    const connection = this.#usableConnection();
     if (connection !== undefined) {
       connection.send(outgoing);
       return true;
     }
-    // Over budget, not unconnected: a one-way message is dropped, its protocol will repeat it.
+    // The send queue is full. Drop the one-way message; its protocol will retransmit.
     if (this.#connection?.isOpen) return false;
-    return this.#wait({
+    return this.#enqueue({
       bytes: messageSize(this.#options.registry, outgoing),
       start: (opened) => opened.send(outgoing),
       fail: () => {},
     });
   }
 
-  request(outgoing: Outgoing<Message>, options: TimedOptions): Promise<Received<Message>> {
-    const connection = this.#usable();
+  request(
+    outgoing: OutboundMessage<Message>,
+    options: TimedOptions,
+  ): Promise<InboundMessage<Message>> {
+    const connection = this.#usableConnection();
     if (connection !== undefined) return connection.request(outgoing, options);
     return new Promise((resolve, reject) =>
-      this.#waitToRequest(outgoing, options, resolve, reject),
+      this.#enqueueRequest(outgoing, options, resolve, reject),
     );
   }
 
-  /** The peer was heard of: no reason to wait before the next attempt. */
-  hurry(): void {
-    if (this.#pause === undefined) return;
+  /** Skips the current backoff, because the peer is known to be up. */
+  resetBackoff(): void {
+    if (this.#backoffTimer === undefined) return;
     this.#failures = 0;
     this.#startDial();
   }
@@ -100,141 +103,145 @@ export class PeerLink<Message> {
   opened(connection: Connection<Message>): void {
     if (this.#stopped !== undefined || connection !== this.#connection) return;
     this.#openedAtMs = this.#options.clock.nowMs();
-    this.release();
+    this.flushQueue();
   }
 
   lost(connection: Connection<Message>, reason: string): void {
     if (connection !== this.#connection) return;
     this.#connection = undefined;
-    // A peer that accepts and drops at once is no better than one that refuses.
+    // Reset the backoff only after a long-lived connection, in case the peer keeps accepting
+    // connections and then dropping them.
     const livedMs = this.#options.clock.nowMs() - this.#openedAtMs;
-    if (connection.session !== undefined && livedMs >= PAUSE_MS_MAX) this.#failures = 0;
+    if (connection.session !== undefined && livedMs >= MAX_BACKOFF_MS) this.#failures = 0;
     this.#attemptFailed(reason);
   }
 
-  /** Starts what waits, as far as the connection's budget allows. */
-  release(): void {
-    for (const waiting of this.#waiting) {
-      const connection = this.#usable(true);
+  /** Sends queued messages until the connection's send queue is full. */
+  flushQueue(): void {
+    for (const queued of this.#queue) {
+      const connection = this.#usableConnection(true);
       if (connection === undefined) return;
-      this.#forget(waiting);
-      waiting.start(connection);
+      this.#dequeue(queued);
+      queued.start(connection);
     }
   }
 
-  /** Dials no more and fails what waits; a connection that is there may finish what it is doing. */
+  /** Stops dialing and fails queued messages. An existing connection may finish its requests. */
   stop(error: ClusterError): void {
     this.#stopped = error;
-    this.#pause?.cancel();
+    this.#backoffTimer?.cancel();
     this.#dial?.abort();
-    this.#failWaiting(error);
+    this.#failQueued(error);
   }
 
-  /** Stops, and ends the connection at once: the peer is not there any more. */
+  /** Like `stop`, but also closes the connection immediately. */
   drop(error: ClusterError): void {
     this.stop(error);
     this.#connection?.close(error.message);
   }
 
-  /** The connection, if it can take a message now and nothing waits ahead of it. */
-  #usable(isForWaiting = false): Connection<Message> | undefined {
+  /** Returns the connection if a message can be sent now without overtaking queued ones. */
+  #usableConnection(isFlushing = false): Connection<Message> | undefined {
     const connection = this.#connection;
-    if (connection === undefined || !connection.isOpen || connection.isOverBudget) return undefined;
-    return isForWaiting || this.#waiting.size === 0 ? connection : undefined;
+    if (connection === undefined || !connection.isOpen || connection.isSendQueueFull)
+      return undefined;
+    return isFlushing || this.#queue.size === 0 ? connection : undefined;
   }
 
-  #waitToRequest(
-    outgoing: Outgoing<Message>,
+  #enqueueRequest(
+    outgoing: OutboundMessage<Message>,
     options: TimedOptions,
-    resolve: (received: Promise<Received<Message>>) => void,
+    resolve: (received: Promise<InboundMessage<Message>>) => void,
     reject: (error: ClusterError) => void,
   ): void {
     const { clock, peer } = this.#options;
     const { signal, timeoutMs } = options;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const giveUp = (code: "CANCELLED" | "TIMEOUT"): void => {
-      this.#forget(waiting);
-      waiting.fail(new ClusterError(code, `request to ${peer} never left: no connection yet`));
+    const failRequest = (code: "CANCELLED" | "TIMEOUT"): void => {
+      this.#dequeue(queued);
+      queued.fail(new ClusterError(code, `request to ${peer} was not sent: not connected yet`));
     };
-    const abort = (): void => giveUp("CANCELLED");
-    const timer = clock.after(timeoutMs, () => giveUp("TIMEOUT"));
-    const settle = (): void => {
+    const abort = (): void => failRequest("CANCELLED");
+    const timer = clock.after(timeoutMs, () => failRequest("TIMEOUT"));
+    const cleanUp = (): void => {
       timer.cancel();
       signal?.removeEventListener("abort", abort);
     };
-    const waiting: Waiting<Message> = {
+    const queued: QueuedMessage<Message> = {
       bytes: messageSize(this.#options.registry, outgoing),
       start: (connection) => {
-        settle();
-        const leftMs = Math.max(1, deadlineMs - clock.nowMs());
-        resolve(connection.request(outgoing, { ...options, timeoutMs: leftMs }));
+        cleanUp();
+        const remainingMs = Math.max(1, deadlineMs - clock.nowMs());
+        resolve(connection.request(outgoing, { ...options, timeoutMs: remainingMs }));
       },
       fail: (error) => {
-        settle();
+        cleanUp();
         reject(error);
       },
     };
-    if (signal?.aborted) giveUp("CANCELLED");
-    else if (this.#wait(waiting)) signal?.addEventListener("abort", abort, { once: true });
+    if (signal?.aborted) failRequest("CANCELLED");
+    else if (this.#enqueue(queued)) signal?.addEventListener("abort", abort, { once: true });
     else
-      waiting.fail(
-        this.#stopped ?? new ClusterError("OVERLOADED", `too much already waits for ${peer}`),
-      );
+      queued.fail(this.#stopped ?? new ClusterError("OVERLOADED", `send queue to ${peer} is full`));
   }
 
-  #wait(waiting: Waiting<Message>): boolean {
-    if (this.#stopped !== undefined || this.#waiting.size >= WAITING_MAX) return false;
-    if (this.#waitingBytes + waiting.bytes > OUTBOUND_BYTES_MAX) return false;
-    this.#waiting.add(waiting);
-    this.#waitingBytes += waiting.bytes;
-    if (this.#connection === undefined && this.#dial === undefined && this.#pause === undefined) {
+  #enqueue(queued: QueuedMessage<Message>): boolean {
+    if (this.#stopped !== undefined || this.#queue.size >= MAX_QUEUED_MESSAGES) return false;
+    if (this.#queuedBytes + queued.bytes > MAX_OUTBOUND_BYTES) return false;
+    this.#queue.add(queued);
+    this.#queuedBytes += queued.bytes;
+    if (
+      this.#connection === undefined &&
+      this.#dial === undefined &&
+      this.#backoffTimer === undefined
+    ) {
       this.#startDial();
     }
     return true;
   }
 
-  #forget(waiting: Waiting<Message>): void {
-    if (this.#waiting.delete(waiting)) this.#waitingBytes -= waiting.bytes;
+  #dequeue(queued: QueuedMessage<Message>): void {
+    if (this.#queue.delete(queued)) this.#queuedBytes -= queued.bytes;
   }
 
   #startDial(): void {
     const { network, address, clock, open } = this.#options;
-    this.#pause?.cancel();
-    this.#pause = undefined;
+    this.#backoffTimer?.cancel();
+    this.#backoffTimer = undefined;
     const dial = new AbortController();
     this.#dial = dial;
-    const timer = clock.after(DIAL_MS, () => dial.abort());
-    const ended = (): boolean => {
+    const timer = clock.after(DIAL_TIMEOUT_MS, () => dial.abort());
+    const finishDial = (): boolean => {
       timer.cancel();
       this.#dial = undefined;
       return this.#stopped !== undefined;
     };
     network.connect(address, dial.signal).then(
       (stream) => {
-        if (ended()) stream.destroy();
+        if (finishDial()) stream.destroy();
         else this.#connection = open(stream, this);
       },
       (error: unknown) => {
         if (!(error instanceof ClusterError)) throw error;
-        if (!ended()) this.#attemptFailed(error.message);
+        if (!finishDial()) this.#attemptFailed(error.message);
       },
     );
   }
 
   #attemptFailed(reason: string): void {
     if (this.#stopped !== undefined) return;
-    const pauseMs = Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** Math.min(this.#failures, 10));
+    const backoffMs = Math.min(MAX_BACKOFF_MS, MIN_BACKOFF_MS * 2 ** Math.min(this.#failures, 10));
     this.#failures += 1;
-    const jitteredMs = pauseMs * (0.5 + randomFloat(this.#options.prng) / 2);
-    this.#pause = this.#options.clock.after(jitteredMs, () => this.#startDial());
+    const jitteredMs = backoffMs * (0.5 + randomFloat(this.#options.prng) / 2);
+    this.#backoffTimer = this.#options.clock.after(jitteredMs, () => this.#startDial());
     const { peer, address } = this.#options;
-    this.#failWaiting(new ClusterError("UNREACHABLE", `${peer} at ${address}: ${reason}`));
+    this.#failQueued(new ClusterError("UNREACHABLE", `${peer} at ${address}: ${reason}`));
   }
 
-  #failWaiting(error: ClusterError): void {
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
-    this.#waitingBytes = 0;
-    for (const each of waiting) each.fail(error);
+  #failQueued(error: ClusterError): void {
+    const queued = [...this.#queue];
+    this.#queue.clear();
+    this.#queuedBytes = 0;
+    for (const each of queued) each.fail(error);
   }
 }

@@ -1,36 +1,85 @@
 /**
- * What one connection does for its peer: messages and requests go to the process, answers come back. What the process
- * has not finished is bounded in bytes and in number; `hasRoom` says when not to take more.
+ * Server side of a connection: passes inbound messages and requests to the handler and sends the
+ * responses. Work in progress is bounded in bytes and count; see `hasCapacity`.
  */
-import type { Clock } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/clock.ts";
 import { ClusterError } from "../base/error.ts";
 import { CodecError } from "../wire/codec-error.ts";
-import { RunningRequest } from "./running-request.ts";
-import type { Outgoing, Received, TransportHandler } from "./transport.ts";
+import type {
+  InboundMessage,
+  OutboundMessage,
+  RequestContext,
+  TransportHandler,
+} from "./transport.ts";
 
-export const INBOUND_BYTES_MAX = 32 << 20;
-/** How large an answer will be is known when it is there, so the number of those to come is bounded. */
-export const RUNNING_MAX = 256;
+/** An inbound request being handled. Its AbortSignal is created lazily; few handlers use it. */
+export class RunningRequest implements RequestContext {
+  readonly deadlineMs: number;
+  readonly #clock: Clock;
+  #controller: AbortController | undefined;
+  #timer: Timer | undefined;
+  #isAborted = false;
+  #isFinished = false;
 
-export interface ServingOptions<Message> {
+  constructor(clock: Clock, timeoutMs: number) {
+    this.#clock = clock;
+    this.deadlineMs = clock.nowMs() + timeoutMs;
+  }
+
+  /** True once the caller has stopped waiting for the response. */
+  get isAborted(): boolean {
+    return this.#isAborted;
+  }
+
+  get signal(): AbortSignal {
+    if (this.#controller === undefined) {
+      this.#controller = new AbortController();
+      if (this.#isAborted) this.#controller.abort();
+      else if (!this.#isFinished) this.#scheduleAbort();
+    }
+    return this.#controller.signal;
+  }
+
+  abort(): void {
+    this.#isAborted = true;
+    this.#timer?.cancel();
+    this.#controller?.abort();
+  }
+
+  finish(): void {
+    this.#isFinished = true;
+    this.#timer?.cancel();
+  }
+
+  #scheduleAbort(): void {
+    const remainingMs = this.deadlineMs - this.#clock.nowMs();
+    this.#timer = this.#clock.after(remainingMs, () => this.abort());
+  }
+}
+
+export const MAX_INBOUND_BYTES = 32 << 20;
+/** Maximum requests handled at once. This bounds response memory, which is unknown in advance. */
+export const MAX_CONCURRENT_REQUESTS = 256;
+
+export interface RequestServerOptions<Message> {
   readonly clock: Clock;
-  readonly handler: Pick<TransportHandler<Message>, "receive" | "answer">;
-  respond(correlation: number, outgoing: Outgoing<Message>): void;
-  refuse(correlation: number, error: ClusterError): void;
-  /** `hasRoom` or `isIdle` may have changed. */
+  readonly handler: Pick<TransportHandler<Message>, "receive" | "handleRequest">;
+  respond(correlation: number, outgoing: OutboundMessage<Message>): void;
+  respondWithError(correlation: number, error: ClusterError): void;
+  /** `hasCapacity` or `isIdle` may have changed. */
   changed(): void;
-  /** The peer sent what the process cannot make sense of. */
+  /** Closes the connection after a protocol error. */
   close(reason: string): void;
-  /** The process showed a bug and must end. */
+  /** The handler threw an unexpected error. The process must exit. */
   fail(error: unknown): void;
 }
 
-export class Serving<Message> {
-  readonly #options: ServingOptions<Message>;
+export class RequestServer<Message> {
+  readonly #options: RequestServerOptions<Message>;
   readonly #running = new Map<number, RunningRequest>();
   #heldBytes = 0;
 
-  constructor(options: ServingOptions<Message>) {
+  constructor(options: RequestServerOptions<Message>) {
     this.#options = options;
   }
 
@@ -38,35 +87,35 @@ export class Serving<Message> {
     return this.#running.size === 0;
   }
 
-  get hasRoom(): boolean {
-    return this.#heldBytes <= INBOUND_BYTES_MAX && this.#running.size < RUNNING_MAX;
+  get hasCapacity(): boolean {
+    return this.#heldBytes <= MAX_INBOUND_BYTES && this.#running.size < MAX_CONCURRENT_REQUESTS;
   }
 
-  receive(received: Received<Message>, bytes: number): void {
+  receive(received: InboundMessage<Message>, bytes: number): void {
     let finished: void | Promise<void>;
     try {
       finished = this.#options.handler.receive(received);
     } catch (error) {
-      this.#mishandled(error);
+      this.#onHandlerError(error);
       return;
     }
     if (finished === undefined) return;
     this.#hold(bytes);
     finished
-      .catch((error: unknown) => this.#mishandled(error))
+      .catch((error: unknown) => this.#onHandlerError(error))
       .then(
         () => this.#release(bytes),
         (error: unknown) => this.#options.fail(error),
       );
   }
 
-  answer(
-    received: Received<Message>,
+  handleRequest(
+    received: InboundMessage<Message>,
     request: { correlation: number; timeoutMs: number; bytes: number },
   ): void {
     const { correlation, timeoutMs, bytes } = request;
     if (this.#running.has(correlation)) {
-      this.#options.close(`two running requests have the number ${correlation}`);
+      this.#options.close(`duplicate correlation ID ${correlation}`);
       return;
     }
     const running = new RunningRequest(this.#options.clock, timeoutMs);
@@ -81,7 +130,7 @@ export class Serving<Message> {
       .catch((error: unknown) => this.#options.fail(error));
   }
 
-  /** The peer no longer waits for this answer. */
+  /** Aborts a request that the peer has cancelled. */
   cancel(correlation: number): void {
     this.#running.get(correlation)?.abort();
   }
@@ -91,25 +140,25 @@ export class Serving<Message> {
   }
 
   async #respond(
-    received: Received<Message>,
+    received: InboundMessage<Message>,
     correlation: number,
     running: RunningRequest,
   ): Promise<void> {
-    const { handler, respond, refuse } = this.#options;
+    const { handler, respond, respondWithError } = this.#options;
     try {
-      const outgoing = await handler.answer(received, running);
+      const outgoing = await handler.handleRequest(received, running);
       if (!running.isAborted) respond(correlation, outgoing);
     } catch (error) {
-      const refusal = refusalOf(error);
-      if (refusal === undefined) throw error;
-      if (!running.isAborted) refuse(correlation, refusal);
+      const responseError = toResponseError(error);
+      if (responseError === undefined) throw error;
+      if (!running.isAborted) respondWithError(correlation, responseError);
     }
   }
 
-  #mishandled(error: unknown): void {
-    const refusal = refusalOf(error);
-    if (refusal === undefined) this.#options.fail(error);
-    else this.#options.close(`a message could not be handled: ${refusal.message}`);
+  #onHandlerError(error: unknown): void {
+    const responseError = toResponseError(error);
+    if (responseError === undefined) this.#options.fail(error);
+    else this.#options.close(`message handler failed: ${responseError.message}`);
   }
 
   #hold(bytes: number): void {
@@ -123,11 +172,11 @@ export class Serving<Message> {
   }
 }
 
-/** What the peer is told; undefined for a bug. A payload that does not decode is the peer's doing, not ours. */
-function refusalOf(error: unknown): ClusterError | undefined {
+/** Returns the error to send to the peer, or undefined if `error` indicates a local bug. */
+function toResponseError(error: unknown): ClusterError | undefined {
   if (error instanceof ClusterError) return error;
   if (!(error instanceof CodecError)) return undefined;
-  return new ClusterError("REMOTE_FAILED", `a payload that makes no sense: ${error.message}`, {
+  return new ClusterError("REMOTE_FAILED", `malformed payload: ${error.message}`, {
     cause: error,
   });
 }

@@ -1,77 +1,76 @@
-/** The requests of one connection that wait for an answer. Each settles exactly once. */
+/** The in-flight outbound requests of one connection. Each settles exactly once. */
 import type { Clock, Timer } from "../base/clock.ts";
 import { ClusterError } from "../base/error.ts";
 import { TransientMap } from "../base/transient-map.ts";
-import type { Received } from "./transport.ts";
+import type { InboundMessage } from "./transport.ts";
 
-const CORRELATION_MAX = 0xffff_ffff;
+const MAX_CORRELATION_ID = 0xffff_ffff;
 
-/** RequestOptions with the deadline that they leave open. */
+/** RequestOptions with the default timeout applied. */
 export interface TimedOptions {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal;
 }
 
-interface Waiting<Message> {
-  resolve(received: Received<Message>): void;
+interface PendingRequest<Message> {
+  resolve(received: InboundMessage<Message>): void;
   reject(error: ClusterError): void;
   readonly timer: Timer;
 }
 
 export class RequestTable<Message> {
   readonly #clock: Clock;
-  readonly #emptied: () => void;
-  /** After it the numbers start over. */
-  readonly #correlationMax: number;
-  readonly #waiting = new TransientMap<number, Waiting<Message>>();
-  /** 0 stands for "no answer wanted" on the wire. */
+  readonly #onEmpty: () => void;
+  /** Correlation IDs wrap around after this value. */
+  readonly #maxCorrelationId: number;
+  readonly #pending = new TransientMap<number, PendingRequest<Message>>();
+  /** Correlation ID 0 is reserved for one-way messages. */
   #lastCorrelation = 0;
 
-  /** `emptied`: the last one that waited has settled. */
-  constructor(clock: Clock, emptied: () => void = () => {}, correlationMax = CORRELATION_MAX) {
+  /** `onEmpty` is called whenever the last pending request settles. */
+  constructor(clock: Clock, onEmpty: () => void = () => {}, maxCorrelationId = MAX_CORRELATION_ID) {
     this.#clock = clock;
-    this.#emptied = emptied;
-    this.#correlationMax = correlationMax;
+    this.#onEmpty = onEmpty;
+    this.#maxCorrelationId = maxCorrelationId;
   }
 
   get size(): number {
-    return this.#waiting.size;
+    return this.#pending.size;
   }
 
-  /** A number that no waiting request has. */
+  /** Returns a correlation ID that is not in use. */
   nextCorrelation(): number {
     do {
       this.#lastCorrelation =
-        this.#lastCorrelation === this.#correlationMax ? 1 : this.#lastCorrelation + 1;
-    } while (this.#waiting.has(this.#lastCorrelation));
+        this.#lastCorrelation === this.#maxCorrelationId ? 1 : this.#lastCorrelation + 1;
+    } while (this.#pending.has(this.#lastCorrelation));
     return this.#lastCorrelation;
   }
 
   /**
-   * Waits for the answer to a request that was sent under a number from `nextCorrelation`. `cancel` is called if the
-   * deadline or the signal comes first: the peer need not go on.
+   * Waits for the response to a request. On timeout or abort, calls `cancel` to notify the peer.
    */
   wait(
     correlation: number,
     { timeoutMs, signal }: TimedOptions,
     cancel: () => void,
-  ): Promise<Received<Message>> {
+  ): Promise<InboundMessage<Message>> {
     return new Promise((resolve, reject) => {
-      const giveUp = (code: "TIMEOUT" | "CANCELLED", message: string): void => {
+      const failRequest = (code: "TIMEOUT" | "CANCELLED", message: string): void => {
         if (this.reject(correlation, new ClusterError(code, message))) cancel();
       };
-      const abort = (): void => giveUp("CANCELLED", "the request was cancelled");
-      const forget = (): void => signal?.removeEventListener("abort", abort);
-      this.#waiting.set(correlation, {
+      const abort = (): void => failRequest("CANCELLED", "the request was cancelled");
+      const removeListener = (): void => signal?.removeEventListener("abort", abort);
+      this.#pending.set(correlation, {
         timer: this.#clock.after(timeoutMs, () => {
-          giveUp("TIMEOUT", `no answer within ${Math.round(timeoutMs)} ms`);
+          failRequest("TIMEOUT", `no response within ${Math.round(timeoutMs)} ms`);
         }),
         resolve: (received) => {
-          forget();
+          removeListener();
           resolve(received);
         },
         reject: (error) => {
-          forget();
+          removeListener();
           reject(error);
         },
       });
@@ -80,26 +79,26 @@ export class RequestTable<Message> {
     });
   }
 
-  /** False if nothing waits under this number: it timed out or was cancelled, and the answer comes too late. */
-  resolve(correlation: number, received: Received<Message>): boolean {
-    return this.#settle(correlation, (waiting) => waiting.resolve(received));
+  /** Returns false for a late response to a request that has timed out or been cancelled. */
+  resolve(correlation: number, received: InboundMessage<Message>): boolean {
+    return this.#settle(correlation, (request) => request.resolve(received));
   }
 
   reject(correlation: number, error: ClusterError): boolean {
-    return this.#settle(correlation, (waiting) => waiting.reject(error));
+    return this.#settle(correlation, (request) => request.reject(error));
   }
 
   rejectAll(error: ClusterError): void {
-    for (const correlation of [...this.#waiting.keys()]) this.reject(correlation, error);
+    for (const correlation of [...this.#pending.keys()]) this.reject(correlation, error);
   }
 
-  #settle(correlation: number, how: (waiting: Waiting<Message>) => void): boolean {
-    const waiting = this.#waiting.get(correlation);
-    if (waiting === undefined) return false;
-    this.#waiting.delete(correlation);
-    waiting.timer.cancel();
-    how(waiting);
-    if (this.#waiting.size === 0) this.#emptied();
+  #settle(correlation: number, settle: (request: PendingRequest<Message>) => void): boolean {
+    const request = this.#pending.get(correlation);
+    if (request === undefined) return false;
+    this.#pending.delete(correlation);
+    request.timer.cancel();
+    settle(request);
+    if (this.#pending.size === 0) this.#onEmpty();
     return true;
   }
 }

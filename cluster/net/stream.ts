@@ -1,57 +1,60 @@
 /**
- * Connections that carry bytes: node:net in production (tcp.ts), simulated in tests. Everything above (handshake,
- * frames, deadlines, reconnecting) sees the network only through this.
+ * Byte stream abstraction: TCP in production (tcp.ts), simulated in tests. All higher layers use
+ * the network only through these interfaces.
  */
 
 export interface ByteStream {
-  /** The other end as an operator would write it. */
+  /** The peer's address as `host:port`. */
   readonly remoteAddress: string;
   /** Bytes that were written and have not yet been handed to the operating system. */
   readonly queuedBytes: number;
-  /** Called once. What happened before is told after it returns, never while it runs. */
+  /** Call once. Earlier events are delivered after it returns, never synchronously. */
   start(handler: StreamHandler): void;
-  /** Never refuses; whoever writes watches `queuedBytes`. The chunks must not change afterwards. */
+  /** Always accepts the chunks, which must not change afterwards. Callers watch `queuedBytes`. */
   write(chunks: readonly Uint8Array[]): void;
-  /** Stops and restarts `data`: what the receiver does not take, the sender's kernel will hold back. */
+  /** Suspends `data` callbacks until `resume`, which applies backpressure to the sender. */
   pause(): void;
   resume(): void;
   /** Ends the connection after what was written has been sent. */
   end(): void;
-  /** Ends it now. `close` is still called, once. */
+  /** Closes immediately. The handler's `close` is still called. */
   destroy(): void;
 }
 
 export interface StreamHandler {
-  /** May be a view of the beginning of `room()`. */
+  /** `chunk` may be a prefix of `receiveBuffer()`. */
   data(chunk: Uint8Array): void;
-  /** Where what comes next belongs, if that is known and much. A stream that can puts it there, so that nobody has to copy it. */
-  room?(): Uint8Array | undefined;
-  /** `queuedBytes` is zero again after it was not. */
+  /** Offers a buffer that the stream may read the next bytes into, to avoid a copy. */
+  receiveBuffer?(): Uint8Array | undefined;
+  /** `queuedBytes` has dropped to zero. */
   drain(): void;
-  /** Exactly once, last, however the connection ended. */
+  /** Called exactly once, last. */
   close(reason: string): void;
 }
 
 export interface Listener {
-  /** With the port that was really taken when port 0 was asked for. */
+  /** The bound address, with the actual port if port 0 was requested. */
   readonly address: string;
-  /** Takes no more connections; those that exist live on. */
+  /** Stops accepting. Existing connections stay open. */
   close(): Promise<void>;
 }
 
 export interface StreamNetwork {
-  /** Rejects with CONFIG_INVALID for an address that is none, CANNOT_LISTEN if it cannot be bound. */
+  /** Rejects with CONFIG_INVALID for a malformed address, or CANNOT_LISTEN if binding fails. */
   listen(address: string, accept: (stream: ByteStream) => void): Promise<Listener>;
-  /** Rejects with UNREACHABLE (see `isRefusal`). Gives up when the signal aborts. */
+  /** Rejects with UNREACHABLE on failure or abort. See also `isConnectionRefused`. */
   connect(address: string, signal: AbortSignal): Promise<ByteStream>;
 }
 
-/** What an attempt to connect rejects with if the machine is there and nobody listens on it. */
-export const REFUSAL = { code: "ECONNREFUSED" } as const;
+/** The `cause` of a connect error when the host is up but the port is closed. */
+export const CONNECTION_REFUSED = { code: "ECONNREFUSED" } as const;
 
-export function isRefusal(error: unknown): boolean {
+export function isConnectionRefused(error: unknown): boolean {
   const cause = error instanceof Error ? error.cause : undefined;
   return (
-    typeof cause === "object" && cause !== null && "code" in cause && cause.code === REFUSAL.code
+    typeof cause === "object" &&
+    cause !== null &&
+    "code" in cause &&
+    cause.code === CONNECTION_REFUSED.code
   );
 }

@@ -1,10 +1,10 @@
-/** Byte streams over TCP: a thin skin on node:net, so that everything above it also runs on simulated streams. */
+/** StreamNetwork over node:net. */
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { ClusterError } from "../base/error.ts";
 import { uninitializedBytes } from "../wire/writer.ts";
 import type { ByteStream, Listener, StreamHandler, StreamNetwork } from "./stream.ts";
 
-const SHARED_BYTES = 64 << 10;
+const READ_BUFFER_SIZE = 64 << 10;
 
 export const tcpNetwork: StreamNetwork = {
   listen(address, accept) {
@@ -12,15 +12,15 @@ export const tcpNetwork: StreamNetwork = {
       const { host, port } = parseAddress(address);
       const server = createServer({ noDelay: true }, (socket) => accept(new TcpStream(socket)));
       server.once("error", (cause: NodeJS.ErrnoException) => {
-        const hint = cause.code === "EADDRINUSE" ? "another process uses this port" : cause.message;
+        const hint = cause.code === "EADDRINUSE" ? "address already in use" : cause.message;
         reject(
           new ClusterError("CANNOT_LISTEN", `cannot listen on ${address}: ${hint}`, { cause }),
         );
       });
       server.listen({ host, port }, () => {
-        // From here on an error is a connection that could not be accepted; its peer will try again.
+        // Later errors are failed accepts. Ignore them; the peer will reconnect.
         server.on("error", () => {});
-        resolve(listenerOf(server));
+        resolve(toListener(server));
       });
     });
   },
@@ -28,24 +28,24 @@ export const tcpNetwork: StreamNetwork = {
   connect(address, signal) {
     return new Promise<ByteStream>((resolve, reject) => {
       const { host, port } = parseAddress(address);
-      const refuse = (why: string, cause?: unknown): void => {
+      const fail = (why: string, cause?: unknown): void => {
         socket.destroy();
-        signal.removeEventListener("abort", giveUp);
+        signal.removeEventListener("abort", onAbort);
         reject(new ClusterError("UNREACHABLE", `cannot connect to ${address}: ${why}`, { cause }));
       };
-      const giveUp = (): void => refuse("gave up waiting");
-      const reading = new Reading();
-      const socket = connect({ host, port, noDelay: true, onread: reading });
-      socket.pause(); // Until there is a handler.
-      const failed = (cause: Error): void => refuse(cause.message, cause);
-      socket.once("error", failed);
+      const onAbort = (): void => fail("timed out or cancelled");
+      const reader = new SocketReader();
+      const socket = connect({ host, port, noDelay: true, onread: reader });
+      socket.pause(); // Resumed by `start`.
+      const onError = (cause: Error): void => fail(cause.message, cause);
+      socket.once("error", onError);
       socket.once("connect", () => {
-        socket.off("error", failed);
-        signal.removeEventListener("abort", giveUp);
-        resolve(new TcpStream(socket, reading));
+        socket.off("error", onError);
+        signal.removeEventListener("abort", onAbort);
+        resolve(new TcpStream(socket, reader));
       });
-      if (signal.aborted) giveUp();
-      else signal.addEventListener("abort", giveUp, { once: true });
+      if (signal.aborted) onAbort();
+      else signal.addEventListener("abort", onAbort, { once: true });
     });
   },
 };
@@ -56,7 +56,7 @@ export function parseAddress(address: string): { host: string; port: number } {
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
   if (host === undefined || port > 65_535) {
-    throw new ClusterError("CONFIG_INVALID", `"${address}" is no address; write host:port`);
+    throw new ClusterError("CONFIG_INVALID", `invalid address "${address}": expected host:port`);
   }
   return { host, port };
 }
@@ -65,27 +65,27 @@ export function formatAddress(host: string, port: number): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-function listenerOf(server: Server): Listener {
+function toListener(server: Server): Listener {
   const bound = server.address();
   if (bound === null || typeof bound === "string") throw new TypeError("not a TCP server");
   return {
     address: formatAddress(bound.address, bound.port),
     close: () => {
-      server.close(); // Its callback would wait for the accepted connections too.
+      server.close(); // Its callback would also wait for the accepted connections.
       return Promise.resolve();
     },
   };
 }
 
 /**
- * What a socket reads into: Node lets only who connects choose that. Without it each chunk is a new buffer of 64 KiB, which costs
- * twice as much as all else about 4 MiB that arrive.
+ * The `onread` option of a socket, which Node supports only for outbound connections. Without it,
+ * every chunk is a new 64 KiB buffer, and allocation is two thirds of the cost of receiving 4 MiB.
  */
-class Reading {
+class SocketReader {
   handler: StreamHandler | undefined;
-  readonly #shared = uninitializedBytes(SHARED_BYTES);
+  readonly #shared = uninitializedBytes(READ_BUFFER_SIZE);
 
-  readonly buffer = (): Uint8Array => this.handler?.room?.() ?? this.#shared;
+  readonly buffer = (): Uint8Array => this.handler?.receiveBuffer?.() ?? this.#shared;
 
   readonly callback = (count: number, bytes: Uint8Array): boolean => {
     const chunk = bytes.subarray(0, count);
@@ -97,13 +97,13 @@ class Reading {
 class TcpStream implements ByteStream {
   readonly remoteAddress: string;
   readonly #socket: Socket;
-  readonly #reading: Reading | undefined;
+  readonly #reader: SocketReader | undefined;
 
-  constructor(socket: Socket, reading?: Reading) {
+  constructor(socket: Socket, reader?: SocketReader) {
     this.#socket = socket;
-    this.#reading = reading;
+    this.#reader = reader;
     this.remoteAddress = formatAddress(socket.remoteAddress ?? "unknown", socket.remotePort ?? 0);
-    // Until a handler is there, an error must not end the process; close tells the story.
+    // Prevent an unhandled error event before `start`. The failure is reported through `close`.
     socket.on("error", () => {});
   }
 
@@ -117,8 +117,8 @@ class TcpStream implements ByteStream {
     socket.on("error", (error) => {
       reason = error.message;
     });
-    if (this.#reading === undefined) socket.on("data", (chunk: Buffer) => handler.data(chunk));
-    else this.#reading.handler = handler;
+    if (this.#reader === undefined) socket.on("data", (chunk: Buffer) => handler.data(chunk));
+    else this.#reader.handler = handler;
     socket.on("drain", () => handler.drain());
     socket.once("close", () => handler.close(reason));
     if (socket.destroyed) queueMicrotask(() => handler.close("the connection was already closed"));

@@ -1,77 +1,88 @@
 /**
- * Messages between named peers. Production: messenger.ts over connections; simulation: a network that loses,
- * delays, duplicates and reorders. What a caller may rely on is what both give:
- * - `send` is best effort: a message arrives at most a few times, in no certain order across reconnects, or never.
- *   Protocols repeat what matters.
- * - `request` settles exactly once: with the answer, or with a ClusterError by its deadline at the latest.
- *   CONNECTION_LOST and TIMEOUT say nothing about whether the peer acted; the transport itself never sends again.
- * - `from` is proven: the peer holds the cluster key and gave that name.
+ * Messaging between named peers. Production uses messenger.ts; the simulator uses a network that
+ * drops, delays, duplicates and reorders. Both guarantee the following:
+ *
+ * - `send` is best effort. A message may be lost, duplicated, or reordered across reconnects, so
+ *   protocols must retransmit.
+ * - `request` settles exactly once, with the response or with a ClusterError by its deadline. After
+ *   CONNECTION_LOST or TIMEOUT the outcome is unknown. The transport never retries.
+ * - `from` is authenticated: the peer holds the cluster key and claimed that name.
  */
-import type { PeerName } from "../base/ids.ts";
 
-export interface Received<Message> {
+import { assert } from "../base/assert.ts";
+import type { PeerName } from "../base/ids.ts";
+import type { FrameLimits } from "../wire/frame.ts";
+import type { Registry } from "../wire/registry.ts";
+import { Writer } from "../wire/writer.ts";
+
+export interface InboundMessage<Message> {
   readonly from: PeerName;
   readonly message: Message;
   /** Empty if none was sent. Owned by the receiver. */
   readonly payload: Uint8Array;
 }
 
-export interface Outgoing<Message> {
+export interface OutboundMessage<Message> {
   readonly message: Message;
-  /** Raw bytes after the message, sent as they are: not copied, so they must not change afterwards. */
+  /** Bulk data. It is not copied, so it must not change after the call. */
   readonly payload?: Uint8Array | readonly Uint8Array[];
 }
 
 export interface RequestOptions {
-  /** From now, on this side's clock; the peer is told what is left. 30 s by default. */
+  /** Relative timeout, 30 s by default. The remaining time is sent to the peer. */
   readonly timeoutMs?: number;
-  /** Rejects with CANCELLED at once and tells the peer, whose handler sees its own signal abort. */
+  /** Aborting rejects the request with CANCELLED and aborts the remote handler's signal. */
   readonly signal?: AbortSignal;
 }
 
 export interface RequestContext {
-  /** Aborts when the caller cancelled, its deadline passed, or its connection is gone. */
+  /** Aborts when the caller cancels, the deadline passes or the connection closes. */
   readonly signal: AbortSignal;
-  /** On this process's monotonic clock: an answer after it is wasted work. */
+  /** The caller's deadline, on the local monotonic clock. */
   readonly deadlineMs: number;
 }
 
-/** What a process does with what arrives. */
+/** Handles inbound messages and requests. */
 export interface TransportHandler<Message> {
   /**
-   * A one-way message. The returned promise is back-pressure: until it settles, the message's bytes count against
-   * its connection's budget, and a connection over budget is not read. A ClusterError ends the connection, a
-   * CodecError too; anything else is a bug and ends the process.
+   * Handles a one-way message. Until the returned promise settles, the message counts against the
+   * connection's inbound budget, which applies backpressure. Throwing a ClusterError or CodecError
+   * closes the connection. Any other error is a bug and terminates the process.
    */
-  receive(received: Received<Message>): void | Promise<void>;
+  receive(received: InboundMessage<Message>): void | Promise<void>;
   /**
-   * A request. A ClusterError is answered with its code, a CodecError (of a payload) as REMOTE_FAILED; anything else
-   * is a bug and ends the process.
+   * Handles a request. A ClusterError is returned to the caller with its code, and a CodecError as
+   * REMOTE_FAILED. Any other error is a bug and terminates the process.
    */
-  answer(received: Received<Message>, context: RequestContext): Promise<Outgoing<Message>>;
-  /** A hint, not a fact: the peer may be fine and the path to it broken, or the other way round. */
+  handleRequest(
+    received: InboundMessage<Message>,
+    context: RequestContext,
+  ): Promise<OutboundMessage<Message>>;
+  /** Only a hint: the state of a connection does not prove that the peer is up or down. */
   connectionChanged?(peer: PeerName, connected: boolean, reason: string): void;
 }
 
 export interface Transport<Message> {
   readonly self: PeerName;
-  /** Where a peer can be reached from now on; undefined forgets it. A changed address ends the old connection. */
+  /** Sets a peer's address, or removes it if undefined. A change closes the old connection. */
   route(peer: PeerName, address: string | undefined): void;
-  /** False: there is no way to the peer, or so much is queued for it that this message was dropped. */
-  send(peer: PeerName, outgoing: Outgoing<Message>): boolean;
+  /**
+   * Returns false if the message was dropped because there is no route or the send queue is full.
+   */
+  send(peer: PeerName, outgoing: OutboundMessage<Message>): boolean;
   request(
     peer: PeerName,
-    outgoing: Outgoing<Message>,
+    outgoing: OutboundMessage<Message>,
     options?: RequestOptions,
-  ): Promise<Received<Message>>;
+  ): Promise<InboundMessage<Message>>;
   /**
-   * Takes no new requests, answers running ones as long as `graceMs` allows (they may still ask others), then ends
-   * every connection.
+   * Rejects new requests, gives running handlers `graceMs` to finish (they may still send
+   * requests), then closes all connections.
    */
   close(graceMs?: number): Promise<void>;
 }
 
-/** Connectivity checks that work below the request queues, so back-pressure cannot fail them. */
+/** Connectivity checks. They bypass the request queues, so backpressure cannot make them fail. */
 export interface Connectivity {
   /**
    * Returns when bytes last arrived on the outgoing connection to a routed peer. A peer that has
@@ -80,4 +91,45 @@ export interface Connectivity {
   keepConnected(peer: PeerName): number | undefined;
   /** Whether `peer` completes a handshake at `address` in time. Uses a temporary connection. */
   canConnect(peer: PeerName, address: string, timeoutMs: number): Promise<boolean>;
+}
+
+// Message size limits. The sender checks them, because the receiver could only close the
+// connection.
+
+export const MESSAGE_LIMITS: FrameLimits = {
+  maxControlSize: 4 << 20,
+  maxPayloadSize: 16 << 20,
+};
+/** Bytes charged per message on top of its size, so that empty messages also cause backpressure. */
+export const MESSAGE_OVERHEAD = 1024;
+
+export function payloadSize<Message>({ payload }: OutboundMessage<Message>): number {
+  if (payload === undefined) return 0;
+  if (payload instanceof Uint8Array) return payload.byteLength;
+  return payload.reduce((bytes, chunk) => bytes + chunk.byteLength, 0);
+}
+
+/** An oversized message is a bug in the caller, which would otherwise retry it forever. */
+export function assertWithinLimits(controlSize: number, payload: number): void {
+  const { maxControlSize, maxPayloadSize } = MESSAGE_LIMITS;
+  assert(
+    controlSize <= maxControlSize,
+    `message of ${controlSize} bytes exceeds the limit of ${maxControlSize}`,
+  );
+  assert(
+    payload <= maxPayloadSize,
+    `payload of ${payload} bytes exceeds the limit of ${maxPayloadSize}`,
+  );
+}
+
+/** Bytes charged for a queued message. Measuring encodes the message an extra time. */
+export function messageSize<Message>(
+  registry: Registry<Message>,
+  outgoing: OutboundMessage<Message>,
+): number {
+  const out = new Writer();
+  registry.encode(out, outgoing.message);
+  const payload = payloadSize(outgoing);
+  assertWithinLimits(out.length, payload);
+  return out.length + payload + MESSAGE_OVERHEAD;
 }

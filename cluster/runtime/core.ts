@@ -1,18 +1,19 @@
 /**
- * The contract between a core and its shell. A core decides, the shell acts:
+ * The contract between a pure state machine (a "core") and the code that does its I/O (its
+ * "shell").
  *
- *   same state value + same event + same nowMs  =>  same state value + same effects, forever, on every machine.
+ * A core is deterministic: the same state, event and `nowMs` always give the same new state and
+ * effects. It has no clock, no I/O, and no randomness except a Prng in its state. It mutates its
+ * state in place and returns effects for the shell to perform (invariant R1):
  *
- * So a core has no clock, no I/O and no randomness except a Prng in its state. It changes its state in place (it is
- * the only owner) and returns what the shell must do:
- * - An effect outside any `persist` may leave at once, beside the disk.
- * - `persist.then` is the only way to say "after it is durable". Promises, votes, acknowledgements: whatever tells
- *   anybody of state that a crash could take back stands inside a `then`.
- * - A `persist` without writes runs its `then` after everything persisted before it: for an answer that speaks of
- *   state which an earlier event changed and whose batch may still be on its way to the disk.
+ * - An effect outside a `persist` may be performed immediately, concurrently with disk writes.
+ * - Effects in `persist.then` are performed once the writes are durable. Any message that reveals
+ *   state that a crash could lose (a promise, vote or acknowledgement) belongs there.
+ * - A `persist` without writes is a barrier: its `then` runs after all earlier persists are
+ *   durable.
  *
- * Time comes with the event: `nowMs` is when the shell took the event from its queue, never when it arrived.
- * Deadlines are fields that a core compares on a tick; there are no timer effects, so there is nothing to cancel.
+ * `nowMs` is the time at which the event was dequeued, not when it arrived (invariant R6). There
+ * are no timer effects: a core stores its deadlines and checks them on each tick.
  */
 import type { Write } from "../kv/store.ts";
 
@@ -25,19 +26,18 @@ export interface Persist<Effect> {
 export interface Tick {
   readonly type: "tick";
   /**
-   * How late this tick runs if its timer was overdue by more than TICK_LATE_MS, else 0: the process was stopped or starved,
-   * and what others sent meanwhile still waits in its queue. A core moves the deadlines it set *for others* later by
-   * this, and never its own leases: those ran out on time.
+   * How late the tick is, if its timer was overdue by more than STALL_THRESHOLD_MS, else 0. After
+   * such a stall, messages from peers may still be queued. A core extends its timeouts for peers by
+   * this amount, but never its own leases (invariant R6).
    */
   readonly lateMs: number;
 }
 
 export const TICK_MS = 50;
-/** A tick may come so much later: what else the process has to do then costs no wake-up of its own. */
+/** Default timer slack for ticks, which lets other timers share their wakeup. */
 export const TICK_SLACK_MS = 50;
-/** Enough for cores that count in seconds: their processes then wake four times a second. */
+/** Slack for cores whose timeouts are in seconds. Their processes wake four times a second. */
 export const LONG_TICK_SLACK_MS = 256;
-export const TICK_LATE_MS = 200;
 
 export type Step<State, Event, Effect> = (
   state: State,

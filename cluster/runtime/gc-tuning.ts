@@ -1,77 +1,82 @@
 /**
- * When V8 collects garbage. By default it does when the heap has grown by a share of what is in use, and buffers count. A daemon
- * that keeps little and moves much then collects many times a second, which takes most of its processor time; one that keeps much
- * has as much garbage again. So here the heap grows to the same size in both.
+ * V8 garbage collection tuning. By default, V8 collects when the heap, including buffers, has grown
+ * by a percentage of its live size. A daemon with a small heap and high throughput then spends most
+ * of its CPU time in GC, while one with a large heap accumulates too much garbage. This module
+ * adjusts the percentage to aim for a fixed heap size.
  */
 import { constants, type PerformanceEntry, PerformanceObserver } from "node:perf_hooks";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-const PERCENT_MAX = 400;
-/** So much more than was meant is collected again. */
-const EXCESS_MAX = 1.25;
+const MAX_GROWING_PERCENT = 400;
+/** Factor by which the heap limit may exceed its target before a collection is forced. */
+const MAX_OVERSHOOT = 1.25;
 
-export interface HeapAim {
-  /** To which the heap may grow before garbage is collected. */
+export interface HeapTarget {
+  /** Heap size at which to collect. */
   readonly heapBytes: number;
-  /** For which there is room also where more than that is in use. */
+  /** Minimum growth allowed between collections, even if the live heap exceeds `heapBytes`. */
   readonly garbageBytes: number;
 }
 
-/** Of a daemon that keeps little and moves much. */
-export const USUAL_HEAP: HeapAim = { heapBytes: 160 << 20, garbageBytes: 64 << 20 };
+/** Suits a daemon with a small live heap and high throughput. */
+export const DEFAULT_HEAP_TARGET: HeapTarget = { heapBytes: 160 << 20, garbageBytes: 64 << 20 };
 
-/** As Node gives it; its types do not know. */
+/** Node's type declarations omit `detail`. */
 interface GcEntry extends PerformanceEntry {
   readonly detail: { readonly kind: number };
 }
 
-/** For a process whose work is to move objects. */
-export function setGarbageLimit(aim = USUAL_HEAP): void {
-  // Buffers that are freed at once make room for the next ones. Left to another thread, that comes from the system anew, page by page.
+/** Call once at startup in daemons on the data path. */
+export function tuneGarbageCollector(target = DEFAULT_HEAP_TARGET): void {
+  // Buffers that are freed synchronously are reused by the allocator. With concurrent sweeping, new
+  // buffers fault in fresh pages instead.
   setFlagsFromString("--no-concurrent-array-buffer-sweeping");
-  const limit = new GarbageLimit(aim);
+  const tuner = new GcTuner(target);
   const observer = new PerformanceObserver((list) => {
     const kinds = list.getEntries().map((entry) => (entry as GcEntry).detail.kind);
-    if (kinds.includes(constants.NODE_PERFORMANCE_GC_MAJOR)) limit.adapt();
+    if (kinds.includes(constants.NODE_PERFORMANCE_GC_MAJOR)) tuner.adapt();
   });
   observer.observe({ entryTypes: ["gc"] });
-  // Before the first one, V8 goes by no percentage.
+  // V8 applies the percentage only after the first major collection.
   collect();
 }
 
-class GarbageLimit {
-  readonly #aim: HeapAim;
-  #percent = PERCENT_MAX;
+class GcTuner {
+  readonly #target: HeapTarget;
+  #percent = MAX_GROWING_PERCENT;
 
-  constructor(aim: HeapAim) {
-    this.#aim = aim;
-    this.#tell(PERCENT_MAX);
+  constructor(target: HeapTarget) {
+    this.#target = target;
+    this.#setPercent(MAX_GROWING_PERCENT);
   }
 
-  /** V8 reads the percentage at the end of a collection, so it went by what was in use at the one before. */
+  /**
+   * Updates the percentage after a major collection. V8 has already computed the next heap limit
+   * from the old percentage. If that limit is far too high, force a collection to recompute it.
+   */
   adapt(): void {
-    const percent = growingPercent(getHeapStatistics().used_heap_size, this.#aim);
-    const isExcessive = growsTooFar(this.#percent, percent);
-    this.#tell(percent);
+    const percent = growingPercent(getHeapStatistics().used_heap_size, this.#target);
+    const isExcessive = overshootsTarget(this.#percent, percent);
+    this.#setPercent(percent);
     if (isExcessive) collect();
   }
 
-  #tell(percent: number): void {
+  #setPercent(percent: number): void {
     this.#percent = percent;
     setFlagsFromString(`--heap-growing-percent=${percent}`);
   }
 }
 
-/** By how much a heap of which so much is in use may grow. */
-export function growingPercent(usedBytes: number, aim: HeapAim): number {
-  const growthBytes = Math.max(aim.heapBytes - usedBytes, aim.garbageBytes);
-  return Math.min(Math.ceil((100 * growthBytes) / usedBytes), PERCENT_MAX);
+/** Returns the value for V8's --heap-growing-percent, given the live heap size. */
+export function growingPercent(usedBytes: number, target: HeapTarget): number {
+  const growthBytes = Math.max(target.heapBytes - usedBytes, target.garbageBytes);
+  return Math.min(Math.ceil((100 * growthBytes) / usedBytes), MAX_GROWING_PERCENT);
 }
 
-/** Whether a heap that may grow by one percentage gets much larger than with the other. */
-export function growsTooFar(percent: number, wantedPercent: number): boolean {
-  return 100 + percent > (100 + wantedPercent) * EXCESS_MAX;
+/** Whether `percent` lets the heap grow much larger than `wantedPercent` would. */
+export function overshootsTarget(percent: number, wantedPercent: number): boolean {
+  return 100 + percent > (100 + wantedPercent) * MAX_OVERSHOOT;
 }
 
 function collect(): void {

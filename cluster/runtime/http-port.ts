@@ -1,6 +1,6 @@
 /**
- * The port for those who watch a daemon: `/metrics` for Prometheus, `/healthz` (the process turns) and `/readyz` (it serves)
- * for whatever starts and stops it, and what pages it has of its own.
+ * A daemon's HTTP monitoring endpoint: `/metrics` for Prometheus, `/healthz` (liveness), `/readyz`
+ * (readiness) and any daemon-specific JSON pages.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { assert } from "../base/assert.ts";
@@ -9,21 +9,21 @@ import { formatAddress, parseAddress } from "../net/tcp.ts";
 import type { Metrics } from "./metrics.ts";
 
 const REQUEST_TIMEOUT_MS = 5_000;
-const CONNECTIONS_MAX = 64;
+const MAX_CONNECTIONS = 64;
 const PATHS = ["/metrics", "/healthz", "/readyz"];
-const HEADER_SIZE_MAX = 8 << 10;
+const MAX_HEADER_SIZE = 8 << 10;
 
 export interface HttpPortOptions {
   readonly metrics: Metrics;
-  /** Undefined if it serves, else why it does not. */
+  /** Returns why the daemon is not ready, or undefined if it is. */
   readonly whyNotReady: () => string | undefined;
-  /** Called before metrics are shown. */
+  /** Called before each scrape. */
   readonly collect?: () => void | Promise<void>;
-  /** By path: what is shown there, as JSON. */
+  /** Additional JSON pages, by path. */
   readonly pages?: Readonly<Record<string, () => unknown>>;
 }
 
-interface Answer {
+interface PageResponse {
   readonly status: number;
   readonly contentType: string;
   readonly text: string;
@@ -39,20 +39,20 @@ export class HttpPort {
       {
         requestTimeout: REQUEST_TIMEOUT_MS,
         headersTimeout: REQUEST_TIMEOUT_MS,
-        maxHeaderSize: HEADER_SIZE_MAX,
+        maxHeaderSize: MAX_HEADER_SIZE,
       },
       (request, response) => {
-        this.#answer(request).then(
-          (answer) => send(request, response, answer),
+        this.#route(request).then(
+          (result) => send(request, response, result),
           (error: unknown) =>
-            send(request, response, plain(500, `this page could not be put together: ${error}`)),
+            send(request, response, textResponse(500, `internal error: ${error}`)),
         );
       },
     );
-    this.#server.maxConnections = CONNECTIONS_MAX;
+    this.#server.maxConnections = MAX_CONNECTIONS;
   }
 
-  /** Resolves with the address that was taken; rejects with CANNOT_LISTEN. */
+  /** Resolves with the bound address, or rejects with CANNOT_LISTEN. */
   listen(address: string): Promise<string> {
     const { host, port } = parseAddress(address);
     return new Promise((resolve, reject) => {
@@ -63,7 +63,7 @@ export class HttpPort {
       });
       this.#server.listen({ host, port }, () => {
         const bound = this.#server.address();
-        assert(bound !== null && typeof bound === "object", "a TCP server has an address");
+        assert(bound !== null && typeof bound === "object", "TCP server has no address");
         resolve(formatAddress(bound.address, bound.port));
       });
     });
@@ -76,8 +76,9 @@ export class HttpPort {
     });
   }
 
-  async #answer({ method, url }: IncomingMessage): Promise<Answer> {
-    if (method !== "GET" && method !== "HEAD") return plain(405, "only GET and HEAD are there");
+  async #route({ method, url }: IncomingMessage): Promise<PageResponse> {
+    if (method !== "GET" && method !== "HEAD")
+      return textResponse(405, "method not allowed; use GET or HEAD");
     const { metrics, collect, whyNotReady, pages = {} } = this.#options;
     const path = url?.split("?")[0] ?? "";
     switch (path) {
@@ -87,15 +88,18 @@ export class HttpPort {
         return { status: 200, contentType, text };
       }
       case "/healthz":
-        return plain(200, "ok");
+        return textResponse(200, "ok");
       case "/readyz": {
         const why = whyNotReady();
-        return why === undefined ? plain(200, "ok") : plain(503, why);
+        return why === undefined ? textResponse(200, "ok") : textResponse(503, why);
       }
       default: {
         const page = Object.hasOwn(pages, path) ? pages[path] : undefined;
         if (page === undefined)
-          return plain(404, `there are ${[...PATHS, ...Object.keys(pages)].join(", ")}`);
+          return textResponse(
+            404,
+            `not found; available paths: ${[...PATHS, ...Object.keys(pages)].join(", ")}`,
+          );
         return {
           status: 200,
           contentType: "application/json",
@@ -106,12 +110,12 @@ export class HttpPort {
   }
 }
 
-function plain(status: number, text: string): Answer {
+function textResponse(status: number, text: string): PageResponse {
   return { status, contentType: "text/plain; charset=utf-8", text: `${text}\n` };
 }
 
-function send({ method }: IncomingMessage, response: ServerResponse, answer: Answer): void {
-  const { status, contentType, text } = answer;
+function send({ method }: IncomingMessage, response: ServerResponse, result: PageResponse): void {
+  const { status, contentType, text } = result;
   response.writeHead(status, {
     "content-type": contentType,
     "content-length": Buffer.byteLength(text),

@@ -1,86 +1,87 @@
 /**
- * What a log line may contain. Fields come from everywhere (errors of libraries, requests of
- * clients), so what is written is a copy with three promises: no value under a name that means a
- * secret, or after one in a list, at any depth; a bounded size; and plain JSON, whatever was passed
- * (cycles, bytes, big integers, throwing getters).
+ * Sanitizes log fields, which may hold anything from library errors to client requests. The result
+ * is a copy that is:
  *
- * Names decide, not values: a secret inside a message cannot be seen here and must not be put
- * there.
+ * - redacted: values with a secret-like name, or following such a name in a list, are hidden at any
+ *   depth;
+ * - bounded in size;
+ * - plain JSON, even if the input has cycles, bytes, bigints or throwing getters.
+ *
+ * Redaction goes by name only, so never put a secret in a log message.
  */
 import { toHex } from "../base/bytes.ts";
 
-export const TEXT_LENGTH_MAX = 4096;
-export const BYTES_SHOWN_MAX = 32;
-export const DEPTH_MAX = 8;
-/** Of one object or array. */
-export const ITEM_COUNT_MAX = 64;
-/** Values in all the fields of one line. */
-export const VALUE_COUNT_MAX = 1024;
+export const MAX_TEXT_LENGTH = 4096;
+export const MAX_BYTES_SHOWN = 32;
+export const MAX_DEPTH = 8;
+/** Maximum entries logged per object or array. */
+export const MAX_ITEMS = 64;
+/** Maximum values logged per line. */
+export const MAX_VALUES = 1024;
 
 export const REDACTED = "[redacted]";
 
 /**
- * Matched against the name without case, dashes and underscores: `secretKey`,
- * `X-Amz-Security-Token`, `set-cookie`. Words that are rarely harmless count anywhere in a name;
- * "auth", "token" and "signature" only at its end, where they are not the beginning of an author or
- * of a count of tokens. What identifies a key and does not open anything stays readable.
+ * Matched against names ignoring case, dashes and underscores: `secretKey`, `X-Amz-Security-Token`,
+ * `set-cookie`. "auth", "token" and "signature" match only as suffixes, which leaves `author` and
+ * `tokenCount` visible. Key IDs are not secret.
  */
 const SECRET_NAMES = [
   /secret|pass(word|wd|phrase|code)|pwd|authorization|bearer|cookie|credential/,
   /(api|auth|cluster|customer|(en|de)cryption|hmac|master|private|session|shared|signing)key(?!(ids?|s?count|md5)$)/,
   /(auth|authentication|signature|token)s?(value|header|string|text)?$/,
 ];
-/** A text with a space in it is prose that mentions a secret. */
+/** Distinguishes a header or flag name from a sentence that mentions one. */
 const NAME = /^[\w-]+$/;
 
-export interface PrintedFields {
+export interface SanitizedFields {
   [name: string]: unknown;
 }
 
-export function printFields(fields: Readonly<Record<string, unknown>>): PrintedFields {
-  return new FieldPrinter().entries(fields, 0);
+export function sanitizeFields(fields: Readonly<Record<string, unknown>>): SanitizedFields {
+  return new FieldSanitizer().entries(fields, 0);
 }
 
-/** The text, or its beginning and how long it was. */
-export function boundText(text: string): string {
-  return text.length <= TEXT_LENGTH_MAX
+/** Truncates long text and appends its original length. */
+export function truncateText(text: string): string {
+  return text.length <= MAX_TEXT_LENGTH
     ? text
-    : `${text.slice(0, TEXT_LENGTH_MAX)}... (${text.length} characters)`;
+    : `${text.slice(0, MAX_TEXT_LENGTH)}... (${text.length} characters)`;
 }
 
-class FieldPrinter {
+class FieldSanitizer {
   #valueCount = 0;
   readonly #path = new Set<object>();
 
-  entries(source: object, depth: number): PrintedFields {
+  entries(source: object, depth: number): SanitizedFields {
     const names = Object.keys(source);
-    const printed: [string, unknown][] = names.slice(0, ITEM_COUNT_MAX).map((name) => {
+    const sanitized: [string, unknown][] = names.slice(0, MAX_ITEMS).map((name) => {
       const value = isSecretName(name) ? REDACTED : this.#property(source, name, depth);
-      return [boundText(name), value];
+      return [truncateText(name), value];
     });
-    if (names.length > ITEM_COUNT_MAX) printed.push(["...", `${names.length} fields`]);
-    return Object.fromEntries(printed);
+    if (names.length > MAX_ITEMS) sanitized.push(["...", `${names.length} fields`]);
+    return Object.fromEntries(sanitized);
   }
 
   #property(source: object, name: string, depth: number): unknown {
     try {
-      return this.#value((source as PrintedFields)[name], depth + 1);
+      return this.#value((source as SanitizedFields)[name], depth + 1);
     } catch {
-      return "[unreadable]"; // A getter that throws must not stop what is being reported.
+      return "[unreadable]"; // A throwing getter must not prevent logging.
     }
   }
 
   #value(value: unknown, depth: number): unknown {
     this.#valueCount += 1;
-    if (this.#valueCount > VALUE_COUNT_MAX) return "...";
+    if (this.#valueCount > MAX_VALUES) return "...";
     switch (typeof value) {
       case "string":
-        return boundText(value);
+        return truncateText(value);
       case "number":
         return Number.isFinite(value) ? value : String(value);
       case "bigint":
       case "symbol":
-        return boundText(String(value));
+        return truncateText(String(value));
       case "function":
         return "[function]";
       case "object":
@@ -91,9 +92,9 @@ class FieldPrinter {
   }
 
   #object(value: object, depth: number): unknown {
-    if (ArrayBuffer.isView(value)) return printBytes(value);
+    if (ArrayBuffer.isView(value)) return formatBytes(value);
     if (this.#path.has(value)) return "[circular]";
-    if (depth > DEPTH_MAX) return "...";
+    if (depth > MAX_DEPTH) return "...";
     this.#path.add(value);
     try {
       return this.#composite(value, depth);
@@ -109,7 +110,7 @@ class FieldPrinter {
       const named = Array.from(value, ([key, item]) => [String(key), item]);
       return this.entries(Object.fromEntries(named), depth);
     }
-    // A type that says how it is shown (Date, URL, Secret) is believed, once.
+    // Respect toJSON (Date, URL, Secret).
     if ("toJSON" in value && typeof value.toJSON === "function") {
       const shown: unknown = value.toJSON();
       return shown === value ? "[circular]" : this.#value(shown, depth + 1);
@@ -117,27 +118,24 @@ class FieldPrinter {
     return this.entries(value, depth);
   }
 
-  /**
-   * Headers and arguments come as flat lists too, where a value follows its name: what follows the
-   * name of a secret is hidden, at whatever place.
-   */
+  /** Raw headers and argv are flat lists, so redact any item that follows a secret-like name. */
   #items(items: readonly unknown[], depth: number): unknown[] {
-    const printed = items.slice(0, ITEM_COUNT_MAX).map((item, index) => {
+    const sanitized = items.slice(0, MAX_ITEMS).map((item, index) => {
       const before = items[index - 1];
       const isHidden = typeof before === "string" && NAME.test(before) && isSecretName(before);
       return isHidden ? REDACTED : (this.#value(item, depth + 1) ?? null);
     });
-    if (items.length > ITEM_COUNT_MAX) printed.push(`... (${items.length} items)`);
-    return printed;
+    if (items.length > MAX_ITEMS) sanitized.push(`... (${items.length} items)`);
+    return sanitized;
   }
 
-  /** Its own fields (code, syscall, address) too, and every error behind it. */
-  #error(error: Error, depth: number): PrintedFields {
+  /** Includes the error's own fields (code, syscall, address) and its causes. */
+  #error(error: Error, depth: number): SanitizedFields {
     const { cause } = error;
     return {
       type: error.name,
-      message: boundText(error.message),
-      stack: boundText(error.stack ?? ""),
+      message: truncateText(error.message),
+      stack: truncateText(error.stack ?? ""),
       ...this.entries(error, depth),
       ...(cause === undefined ? {} : { cause: this.#value(cause, depth + 1) }),
       ...(error instanceof AggregateError ? { errors: this.#items(error.errors, depth) } : {}),
@@ -146,12 +144,12 @@ class FieldPrinter {
 }
 
 function isSecretName(name: string): boolean {
-  const normalized = name.slice(0, TEXT_LENGTH_MAX).toLowerCase().replaceAll(/[-_]/g, "");
+  const normalized = name.slice(0, MAX_TEXT_LENGTH).toLowerCase().replaceAll(/[-_]/g, "");
   return SECRET_NAMES.some((pattern) => pattern.test(normalized));
 }
 
-function printBytes(view: ArrayBufferView): string {
-  const shown = Math.min(view.byteLength, BYTES_SHOWN_MAX);
+function formatBytes(view: ArrayBufferView): string {
+  const shown = Math.min(view.byteLength, MAX_BYTES_SHOWN);
   const hex = toHex(new Uint8Array(view.buffer, view.byteOffset, shown));
   return `${hex}${shown < view.byteLength ? "..." : ""} (${view.byteLength} bytes)`;
 }

@@ -1,53 +1,50 @@
 /**
- * The shell around every core: one queue of events in, effects out, one durable batch at a time.
+ * Event loop that drives a pure state machine (see core.ts), with group commit (invariant R1).
  *
- * A round takes what is queued, steps it, hands the merged writes of all those steps to the store as one batch, and
- * performs at once what waits for nothing. Rounds go on while a batch syncs; their writes gather in the next one
- * (group commit). So a leader's own fsync runs beside its followers', and a thousand requests share one.
+ * Each round steps the queued events, submits their merged writes to the store as one batch, and
+ * immediately performs the effects that do not depend on durability. Rounds continue while a batch
+ * syncs, and their writes form the next batch. A leader's fsync thus overlaps with its followers',
+ * and many requests share one fsync.
  *
- *   submit -> [queue] -> step -> effects outside `then` ------------------------> perform
- *                          \--> persist: writes -> [gathering] -> [syncing] -> then -> perform
+ *   submit -> [queue] -> step -> effects outside `then` ----------------------> perform
+ *                          \--> persist: writes -> [pending] -> [syncing] -> then -> perform
  *
- * Invariants:
- * - `step` is never called from inside a socket or disk callback, only from a round.
- * - At most one batch is with the store. Its `then`s run when it is durable, in the order of their persists.
- * - A `persist` without writes waits like any other, for everything persisted before it.
- * - Before an event is stepped at a time when a tick is due, that tick is stepped: a process that was stopped learns
- *   how late it is before it judges anybody's silence.
- * - A failed batch ends the process (`fail`): it is not repeated, and nothing that waited for it is performed.
+ * Guarantees:
+ * - `step` is called only from a round, never from a socket or disk callback.
+ * - At most one batch is in flight. Its `then` effects run in order once it is durable.
+ * - A `persist` without writes waits for all earlier persists.
+ * - A due tick is stepped before any other event, so a core learns of a stall before it times out a
+ *   peer (invariant R6).
+ * - A failed batch is not retried, its effects are dropped, and the process exits (invariant R5).
  */
 import { assert } from "../base/assert.ts";
 import { BoundedQueue } from "../base/bounded-queue.ts";
-import type { Clock, Timer } from "../base/clock.ts";
+import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../base/clock.ts";
 import { ClusterError } from "../base/error.ts";
 import { type KvStore, type Write, writeSize } from "../kv/store.ts";
-import {
-  type Persist,
-  type Step,
-  TICK_LATE_MS,
-  TICK_MS,
-  TICK_SLACK_MS,
-  type Tick,
-} from "./core.ts";
+import { type Persist, type Step, TICK_MS, TICK_SLACK_MS, type Tick } from "./core.ts";
 
-/** Rounds end after so many events, so that one flood cannot keep its own writes from the disk. */
-const ROUND_EVENTS_MAX = 1024;
-/** Gathered writes beyond this stop the rounds until the batch before them is durable. */
-const GATHERED_BYTES_MAX = 16 << 20;
+/**
+ * Maximum events per round (loop iteration), so that a flood of events cannot postpone the writes
+ * of those already processed.
+ */
+const MAX_EVENTS_PER_ROUND = 1024;
+/** Above this many pending bytes, rounds pause until the in-flight batch is durable. */
+const MAX_PENDING_BYTES = 16 << 20;
 
 export interface LoopOptions<State, Event, Effect> {
   readonly state: State;
   readonly step: Step<State, Event, Effect>;
-  /** Acts on an effect. It must not throw for what a peer can cause. */
+  /** Performs an effect. It must not throw on errors that a peer can cause. */
   readonly perform: (effect: Effect) => void;
   readonly store: KvStore;
   readonly clock: Clock;
-  /** The store failed. Says why and ends the process; the loop has stopped for good. */
+  /** Called after a store failure has stopped the loop. It must log the error and exit. */
   readonly fail: (error: unknown) => void;
   readonly queueCapacity: number;
-  /** How much too late ticks may come where nothing else happens. */
+  /** Timer slack for ticks on an idle loop. */
   readonly tickSlackMs?: number;
-  /** A time at which the state wants a tick, and not when it suits the process. */
+  /** Returns the state's next deadline, at which a tick must fire without timer slack. */
   readonly deadlineMs?: (state: State) => number;
 }
 
@@ -62,160 +59,164 @@ type AnyEffect<Effect> = Effect | Persist<Effect>;
 export class Loop<State, Event, Effect extends { readonly type: string }> {
   readonly #options: LoopOptions<State, Event, Effect>;
   readonly #queue: BoundedQueue<Event>;
-  #gathering: Batch<Effect> = emptyBatch();
+  #pending: Batch<Effect> = emptyBatch();
   #syncing = false;
-  #roundPlanned = false;
+  #roundScheduled = false;
   #status: "idle" | "running" | "stopped" = "idle";
   #tickDueMs = 0;
-  /** The timer of the next tick has fired by then. */
+  /** The latest time at which the tick timer should fire, including slack. */
   #tickLatestMs = 0;
   #tickTimer: Timer | undefined;
-  readonly #room: { resolve(): void; reject(error: ClusterError): void }[] = [];
+  readonly #capacityWaiters: { resolve(): void; reject(error: ClusterError): void }[] = [];
 
   constructor(options: LoopOptions<State, Event, Effect>) {
     this.#options = options;
     this.#queue = new BoundedQueue(options.queueCapacity);
   }
 
-  /** Events submitted before the start wait for it. */
+  /** Events submitted earlier stay queued until this is called. */
   start(): void {
-    assert(this.#status === "idle", "a loop starts once");
+    assert(this.#status === "idle", "loop already started");
     this.#status = "running";
-    this.#planTick(this.#options.clock.nowMs());
-    this.#planRound();
+    this.#scheduleTick(this.#options.clock.nowMs());
+    this.#scheduleRound();
   }
 
-  /** No event is stepped and no effect performed from now on. What was handed to the store still gets there. */
+  /** Stops stepping events and performing effects. An in-flight batch still completes. */
   stop(): void {
     this.#status = "stopped";
     this.#tickTimer?.cancel();
     this.#queue.clear();
-    this.#gathering = emptyBatch();
-    for (const { reject } of this.#room.splice(0)) reject(stoppedError());
+    this.#pending = emptyBatch();
+    for (const { reject } of this.#capacityWaiters.splice(0)) reject(stoppedError());
   }
 
-  /** False if the queue is full: the caller drops the event or waits for `room`. */
+  /** Returns false if the queue is full. The caller drops the event or calls `waitForCapacity`. */
   submit(event: Event): boolean {
     if (this.#status === "stopped") return false;
     const accepted = this.#queue.push(event);
-    if (accepted) this.#planRound();
+    if (accepted) this.#scheduleRound();
     return accepted;
   }
 
-  /** Settles when the queue has room again, which is how a full one holds back a connection; INTERRUPTED if it stops. */
-  room(): Promise<void> {
+  /** Resolves when the queue is not full. Rejects with INTERRUPTED if the loop stops. */
+  waitForCapacity(): Promise<void> {
     if (this.#status === "stopped") return Promise.reject(stoppedError());
     if (!this.#queue.isFull) return Promise.resolve();
-    return new Promise((resolve, reject) => this.#room.push({ resolve, reject }));
+    return new Promise((resolve, reject) => this.#capacityWaiters.push({ resolve, reject }));
   }
 
-  get #isGatheringFull(): boolean {
-    return this.#gathering.bytes >= GATHERED_BYTES_MAX;
+  get #isPendingFull(): boolean {
+    return this.#pending.bytes >= MAX_PENDING_BYTES;
   }
 
-  #planRound(): void {
-    if (this.#roundPlanned || this.#status !== "running") return;
-    if (this.#isGatheringFull) return; // The end of the running sync plans the next round.
-    this.#roundPlanned = true;
+  #scheduleRound(): void {
+    if (this.#roundScheduled || this.#status !== "running") return;
+    if (this.#isPendingFull) return; // `#onDurable` schedules the next round.
+    this.#roundScheduled = true;
     this.#options.clock.soon(this.#round);
   }
 
   readonly #round = (): void => {
-    this.#roundPlanned = false;
+    this.#roundScheduled = false;
     if (this.#status !== "running") return;
     const immediate: Effect[] = [];
-    for (let count = 0; count < ROUND_EVENTS_MAX && !this.#isGatheringFull; count++) {
+    for (let count = 0; count < MAX_EVENTS_PER_ROUND && !this.#isPendingFull; count++) {
       const nowMs = this.#options.clock.nowMs();
       if (nowMs >= this.#tickDueMs) this.#stepTick(nowMs, immediate);
       const event = this.#queue.shift();
       if (event === undefined) break;
       this.#stepEvent(event, nowMs, immediate);
     }
-    this.#handOver(immediate);
+    this.#submitBatch(immediate);
     if (this.#deadlineMs() < this.#tickLatestMs) this.#setTickTimer();
     for (const effect of immediate) this.#perform(effect);
-    this.#announceRoom();
-    if (this.#queue.size > 0) this.#planRound();
+    this.#wakeCapacityWaiters();
+    if (this.#queue.size > 0) this.#scheduleRound();
   };
 
   #stepTick(nowMs: number, immediate: Effect[]): void {
-    // A timer that may come later, and does, says nothing of a process that was stopped.
-    const isLate = nowMs - this.#tickLatestMs > TICK_LATE_MS;
+    // A delay within the timer's slack is not a stall.
+    const isLate = nowMs - this.#tickLatestMs > STALL_THRESHOLD_MS;
     const lateMs = isLate ? nowMs - this.#tickDueMs : 0;
-    this.#planTick(nowMs);
+    this.#scheduleTick(nowMs);
     this.#stepEvent({ type: "tick", lateMs }, nowMs, immediate);
   }
 
   #stepEvent(event: Event | Tick, nowMs: number, immediate: Effect[]): void {
-    this.#gather(this.#options.step(this.#options.state, event, nowMs), immediate);
+    this.#collectEffects(this.#options.step(this.#options.state, event, nowMs), immediate);
   }
 
-  /** Sorts effects into those that leave now and those that wait for a batch. */
-  #gather(effects: readonly AnyEffect<Effect>[], immediate: Effect[]): void {
+  /** Adds persists to the pending batch and all other effects to `immediate`. */
+  #collectEffects(effects: readonly AnyEffect<Effect>[], immediate: Effect[]): void {
     for (const effect of effects) {
       if (!isPersist(effect)) {
         immediate.push(effect);
         continue;
       }
       for (const write of effect.writes) {
-        this.#gathering.writes.push(write);
-        this.#gathering.bytes += writeSize(write);
+        this.#pending.writes.push(write);
+        this.#pending.bytes += writeSize(write);
       }
-      for (const next of effect.then) this.#gathering.then.push(next);
+      for (const next of effect.then) this.#pending.then.push(next);
     }
   }
 
-  /** Gives the gathered batch to the store unless one is there already. What waits for nothing more joins `immediate`. */
-  #handOver(immediate: Effect[]): void {
-    while (!this.#syncing && this.#gathering.writes.length === 0) {
-      if (this.#gathering.then.length === 0) return;
-      const { then } = this.#gathering;
-      this.#gathering = emptyBatch();
-      this.#gather(then, immediate);
+  /**
+   * Submits the pending batch unless one is in flight. If it has no writes, its effects are added
+   * to `immediate` instead.
+   */
+  #submitBatch(immediate: Effect[]): void {
+    while (!this.#syncing && this.#pending.writes.length === 0) {
+      if (this.#pending.then.length === 0) return;
+      const { then } = this.#pending;
+      this.#pending = emptyBatch();
+      this.#collectEffects(then, immediate);
     }
     if (this.#syncing) return;
-    const batch = this.#gathering;
-    this.#gathering = emptyBatch();
+    const batch = this.#pending;
+    this.#pending = emptyBatch();
     this.#syncing = true;
     this.#options.store.batch(batch.writes, { durable: true }).then(
-      () => this.#durable(batch),
-      (error: unknown) => this.#failed(error),
+      () => this.#onDurable(batch),
+      (error: unknown) => this.#onFailure(error),
     );
   }
 
-  #durable(batch: Batch<Effect>): void {
+  #onDurable(batch: Batch<Effect>): void {
     this.#syncing = false;
     if (this.#status !== "running") return;
     const immediate: Effect[] = [];
-    this.#gather(batch.then, immediate);
-    this.#handOver(immediate);
+    this.#collectEffects(batch.then, immediate);
+    this.#submitBatch(immediate);
     for (const effect of immediate) this.#perform(effect);
-    // Rounds that were held back by what had gathered go on, for events or for a tick.
-    if (this.#queue.size > 0 || this.#options.clock.nowMs() >= this.#tickDueMs) this.#planRound();
+    // Resume rounds that were paused because the pending batch was full.
+    if (this.#queue.size > 0 || this.#options.clock.nowMs() >= this.#tickDueMs)
+      this.#scheduleRound();
   }
 
-  #failed(error: unknown): void {
+  #onFailure(error: unknown): void {
     if (this.#status === "stopped") return;
     this.stop();
     this.#options.fail(error);
   }
 
-  /** An effect may stop the loop (a fatal one does): nothing after it is performed. */
+  /** Performs an effect, unless an earlier effect has stopped the loop. */
   #perform(effect: Effect): void {
     if (this.#status === "running") this.#options.perform(effect);
   }
 
-  #announceRoom(): void {
-    if (this.#room.length === 0 || this.#queue.isFull) return;
-    for (const { resolve } of this.#room.splice(0)) resolve();
+  #wakeCapacityWaiters(): void {
+    if (this.#capacityWaiters.length === 0 || this.#queue.isFull) return;
+    for (const { resolve } of this.#capacityWaiters.splice(0)) resolve();
   }
 
-  #planTick(nowMs: number): void {
+  #scheduleTick(nowMs: number): void {
     this.#tickDueMs = nowMs + TICK_MS;
     this.#setTickTimer();
   }
 
-  /** It only makes sure that a round comes; the round sees by itself that a tick is due. */
+  /** The timer only schedules a round. The round checks whether a tick is due. */
   #setTickTimer(): void {
     const { clock, tickSlackMs = TICK_SLACK_MS } = this.#options;
     const deadlineMs = this.#deadlineMs();
@@ -226,10 +227,10 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
     this.#tickLatestMs = atMs + slackMs;
     this.#tickTimer?.cancel();
     const delayMs = Math.max(0, atMs - clock.nowMs());
-    this.#tickTimer = clock.after(delayMs, () => this.#planRound(), slackMs);
+    this.#tickTimer = clock.after(delayMs, () => this.#scheduleRound(), slackMs);
   }
 
-  /** One that has passed is the state's own to forget. */
+  /** Returns the state's deadline, or Infinity if it has none or it has passed. */
   #deadlineMs(): number {
     const { state, clock, deadlineMs } = this.#options;
     const atMs = deadlineMs?.(state) ?? Number.POSITIVE_INFINITY;

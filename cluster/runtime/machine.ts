@@ -1,4 +1,6 @@
-/** What a daemon has of the machine that it runs on. Whoever lends it to one can take it away, as a power cut does. */
+/**
+ * The clock and network that a daemon runs on. Tests inject their own to simulate a power failure.
+ */
 import type { Clock } from "../base/clock.ts";
 import type { StreamNetwork } from "../net/stream.ts";
 import { tcpNetwork } from "../net/tcp.ts";
@@ -9,4 +11,4 @@ export interface Machine {
   readonly network: StreamNetwork;
 }
 
-export const THIS_MACHINE: Machine = { clock: realClock, network: tcpNetwork };
+export const DEFAULT_MACHINE: Machine = { clock: realClock, network: tcpNetwork };

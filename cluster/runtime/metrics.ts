@@ -1,13 +1,11 @@
 /**
- * Prometheus metrics of one process, over prom-client, with what it leaves to discipline made a
- * rule:
+ * Prometheus metrics, as a thin layer over prom-client.
  *
- * - Metrics are declared as data, beside what they measure, and come alive in a registry that
- *   somebody owns: two daemons in one process (tests, the simulator) do not count into each other.
- * - Series are bounded. A label whose values a client can choose would otherwise grow memory
- *   without end; beyond `seriesMax` a metric counts under the label value "other".
- * - A gauge is asked at scrape time, so the number lives in one place and cannot drift from what it
- *   describes.
+ * - Metrics are declared as data and instantiated in an explicit registry, so several daemons in
+ *   one process (tests, the simulator) keep separate values.
+ * - Cardinality is bounded. Beyond `maxSeries`, new label combinations are counted as "other".
+ * - Gauges are read from a callback at scrape time, so they cannot drift from the state they
+ *   report.
  */
 import {
   collectDefaultMetrics,
@@ -18,29 +16,29 @@ import {
 } from "prom-client";
 import { assert } from "../base/assert.ts";
 
-export const SERIES_MAX = 200;
-export const LABEL_LENGTH_MAX = 128;
+const DEFAULT_MAX_SERIES = 200;
+export const MAX_LABEL_LENGTH = 128;
 export const OTHER = "other";
 
-/** Each sample wakes the process up, and many processes may share a machine on which nothing happens. */
+/** Sampling period of event loop lag. It is long because each sample wakes an idle process. */
 const LAG_SAMPLE_MS = 1_000;
 const NAME_PREFIX = "kelp_";
 
 export interface MetricDeclaration<Label extends string> {
-  /** Without the prefix: "client_operations_total", "queue_bytes". */
+  /** Metric name without the prefix: "client_operations_total", "queue_bytes". */
   readonly name: string;
   readonly help: string;
   readonly labels?: readonly Label[];
-  /** How many combinations of label values are told apart. */
-  readonly seriesMax?: number;
+  /** Maximum distinct label combinations. */
+  readonly maxSeries?: number;
 }
 
 export interface HistogramDeclaration<Label extends string> extends MetricDeclaration<Label> {
-  /** Upper bounds, rising; for durations in seconds. */
+  /** Upper bounds in ascending order. Durations are in seconds. */
   readonly buckets: readonly number[];
 }
 
-/** Nothing to pass where there are no labels; all of them where there are. */
+/** Requires a value for every label, and no argument if there are no labels. */
 type LabelArguments<Label extends string> = [Label] extends [never]
   ? []
   : [labels: Readonly<Record<Label, string>>];
@@ -55,13 +53,13 @@ export interface Histogram<Label extends string> {
 
 export interface Gauge<Label extends string> {
   /**
-   * From now on, a scrape calls this to learn the values. What it does not set is not exposed; what
-   * it sets beyond the bound adds up.
+   * Sets the callback that supplies the values on each scrape. Only series that it sets are
+   * exposed. Series beyond `maxSeries` are summed under "other".
    */
   read(source: (set: (value: number, ...labels: LabelArguments<Label>) => void) => void): void;
 }
 
-/** A declared metric, and how it comes alive in a registry. */
+/** A metric declaration that can be instantiated in a registry. */
 export interface Metric<Live> {
   create(registry: Registry): Live;
 }
@@ -75,12 +73,12 @@ export function counter<Label extends string = never>(
 ): Metric<Counter<Label>> {
   return {
     create(registry) {
-      const series = new SeriesBound(declaration);
+      const series = new SeriesLimiter(declaration);
       const metric = new PromCounter(configure(declaration, registry));
       return {
         add(amount, ...labels) {
-          assert(amount >= 0, `${declaration.name} only counts up, not by ${amount}`);
-          metric.inc(series.bound(labels[0]), amount);
+          assert(amount >= 0, `counter ${declaration.name} cannot decrease, got ${amount}`);
+          metric.inc(series.limit(labels[0]), amount);
         },
       };
     },
@@ -92,12 +90,12 @@ export function histogram<Label extends string = never>(
 ): Metric<Histogram<Label>> {
   return {
     create(registry) {
-      const series = new SeriesBound(declaration);
+      const series = new SeriesLimiter(declaration);
       const buckets = [...declaration.buckets];
       const metric = new PromHistogram({ ...configure(declaration, registry), buckets });
       return {
         observe(value, ...labels) {
-          metric.observe(series.bound(labels[0]), value);
+          metric.observe(series.limit(labels[0]), value);
         },
       };
     },
@@ -114,11 +112,11 @@ export function gauge<Label extends string = never>(
         ...configure(declaration, registry),
         collect() {
           this.reset();
-          // A reset leaves a gauge without labels at 0, a value that nobody has set.
+          // `reset` sets an unlabeled gauge to 0 instead of removing it.
           if (!declaration.labels?.length) this.remove();
-          const series = new SeriesBound(declaration);
+          const series = new SeriesLimiter(declaration);
           source((value, ...labels) => {
-            const bound = series.bound(labels[0]);
+            const bound = series.limit(labels[0]);
             if (isOther(bound)) this.inc(bound, value);
             else this.set(bound, value);
           });
@@ -137,8 +135,7 @@ export class Metrics {
   readonly #registry = new Registry();
 
   /**
-   * Memory, CPU, event loop and garbage collection of the whole process: for its one outermost
-   * registry.
+   * Adds process-wide memory, CPU, event loop and GC metrics. Call it on one registry per process.
    */
   addProcessMetrics(): void {
     collectDefaultMetrics({
@@ -146,6 +143,10 @@ export class Metrics {
       prefix: NAME_PREFIX,
       eventLoopMonitoringPrecision: LAG_SAMPLE_MS,
     });
+    // prom-client declares these as gauges, but Prometheus reserves the suffix for counters.
+    for (const name of ["handles", "requests", "resources"]) {
+      this.#registry.removeSingleMetric(`${NAME_PREFIX}nodejs_active_${name}_total`);
+    }
   }
 
   /** Declaring a name twice is a bug and throws. */
@@ -159,31 +160,31 @@ export class Metrics {
   /** The body of a scrape and its Content-Type. */
   async expose(): Promise<{ readonly contentType: string; readonly text: string }> {
     const text = await this.#registry.metrics();
-    // prom-client writes "Nan", which is not how the exposition format spells it.
-    const spelt = text.replaceAll(/^([^#\n].*) Nan$/gm, "$1 NaN");
-    return { contentType: this.#registry.contentType, text: spelt };
+    // prom-client writes "Nan", but the exposition format requires "NaN".
+    const corrected = text.replaceAll(/^([^#\n].*) Nan$/gm, "$1 NaN");
+    return { contentType: this.#registry.contentType, text: corrected };
   }
 }
 
 type LabelValues = Readonly<Record<string, string>>;
 
-/** Which combinations of label values a metric has shown; later ones are "other". */
-class SeriesBound {
+/** Bounds a metric's cardinality by mapping excess label combinations to "other". */
+class SeriesLimiter {
   readonly #labels: readonly string[];
-  readonly #seriesMax: number;
+  readonly #maxSeries: number;
   readonly #seen = new Set<string>();
 
   constructor(declaration: MetricDeclaration<string>) {
     this.#labels = declaration.labels ?? [];
-    this.#seriesMax = declaration.seriesMax ?? SERIES_MAX;
+    this.#maxSeries = declaration.maxSeries ?? DEFAULT_MAX_SERIES;
   }
 
-  bound(labels: LabelValues | undefined): LabelValues {
+  limit(labels: LabelValues | undefined): LabelValues {
     if (labels === undefined) return {};
-    const values = this.#labels.map((label) => (labels[label] ?? "").slice(0, LABEL_LENGTH_MAX));
+    const values = this.#labels.map((label) => (labels[label] ?? "").slice(0, MAX_LABEL_LENGTH));
     const series = JSON.stringify(values);
     const isKnown = this.#seen.has(series);
-    if (!isKnown && this.#seen.size < this.#seriesMax) this.#seen.add(series);
+    if (!isKnown && this.#seen.size < this.#maxSeries) this.#seen.add(series);
     else if (!isKnown) values.fill(OTHER);
     return Object.fromEntries(this.#labels.map((label, index) => [label, values[index] as string]));
   }

@@ -1,54 +1,41 @@
 /**
- * The log of a process: JSON lines through pino, to standard error unless told otherwise (standard
- * output belongs to what a command answers).
+ * Process log: JSON lines written with pino, by default to stderr (stdout is for command output).
  *
- * - Lines are written at once and synchronously: what happened just before a kill is what one wants
- *   to read. The price is that a reader that stops reading stops the process, as it does for every
- *   program that prints.
- * - log-fields.ts decides what a line may contain; pino's own redaction covers only paths that are
- *   listed one by one.
- * - The level belongs to the process: changing it reaches every child, which pino's own children
- *   would not notice.
+ * - Writes are synchronous, so the last lines before a crash are not lost. In exchange, a blocked
+ *   reader blocks the process.
+ * - log-fields.ts does the redaction, because pino can only redact a fixed list of paths.
  */
 import { type DestinationStream, type Logger, pino } from "pino";
 import type { Log, LogFields } from "../base/log.ts";
-import { boundText, type PrintedFields, printFields } from "./log-fields.ts";
+import { type SanitizedFields, sanitizeFields, truncateText } from "./log-fields.ts";
 
-/** From the fewest lines to the most. */
+/** In order of increasing verbosity. */
 export const LOG_LEVELS = ["error", "warn", "info", "debug"] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
-/**
- * What waits in memory while the disk or pipe behind the log refuses writes; further lines are
- * dropped.
- */
-const WAITING_SIZE_MAX = 1 << 20;
+/** Maximum bytes buffered while log writes fail. Further lines are dropped. */
+const MAX_BUFFERED_BYTES = 1 << 20;
 
 const STANDARD_ERROR = 2;
 
-/**
- * What pino itself puts into a line; a field of such a name gets an underscore, or the line would
- * have both.
- */
-const OWN_NAMES = new Set(["level", "time", "pid", "hostname", "name", "msg"]);
+/** Keys that pino adds to each line. A field with one of these names gets an underscore suffix. */
+const RESERVED_KEYS = new Set(["level", "time", "pid", "hostname", "name", "msg"]);
 
 export interface LogOptions {
-  /** The process as its peers know it: "osd.3". */
+  /** Peer name of the process, such as "osd.3". */
   readonly name: string;
   readonly level: LogLevel;
   readonly destination?: LogDestination;
 }
 
 export interface LogDestination {
-  /** One line with its line break. */
+  /** `line` includes the trailing newline. */
   write(line: string): void;
   flushSync?(): void;
 }
 
 export interface ProcessLog extends Log {
-  /** Of this log and all of its children. */
-  setLevel(level: LogLevel): void;
-  /** Writes what still waits; for the last moment of a process. Never throws. */
+  /** Writes buffered lines before exit. Never throws. */
   flush(): void;
 }
 
@@ -70,19 +57,19 @@ export function createLog(options: LogOptions): ProcessLog {
   return new PinoLog(root, {});
 }
 
-/** What a log shares with its children. */
+/** State shared by a logger and its children. */
 interface Root {
   readonly logger: Logger;
   readonly destination: LogDestination;
-  /** Index of the level in LOG_LEVELS: lines of a higher one are not written. */
-  rank: number;
+  /** Index of the level in LOG_LEVELS. */
+  readonly rank: number;
 }
 
 class PinoLog implements ProcessLog {
   readonly #root: Root;
-  readonly #fields: PrintedFields;
+  readonly #fields: SanitizedFields;
 
-  constructor(root: Root, fields: PrintedFields) {
+  constructor(root: Root, fields: SanitizedFields) {
     this.#root = root;
     this.#fields = fields;
   }
@@ -104,30 +91,26 @@ class PinoLog implements ProcessLog {
   }
 
   child(fields: LogFields): Log {
-    return new PinoLog(this.#root, this.#with(fields));
-  }
-
-  setLevel(level: LogLevel): void {
-    this.#root.rank = LOG_LEVELS.indexOf(level);
+    return new PinoLog(this.#root, this.#mergeFields(fields));
   }
 
   flush(): void {
     try {
       this.#root.destination.flushSync?.();
     } catch {
-      // There is nowhere left to say that the log itself cannot be written.
+      // There is nowhere to report a failure to write the log.
     }
   }
 
   #write(level: LogLevel, message: string, fields: LogFields | undefined): void {
     if (LOG_LEVELS.indexOf(level) > this.#root.rank) return;
-    const printed = fields === undefined ? this.#fields : this.#with(fields);
-    this.#root.logger[level](printed, boundText(message));
+    const sanitized = fields === undefined ? this.#fields : this.#mergeFields(fields);
+    this.#root.logger[level](sanitized, truncateText(message));
   }
 
-  #with(fields: LogFields): PrintedFields {
-    const added = Object.entries(printFields(fields)).map(([name, value]) => {
-      return [OWN_NAMES.has(name) ? `${name}_` : name, value];
+  #mergeFields(fields: LogFields): SanitizedFields {
+    const added = Object.entries(sanitizeFields(fields)).map(([name, value]) => {
+      return [RESERVED_KEYS.has(name) ? `${name}_` : name, value];
     });
     return Object.fromEntries([...Object.entries(this.#fields), ...added]);
   }
@@ -137,10 +120,9 @@ function standardError(): LogDestination & DestinationStream {
   const stream = pino.destination({
     dest: STANDARD_ERROR,
     sync: true,
-    maxLength: WAITING_SIZE_MAX,
+    maxLength: MAX_BUFFERED_BYTES,
   });
-  // A full disk under the log must not end a process that can still serve; the lines wait or are
-  // dropped.
+  // A full log disk must not crash the process. Lines are buffered or dropped.
   stream.on("error", () => {});
   return stream;
 }

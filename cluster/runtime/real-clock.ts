@@ -1,26 +1,26 @@
-/** Time as the machine tells it. The simulator has a virtual clock instead. */
+/** The production Clock. */
 import type { Clock } from "../base/clock.ts";
 
-/** The longest delay that a timer takes; beyond it Node calls back after one millisecond. */
-const TIMER_DELAY_MS_MAX = 2 ** 31 - 1;
-/** Timers with slack meet at multiples of a power of two, of this at most. */
-const BEAT_MS_MAX = 1_024;
+/** Longest setTimeout delay. Node treats a longer one as 1 ms. */
+const MAX_TIMER_DELAY_MS = 2 ** 31 - 1;
+/** Timers with slack are aligned to multiples of a power of two, up to this one. */
+const MAX_ALIGNMENT_MS = 1_024;
 
-/** Of this process's clock to the system's, so that processes that speak with each other wake at the same moments. */
+/** Offset to the system's monotonic clock, so that processes on one host align their wakeups. */
 const SYSTEM_OFFSET_MS = Number(process.hrtime.bigint() / 1_000n) / 1_000 - performance.now();
 
 export const realClock: Clock = {
   nowMs: () => performance.now(),
   wallMs: () => Date.now(),
   after(delayMs, callback, slackMs = 0) {
-    const dueMs = sharedMoment(performance.now() + delayMs, slackMs);
+    const dueMs = alignDeadline(performance.now() + delayMs, slackMs);
     let timer: NodeJS.Timeout;
-    // Timers round down to whole milliseconds and end at their maximum; the promise here is "no
-    // earlier". Who has time is not woken twice for that.
+    // setTimeout can fire slightly early and has a maximum delay, so `check` re-arms it. Timers
+    // with slack add 1 ms to avoid that second wakeup.
     const roundingMs = slackMs === 0 ? 0 : 1;
     const wait = (): void => {
-      const leftMs = dueMs - performance.now() + roundingMs;
-      timer = setTimeout(check, Math.min(Math.max(0, Math.ceil(leftMs)), TIMER_DELAY_MS_MAX));
+      const remainingMs = dueMs - performance.now() + roundingMs;
+      timer = setTimeout(check, Math.min(Math.max(0, Math.ceil(remainingMs)), MAX_TIMER_DELAY_MS));
     };
     const check = (): void => {
       if (performance.now() < dueMs) wait();
@@ -34,12 +34,12 @@ export const realClock: Clock = {
   },
 };
 
-/** Of the moments from `fromMs` on, and up to `slackMs` later, the one at which most others are due, too. */
-function sharedMoment(fromMs: number, slackMs: number): number {
+/** Returns the most coarsely aligned time in [fromMs, fromMs + slackMs]. */
+function alignDeadline(fromMs: number, slackMs: number): number {
   if (slackMs === 0) return fromMs;
   const systemMs = fromMs + SYSTEM_OFFSET_MS;
-  for (let beatMs = BEAT_MS_MAX; beatMs > 1; beatMs /= 2) {
-    const laterMs = Math.ceil(systemMs / beatMs) * beatMs - systemMs;
+  for (let alignmentMs = MAX_ALIGNMENT_MS; alignmentMs > 1; alignmentMs /= 2) {
+    const laterMs = Math.ceil(systemMs / alignmentMs) * alignmentMs - systemMs;
     if (laterMs <= slackMs) return fromMs + laterMs;
   }
   return fromMs;

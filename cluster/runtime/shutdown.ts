@@ -1,31 +1,29 @@
 /**
- * How a process ends. Parts say when they start how they are closed; ending runs the phases in
- * order, and within a phase the newest part first, because it was built on the older ones. One that
- * fails does not keep the rest from closing.
+ * Graceful shutdown. Components register a close function as they start. Shutdown runs the phases
+ * in order and, within a phase, closes components in reverse order of registration. A failure does
+ * not prevent the remaining components from closing.
  *
- * `Shutdown` knows no process: a cluster inside somebody's test suite closes with it too.
- * `endOnSignals` ties it to one. What no handler can promise is done by the stores: a process may
- * be killed at any moment without damage, so a part that hangs is waited for only until the
+ * `Shutdown` does not depend on `process`, so embedded clusters can use it; `exitOnSignals`
+ * connects the two. The stores are crash-safe, so a hung component is simply abandoned at the
  * deadline.
  */
 import type { Clock } from "../base/clock.ts";
 import { ClusterError, combineErrors } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 
-/** No new work; then the work that was taken is finished; then what it needed is closed. */
-export const PHASES = ["stop accepting", "finish running", "close stores"] as const;
+export const PHASES = ["stop accepting", "drain", "close stores"] as const;
 export type Phase = (typeof PHASES)[number];
 
-export const SHUTDOWN_MS = 10_000;
+export const SHUTDOWN_TIMEOUT_MS = 10_000;
 
 export const EXIT_FAILED = 1;
-/** EX_SOFTWARE of sysexits.h: a bug, as supervisors tell it from a refused start. */
+/** EX_SOFTWARE from sysexits.h. Lets a supervisor distinguish a bug from a failure to start. */
 export const EXIT_BUG = 70;
 
 const SIGNAL_NUMBERS = { SIGINT: 2, SIGTERM: 15 } as const;
 type Signal = keyof typeof SIGNAL_NUMBERS;
 
-export interface Part {
+export interface Component {
   readonly name: string;
   readonly phase: Phase;
   close(): Promise<void> | void;
@@ -33,27 +31,30 @@ export interface Part {
 
 export class Shutdown {
   readonly #log: Log;
-  readonly #parts: Part[] = [];
+  readonly #components: Component[] = [];
   #closing: Promise<void> | undefined;
 
   constructor(log: Log) {
     this.#log = log;
   }
 
-  /** Throws INTERRUPTED once closing has begun: what starts too late must not start. */
-  register(part: Part): void {
+  /** Throws INTERRUPTED if shutdown has already begun. */
+  register(component: Component): void {
     if (this.#closing !== undefined) {
-      throw new ClusterError("INTERRUPTED", `${part.name} cannot start: the process is ending`);
+      throw new ClusterError(
+        "INTERRUPTED",
+        `cannot start ${component.name}: the process is shutting down`,
+      );
     }
-    this.#parts.push(part);
+    this.#components.push(component);
   }
 
-  /** The parts that are not closed, in the order of their registration. */
+  /** Names of the components not yet closed, in registration order. */
   get open(): string[] {
-    return this.#parts.map(({ name }) => name);
+    return this.#components.map(({ name }) => name);
   }
 
-  /** Closes everything, once however often it is called. Rejects at the end with what failed. */
+  /** Closes all components. Idempotent. Rejects at the end if any of them failed. */
   close(): Promise<void> {
     this.#closing ??= this.#closeAll();
     return this.#closing;
@@ -62,23 +63,25 @@ export class Shutdown {
   async #closeAll(): Promise<void> {
     const failures: unknown[] = [];
     for (const phase of PHASES) {
-      const parts = this.#parts.filter((part) => part.phase === phase).reverse();
-      for (const part of parts) {
-        this.#log.info(`${phase}: ${part.name}`);
+      const components = this.#components
+        .filter((component) => component.phase === phase)
+        .reverse();
+      for (const component of components) {
+        this.#log.info(`${phase}: ${component.name}`);
         try {
-          await part.close();
+          await component.close();
         } catch (error) {
-          this.#log.error(`${part.name} failed to close`, { error });
+          this.#log.error(`${component.name} failed to close`, { error });
           failures.push(error);
         }
-        this.#parts.splice(this.#parts.indexOf(part), 1);
+        this.#components.splice(this.#components.indexOf(component), 1);
       }
     }
-    if (failures.length > 0) throw combineErrors(failures, "several parts failed to close");
+    if (failures.length > 0) throw combineErrors(failures, "several components failed to close");
   }
 }
 
-/** The part of `process` that ending one needs. */
+/** The subset of `process` used by `exitOnSignals`. */
 export interface ProcessLike {
   on(event: ProcessEvent, listener: (argument: unknown) => void): unknown;
   off(event: ProcessEvent, listener: (argument: unknown) => void): unknown;
@@ -88,7 +91,7 @@ export interface ProcessLike {
 
 export type ProcessEvent = Signal | "uncaughtException" | "unhandledRejection";
 
-export interface EndOptions {
+export interface ExitOptions {
   readonly shutdown: Shutdown;
   readonly process: ProcessLike;
   readonly clock: Clock;
@@ -97,24 +100,29 @@ export interface EndOptions {
 }
 
 /**
- * The first SIGINT or SIGTERM closes everything and exits with 0, or with EXIT_FAILED if a part
- * failed or hangs; the second exits at once. What nobody caught is a bug: the process says so and
- * stops without closing anything, because whatever it did next could reach a disk. Returns how to
- * stop listening.
+ * Installs signal and error handlers, and returns a function that removes them.
+ *
+ * The first SIGINT or SIGTERM shuts down and exits with 0, or with EXIT_FAILED if a component fails
+ * or hangs. A second signal exits immediately. An uncaught error exits without closing anything, so
+ * that inconsistent state cannot reach a disk.
  */
-export function endOnSignals(options: EndOptions): () => void {
-  const { shutdown, process, clock, log, deadlineMs = SHUTDOWN_MS } = options;
-  let isEnding = false;
+export function exitOnSignals(options: ExitOptions): () => void {
+  const { shutdown, process, clock, log, deadlineMs = SHUTDOWN_TIMEOUT_MS } = options;
+  let isShuttingDown = false;
 
   const exit = (code: number): void => {
     log.flush();
     process.exit(code);
   };
 
-  const end = async (signal: Signal): Promise<void> => {
-    log.info(`${signal}: ending, within ${deadlineMs} ms; a second signal ends at once`);
+  const shutDown = async (signal: Signal): Promise<void> => {
+    log.info(
+      `${signal}: shutting down within ${deadlineMs} ms; send another signal to exit immediately`,
+    );
     const deadline = clock.after(deadlineMs, () => {
-      log.error(`not closed after ${deadlineMs} ms: ${shutdown.open.join(", ")}`);
+      log.error(
+        `shutdown timed out after ${deadlineMs} ms; still open: ${shutdown.open.join(", ")}`,
+      );
       exit(EXIT_FAILED);
     });
     const code = await shutdown.close().then(
@@ -122,29 +130,29 @@ export function endOnSignals(options: EndOptions): () => void {
       () => EXIT_FAILED,
     );
     deadline.cancel();
-    log.info("ended", { code });
+    log.info("shutdown complete", { code });
     exit(code);
   };
 
   const onSignal = (signal: Signal) => (): void => {
-    if (isEnding) {
+    if (isShuttingDown) {
       exit(128 + SIGNAL_NUMBERS[signal]);
       return;
     }
-    isEnding = true;
-    void end(signal);
+    isShuttingDown = true;
+    void shutDown(signal);
   };
   const onBug =
     (what: string) =>
     (error: unknown): void => {
-      log.error(`${what}: this is a bug, the process stops`, { error });
+      log.error(`${what}: this is a bug, exiting`, { error });
       exit(EXIT_BUG);
     };
   const listeners = {
     SIGINT: onSignal("SIGINT"),
     SIGTERM: onSignal("SIGTERM"),
-    uncaughtException: onBug("an error that nobody caught"),
-    unhandledRejection: onBug("a rejection that nobody handled"),
+    uncaughtException: onBug("uncaught exception"),
+    unhandledRejection: onBug("unhandled promise rejection"),
   };
   const events = Object.keys(listeners) as ProcessEvent[];
   for (const event of events) process.on(event, listeners[event]);

@@ -1,21 +1,20 @@
 /**
- * Runs one pure function, `work` of some module, on other threads: for computations that would hold
- * up the event loop, or that are worth all cores. Tasks and results are copied from thread to
- * thread, so they are plain data. Threads start when they are first needed and keep no process from
- * ending while they are idle.
+ * Runs a module's pure `work` function on worker threads, for CPU-bound tasks. Tasks and results
+ * must be structured-cloneable. Threads start on demand and do not keep the process alive while
+ * idle.
  */
 import { Worker } from "node:worker_threads";
-import { assert, present } from "../base/assert.ts";
+import { assert, assertDefined } from "../base/assert.ts";
 import { BoundedQueue } from "../base/bounded-queue.ts";
 import { ClusterError } from "../base/error.ts";
 
-/** What a thread is started with. */
+/** The `workerData` of a pool thread. */
 export interface ThreadData {
   readonly module: string;
 }
 
-/** What a thread answers to each task. */
-export type ThreadAnswer<Result> =
+/** A thread's response to a task. */
+export type ThreadResponse<Result> =
   | { readonly ok: true; readonly result: Result }
   | { readonly ok: false; readonly error: unknown };
 
@@ -23,8 +22,8 @@ export interface WorkerPoolOptions {
   /** The compiled module that exports `work`. */
   readonly module: URL;
   readonly threadCount: number;
-  /** How many tasks may wait; further ones are refused. */
-  readonly waitingMax: number;
+  /** Maximum queued tasks. Further tasks are rejected. */
+  readonly maxQueuedTasks: number;
   /** The compiled form of worker-thread.ts, if it is not beside this file. */
   readonly entry?: URL;
 }
@@ -44,41 +43,43 @@ const ENTRY = new URL("./worker-thread.js", import.meta.url);
 
 export class WorkerPool<Task, Result> {
   readonly #options: WorkerPoolOptions;
-  readonly #waiting: BoundedQueue<Job<Task, Result>>;
+  readonly #queue: BoundedQueue<Job<Task, Result>>;
   readonly #threads = new Set<Thread<Task, Result>>();
   #closing: Promise<void> | undefined;
   #idle: () => void = () => {};
 
   constructor(options: WorkerPoolOptions) {
-    assert(options.threadCount > 0, `a pool has a thread at least: ${options.threadCount}`);
+    assert(options.threadCount > 0, `threadCount must be at least 1, got ${options.threadCount}`);
     this.#options = options;
-    this.#waiting = new BoundedQueue(options.waitingMax);
+    this.#queue = new BoundedQueue(options.maxQueuedTasks);
   }
 
   /**
-   * Rejects with OVERLOADED if too many wait, INTERRUPTED if the pool is closed before the task's
-   * turn, and REMOTE_FAILED, with the cause, if the work throws or takes its thread down.
+   * Rejects with OVERLOADED if the queue is full, INTERRUPTED if the pool closes before the task
+   * starts, or REMOTE_FAILED if `work` throws or its thread dies.
    */
   run(task: Task): Promise<Result> {
     return new Promise((resolve, reject) => {
-      if (this.#closing !== undefined) return reject(closed());
-      if (!this.#waiting.push({ task, resolve, reject })) {
-        const { waitingMax } = this.#options;
-        return reject(new ClusterError("OVERLOADED", `${waitingMax} tasks wait for a thread`));
+      if (this.#closing !== undefined) return reject(closedError());
+      if (!this.#queue.push({ task, resolve, reject })) {
+        const { maxQueuedTasks } = this.#options;
+        return reject(
+          new ClusterError("OVERLOADED", `worker queue is full (${maxQueuedTasks} tasks)`),
+        );
       }
       this.#dispatch();
     });
   }
 
-  /** Lets running tasks finish; those that wait are rejected. */
+  /** Rejects queued tasks and waits for running ones. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
   async #close(): Promise<void> {
-    for (let job = this.#waiting.shift(); job !== undefined; job = this.#waiting.shift()) {
-      job.reject(closed());
+    for (let job = this.#queue.shift(); job !== undefined; job = this.#queue.shift()) {
+      job.reject(closedError());
     }
     await new Promise<void>((resolve) => {
       this.#idle = resolve;
@@ -92,21 +93,21 @@ export class WorkerPool<Task, Result> {
   }
 
   #dispatch(): void {
-    while (this.#waiting.size > 0) {
-      const thread = this.#freeThread();
+    while (this.#queue.size > 0) {
+      const thread = this.#findOrStartThread();
       if (thread === undefined) return;
-      const job = present(this.#waiting.shift(), "the task that waits");
+      const job = assertDefined(this.#queue.shift(), "the next queued task");
       thread.job = job;
       thread.worker.ref();
       try {
         thread.worker.postMessage(job.task);
       } catch (error) {
-        this.#settle(thread, () => job.reject(failed("the task cannot be copied", error)));
+        this.#settle(thread, () => job.reject(taskError("the task cannot be cloned", error)));
       }
     }
   }
 
-  #freeThread(): Thread<Task, Result> | undefined {
+  #findOrStartThread(): Thread<Task, Result> | undefined {
     for (const thread of this.#threads) if (thread.job === undefined) return thread;
     return this.#threads.size < this.#options.threadCount ? this.#start() : undefined;
   }
@@ -117,43 +118,43 @@ export class WorkerPool<Task, Result> {
     const worker = new Worker(entry, { workerData });
     const thread: Thread<Task, Result> = { worker, job: undefined };
     let cause: unknown;
-    worker.on("message", (answer: ThreadAnswer<Result>) => this.#answered(thread, answer));
-    worker.on("messageerror", (error) => this.#answered(thread, { ok: false, error }));
+    worker.on("message", (response: ThreadResponse<Result>) => this.#onResponse(thread, response));
+    worker.on("messageerror", (error) => this.#onResponse(thread, { ok: false, error }));
     worker.on("error", (error) => {
       cause = error;
     });
     worker.on("exit", (code) => {
       this.#threads.delete(thread);
-      const error = failed(`the thread ended with code ${code}`, cause);
+      const error = taskError(`worker thread exited with code ${code}`, cause);
       this.#settle(thread, (job) => job.reject(error));
     });
     this.#threads.add(thread);
     return thread;
   }
 
-  #answered(thread: Thread<Task, Result>, answer: ThreadAnswer<Result>): void {
+  #onResponse(thread: Thread<Task, Result>, response: ThreadResponse<Result>): void {
     this.#settle(thread, (job) => {
-      if (answer.ok) job.resolve(answer.result);
-      else job.reject(failed("the work threw an error", answer.error));
+      if (response.ok) job.resolve(response.result);
+      else job.reject(taskError("the task failed", response.error));
     });
   }
 
-  /** The thread is free for the next task, or gone, and then the next task starts another. */
-  #settle(thread: Thread<Task, Result>, how: (job: Job<Task, Result>) => void): void {
+  /** Settles the thread's current job, if any, and dispatches the next one. */
+  #settle(thread: Thread<Task, Result>, settle: (job: Job<Task, Result>) => void): void {
     const { job } = thread;
     thread.job = undefined;
     thread.worker.unref();
-    if (job !== undefined) how(job);
+    if (job !== undefined) settle(job);
     this.#dispatch();
     this.#maybeIdle();
   }
 }
 
-function closed(): ClusterError {
+function closedError(): ClusterError {
   return new ClusterError("INTERRUPTED", "the worker pool is closed");
 }
 
-function failed(what: string, cause: unknown): ClusterError {
+function taskError(what: string, cause: unknown): ClusterError {
   const reason = cause instanceof Error ? `: ${cause.message}` : "";
   return new ClusterError("REMOTE_FAILED", `${what}${reason}`, { cause });
 }

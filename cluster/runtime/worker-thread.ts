@@ -1,17 +1,17 @@
-/** What a thread of a WorkerPool runs: one task after the other, as they come. */
+/** Entry point of a WorkerPool thread. Runs tasks one at a time. */
 import { parentPort, workerData } from "node:worker_threads";
-import { present } from "../base/assert.ts";
-import type { ThreadAnswer, ThreadData } from "./worker-pool.ts";
+import { assertDefined } from "../base/assert.ts";
+import type { ThreadData, ThreadResponse } from "./worker-pool.ts";
 
-const port = present(parentPort ?? undefined, "the port to the thread that started this one");
+const port = assertDefined(parentPort ?? undefined, "parentPort");
 const { module }: ThreadData = workerData;
 const { work }: { work(task: unknown): unknown } = await import(module);
 
 port.on("message", (task: unknown) => {
-  port.postMessage(answerTo(task));
+  port.postMessage(runTask(task));
 });
 
-function answerTo(task: unknown): ThreadAnswer<unknown> {
+function runTask(task: unknown): ThreadResponse<unknown> {
   try {
     return { ok: true, result: work(task) };
   } catch (error) {

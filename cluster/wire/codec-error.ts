@@ -1,62 +1,58 @@
-/**
- * What can be wrong with bytes that came from a peer or a disk. Callers compare codes, never
- * messages.
- */
-export const CODEC_ERRORS = {
-  BAD_CHECKSUM: "the bytes were damaged on their way or on disk",
+/** Errors in decoding bytes from a peer or a disk. Callers compare codes, never messages. */
+const CODEC_ERRORS = {
+  BAD_CHECKSUM: "the data was corrupted in transit or on disk",
   BAD_MAGIC: "the other end does not speak this protocol; check the address and port",
-  BAD_STATE: "bytes after the ones that made no sense; close the connection",
-  BAD_TEXT: "a text that is no UTF-8",
-  DUPLICATE: "a key that occurs twice in a map",
-  OUT_OF_RANGE: "a value outside of what its field allows",
-  TOO_LARGE: "a length or count above its limit",
-  TRAILING: "bytes are left over after the end of the value",
-  TRUNCATED: "the bytes end before the value does",
-  UNKNOWN_TYPE: "a number that no declaration has; the sender may be newer",
-  UNKNOWN_VERSION: "a format version that this program does not read; the writer may be newer",
+  BAD_STATE: "the stream is unusable after an earlier error; close the connection",
+  BAD_TEXT: "a string is not valid UTF-8",
+  DUPLICATE: "a map has a duplicate key",
+  OUT_OF_RANGE: "a value is out of range for its field",
+  TOO_LARGE: "a length or count exceeds its limit",
+  TRAILING: "there are trailing bytes after the value",
+  TRUNCATED: "the input is truncated",
+  UNKNOWN_TYPE: "unknown type ID; the sender may be a newer version",
+  UNKNOWN_VERSION: "unsupported format version; the writer may be a newer version",
 } as const;
 
 export type CodecErrorCode = keyof typeof CODEC_ERRORS;
 
 /**
- * Thrown by everything that decodes, and the only thing that hostile bytes can make it throw.
- * `path` names the field ("accept.entries[3].key"); it is put together while the error unwinds, so
- * decoding what is right pays nothing for it.
+ * The only error that malformed input can make a decoder throw. `path` names the field
+ * ("accept.entries[3].key"). It is built as the error propagates, so it costs nothing on success.
  */
 export class CodecError extends Error {
   override readonly name = "CodecError";
   readonly code: CodecErrorCode;
-  /** Where in the decoded bytes; for a frame, where in the stream it begins. */
+  /** Offset in the input. For a frame, the stream offset at which the frame begins. */
   readonly offset: number;
-  readonly #what: string;
+  readonly #detail: string;
   #path = "";
 
-  constructor(code: CodecErrorCode, what: string, offset: number) {
-    super(describe("", what, offset));
+  constructor(code: CodecErrorCode, detail: string, offset: number) {
+    super(describe("", detail, offset));
     this.code = code;
     this.offset = offset;
-    this.#what = what;
+    this.#detail = detail;
   }
 
   get path(): string {
     return this.#path;
   }
 
-  /** Says in which field, element (a number) or message the error happened, innermost first. */
+  /** Prefixes the path with the enclosing field name, message type or list index. */
   prepend(segment: string | number): void {
     const head = typeof segment === "number" ? `[${segment}]` : segment;
     const separator = this.#path === "" || this.#path.startsWith("[") ? "" : ".";
     this.#path = head + separator + this.#path;
-    this.message = describe(this.#path, this.#what, this.offset);
+    this.message = describe(this.#path, this.#detail, this.offset);
   }
 }
 
-/** The error, with `segment` put before its path if it has one. */
-export function within(error: unknown, segment: string | number): unknown {
+/** Returns `error`, after prefixing its path with `segment` if it is a CodecError. */
+export function prependPath(error: unknown, segment: string | number): unknown {
   if (error instanceof CodecError) error.prepend(segment);
   return error;
 }
 
-function describe(path: string, what: string, offset: number): string {
-  return `${path === "" ? "" : `${path}: `}${what} (at byte ${offset})`;
+function describe(path: string, detail: string, offset: number): string {
+  return `${path === "" ? "" : `${path}: `}${detail} (at byte ${offset})`;
 }

@@ -1,7 +1,7 @@
-/** Cyclic redundancy checks of any reflected polynomial, by the WebAssembly kernel of cluster/wire/crc. */
+/** Reflected CRCs of any polynomial, computed by the WebAssembly kernel in cluster/wire/crc. */
 import { CRC_BINARY } from "./crc-binary.ts";
 
-/** The part of WebAssembly's interface that is used here; the language's own types lack it. */
+/** The subset of the WebAssembly API used here. TypeScript declares it only in the DOM library. */
 declare const WebAssembly: {
   readonly Module: new (bytes: Uint8Array) => object;
   readonly Instance: new (module: object) => { readonly exports: unknown };
@@ -17,7 +17,7 @@ interface Kernel {
 const MODULE = new WebAssembly.Module(
   Uint8Array.from(atob(CRC_BINARY), (character) => character.charCodeAt(0)),
 );
-/** Where the kernel's memory has its input. */
+/** Offset of the input buffer in the kernel's memory. */
 const INPUT_OFFSET = 32 * 1024;
 const INPUT_SIZE = 64 * 1024;
 
@@ -26,7 +26,7 @@ export class Crc {
   readonly #input: Uint8Array;
   readonly #ones: bigint;
 
-  /** The polynomial has its bits in reverse, as all of these checks are done. */
+  /** `polynomial` is in reflected (bit-reversed) form. */
   constructor(width: 32 | 64, polynomial: bigint) {
     this.#kernel = new WebAssembly.Instance(MODULE).exports as Kernel;
     this.#input = new Uint8Array(this.#kernel.memory.buffer, INPUT_OFFSET, INPUT_SIZE);
@@ -34,22 +34,29 @@ export class Crc {
     this.#kernel.prepare(width, polynomial);
   }
 
-  /** Of the bytes, or of these behind others that have the CRC `before`. */
-  of(bytes: Uint8Array, before = 0n): bigint {
-    let crc = before ^ this.#ones;
+  /** Returns the CRC of `bytes`, continuing from the CRC of any preceding data. */
+  compute(bytes: Uint8Array, previous = 0n): bigint {
+    let crc = previous ^ this.#ones;
     for (let from = 0; from < bytes.byteLength; from += INPUT_SIZE) {
-      const piece =
+      const chunk =
         from === 0 && bytes.byteLength <= INPUT_SIZE
           ? bytes
           : bytes.subarray(from, from + INPUT_SIZE);
-      this.#input.set(piece);
-      crc = this.#kernel.update(crc, piece.byteLength);
+      this.#input.set(chunk);
+      crc = this.#kernel.update(crc, chunk.byteLength);
     }
     return (crc & this.#ones) ^ this.#ones;
   }
 
-  /** Of two byte strings as one, from the CRC of each and the size of the second. */
+  /** Returns the CRC of two concatenated byte strings, like zlib's `crc32_combine`. */
   combine(first: bigint, second: bigint, secondSize: number): bigint {
     return (this.#kernel.skip(first, BigInt(secondSize)) & this.#ones) ^ second;
   }
+}
+
+/** CRC-32C (Castagnoli), used in LevelDB's blocks and log records and in Ceph's maps. */
+export const CRC32C = new Crc(32, 0x82f63b78n);
+
+export function crc32c(bytes: Uint8Array): number {
+  return Number(CRC32C.compute(bytes));
 }

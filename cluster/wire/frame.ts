@@ -1,5 +1,5 @@
 /**
- * The frame in which everything between members of the cluster travels. All numbers little-endian:
+ * Frame format of the cluster protocol, comparable to Ceph's msgr2. Numbers are little-endian.
  *
  *    0 ┌──────────────────┬──────────┬──────────┐
  *      │ magic "KLP1"     │ type u16 │ flags u16│
@@ -10,29 +10,27 @@
  *   24 ├──────────────────┴─────────────────────┤
  *      │ xxh64 of the control part              │
  *   32 ├────────────────────────────────────────┤
- *      │ payload's checksum, 0 if it is empty   │   payload-checksum.ts
+ *      │ payload checksum, 0 if empty           │   see payloadChecksum
  *   40 ├────────────────────────────────────────┤
  *      │ xxh64 of bytes 0 to 39                 │
  *   48 ├────────────────────────────────────────┤
  *      │ control part, then payload             │
  *      └────────────────────────────────────────┘
  *
- * The header has a checksum of its own, so that no size in it is believed before it is known to be
- * what the sender wrote.
+ * The control part is the encoded message (Ceph's front segment) and the payload is bulk data.
+ * The header has its own checksum, so that its sizes are verified before they are used.
  */
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import { xxh64 } from "./checksum.ts";
+import { cachedXxh64, freshXxh64, payloadChecksum, xxh64 } from "./checksum.ts";
 import { CodecError, type CodecErrorCode } from "./codec-error.ts";
-import { freshXxh64, knownXxh64 } from "./known-checksum.ts";
-import { payloadChecksum } from "./payload-checksum.ts";
 import { Reader, viewOf } from "./reader.ts";
 import { uninitializedBytes, Writer } from "./writer.ts";
 
 export const HEADER_SIZE = 48;
-const HEADER_CHECKSUM_AT = 40;
+const HEADER_CHECKSUM_OFFSET = 40;
 const MAGIC = 0x31504c4b; // "KLP1"
 
-/** The types below FIRST_MESSAGE_ID: what the transport says for itself. */
+/** Frame types reserved for the transport, all below FIRST_MESSAGE_ID. */
 export const TRANSPORT_FRAMES = {
   HELLO: 1,
   CHALLENGE: 2,
@@ -48,51 +46,54 @@ export const TRANSPORT_FRAMES = {
 export interface FrameHeader {
   readonly type: number;
   readonly flags: number;
-  /** Ties an answer to its request; 0 where none is expected. */
+  /** Matches a response to its request. 0 if no response is expected. */
   readonly correlation: number;
-  /** How long the sender will wait for the answer; 0 if it does not say. */
+  /** How long the sender will wait for the response. 0 if unspecified. */
   readonly timeoutMs: number;
 }
 
-/** Both parts may be views of the chunks that were pushed. Nobody may change them. */
+/**
+ * `control` is the encoded message (Ceph's front segment) and `payload` is its bulk data. Both may
+ * be views of the received chunks and must not be modified.
+ */
 export interface Frame extends FrameHeader {
   readonly control: Uint8Array;
   readonly payload: Uint8Array;
 }
 
 export interface FrameLimits {
-  readonly controlSizeMax: number;
-  readonly payloadSizeMax: number;
+  readonly maxControlSize: number;
+  readonly maxPayloadSize: number;
 }
 
 /**
- * Up to about here (measured on node:net) copying the payload is cheaper than one more chunk for
- * the socket.
+ * Largest frame body sent as one chunk. Up to it, copying the payload is cheaper than a second
+ * write (measured on node:net).
  */
-const SINGLE_CHUNK_MAX = 1024;
-/** For less than a socket gives at once, it is not worth the while. */
-const ROOM_MIN = 64 * 1024;
+const MAX_SINGLE_CHUNK_SIZE = 1024;
+/** Minimum size for reading directly into a frame's buffer: one full socket read. */
+const MIN_DIRECT_READ_SIZE = 64 * 1024;
 const SLAB_SIZE = 64 * 1024;
-const frames = new Writer(SLAB_SIZE);
+const frameWriter = new Writer(SLAB_SIZE);
 
 /**
- * The chunks to write to a socket. `control` writes the control part and returns the frame's type.
- * The payload is not copied if it is large, so it must not change until it has been sent.
+ * Encodes a frame as chunks for the socket. `control` writes the message's fields and returns the
+ * frame type. A large payload is not copied, so it must not change until it has been sent.
  */
 export function encodeFrame(
   header: Omit<FrameHeader, "type">,
   control: (out: Writer) => number,
   payload: Uint8Array | readonly Uint8Array[] = EMPTY_BYTES,
 ): Uint8Array[] {
-  const out = frames;
-  out.reset(); // A control part that failed half way left its beginning here.
+  const out = frameWriter;
+  out.reset(); // Discard the output of an earlier call that threw.
   out.skip(HEADER_SIZE);
   const type = control(out);
   const controlSize = out.length - HEADER_SIZE;
   const chunks = payload instanceof Uint8Array ? [payload] : payload;
   const payloadSize = chunks.reduce((sum, chunk) => sum + chunk.byteLength, 0);
   const controlChecksum = xxh64(out.written(HEADER_SIZE, out.length));
-  const checksum = payloadChecksum(chunks, knownXxh64);
+  const checksum = payloadChecksum(chunks, cachedXxh64);
   out.rewrite(0, () => {
     out.u32(MAGIC);
     out.u16(type);
@@ -103,77 +104,75 @@ export function encodeFrame(
     out.u32(header.timeoutMs);
     out.u64(controlChecksum);
     out.u64(checksum);
-    out.u64(xxh64(out.written(0, HEADER_CHECKSUM_AT)));
+    out.u64(xxh64(out.written(0, HEADER_CHECKSUM_OFFSET)));
   });
-  if (controlSize + payloadSize > SINGLE_CHUNK_MAX) return [out.finish(), ...chunks];
+  if (controlSize + payloadSize > MAX_SINGLE_CHUNK_SIZE) return [out.finish(), ...chunks];
   for (const chunk of chunks) out.raw(chunk);
   return [out.finish()];
 }
 
-interface TrustedHeader extends FrameHeader {
+interface VerifiedHeader extends FrameHeader {
   readonly controlSize: number;
   readonly payloadSize: number;
   readonly controlChecksum: bigint;
-  /** Of the payload. */
+  /** Checksum of the payload. */
   readonly checksum: bigint;
 }
 
 /**
- * Frames out of a stream of chunks, cut anywhere. A part that lies within one chunk is handed out
- * as a view of it; one that does not is gathered in a buffer of its exact size, each byte copied
- * once. Frames are pulled, so the limits can change between two frames of one chunk, and chunks
- * that were pushed and not read are only referred to.
+ * Incremental frame decoder. A frame part that lies within one chunk is returned as a view; one
+ * that spans chunks is copied once into a buffer of its exact size. The caller pulls frames, so it
+ * can change the limits between two frames of the same chunk.
  *
- * The first thing that makes no sense ends the stream: there is no telling where the next frame
- * would begin.
+ * Any decoding error is fatal to the stream, because the next frame boundary is unknown.
  */
 export class FrameDecoder {
   #limits: FrameLimits;
   #chunks: Uint8Array[] = [];
   #chunkIndex = 0;
-  /** Bytes of the current chunk that have been taken. */
+  /** Bytes consumed from the current chunk. */
   #chunkOffset = 0;
-  /** What of the current frame has been read. */
-  #header: TrustedHeader | undefined;
+  /** The parts of the current frame that have been decoded. */
+  #header: VerifiedHeader | undefined;
   #control: Uint8Array | undefined;
-  /** The part that comes next, if it began in an earlier chunk. */
+  /** Reassembly buffer for a part that spans chunks. */
   #partial: Uint8Array | undefined;
   #partialSize = 0;
-  /** Where in the stream the current frame begins. */
+  /** Stream offset of the current frame. */
   #frameOffset = 0;
-  #isDead = false;
+  #hasFailed = false;
 
   constructor(limits: FrameLimits) {
     this.#limits = limits;
   }
 
-  /** For frames whose header has not been read. */
+  /** Applies to frames whose header has not been decoded yet. */
   setLimits(limits: FrameLimits): void {
     this.#limits = limits;
   }
 
   push(chunk: Uint8Array): void {
-    this.#mustLive();
-    // It was written to where `room` said, and nobody else has seen that buffer yet.
+    this.#throwIfFailed();
+    // The socket read directly into `receiveBuffer()`, so the bytes are already in place.
     if (chunk.buffer === this.#partial?.buffer) this.#partialSize += chunk.byteLength;
     else if (chunk.byteLength > 0) this.#chunks.push(chunk);
   }
 
-  /** What is missing of a part that has begun, if it is long: the next chunk may be the beginning of it. */
-  room(): Uint8Array | undefined {
+  /** The unfilled rest of the reassembly buffer, if it is large. The socket may read into it. */
+  receiveBuffer(): Uint8Array | undefined {
     const partial = this.#partial;
-    if (partial === undefined || partial.byteLength - this.#partialSize < ROOM_MIN)
+    if (partial === undefined || partial.byteLength - this.#partialSize < MIN_DIRECT_READ_SIZE)
       return undefined;
     return partial.subarray(this.#partialSize);
   }
 
-  /** The next frame, or undefined until more has been pushed. */
+  /** Returns the next frame, or undefined if more input is needed. */
   next(): Frame | undefined {
-    this.#mustLive();
+    this.#throwIfFailed();
     try {
       return this.#next();
     } catch (error) {
-      this.#isDead = true;
+      this.#hasFailed = true;
       this.#chunks = [];
       this.#partial = undefined;
       throw error;
@@ -196,27 +195,28 @@ export class FrameDecoder {
     return { type, flags, correlation, timeoutMs, control, payload };
   }
 
-  #takeHeader(): TrustedHeader | undefined {
+  #takeHeader(): VerifiedHeader | undefined {
     const bytes = this.#take(HEADER_SIZE);
     return bytes === undefined ? undefined : this.#readHeader(bytes);
   }
 
-  #takeControl({ controlSize, controlChecksum }: TrustedHeader): Uint8Array | undefined {
+  #takeControl({ controlSize, controlChecksum }: VerifiedHeader): Uint8Array | undefined {
     const control = this.#take(controlSize);
     if (control === undefined || xxh64(control) === controlChecksum) return control;
-    throw this.#damaged("control part");
+    throw this.#checksumError("control part");
   }
 
-  #takePayload({ payloadSize, checksum }: TrustedHeader): Uint8Array | undefined {
+  #takePayload({ payloadSize, checksum }: VerifiedHeader): Uint8Array | undefined {
     const payload = this.#take(payloadSize);
     if (payload === undefined || payloadChecksum([payload], freshXxh64) === checksum)
       return payload;
-    throw this.#damaged("payload");
+    throw this.#checksumError("payload");
   }
 
-  #readHeader(bytes: Uint8Array): TrustedHeader {
+  #readHeader(bytes: Uint8Array): VerifiedHeader {
     const input = new Reader(bytes);
-    if (input.u32() !== MAGIC) throw this.#fail("BAD_MAGIC", "this is another protocol");
+    if (input.u32() !== MAGIC)
+      throw this.#fail("BAD_MAGIC", "bad magic number: not the Kelp protocol");
     const header = {
       type: input.u16(),
       flags: input.u16(),
@@ -227,22 +227,20 @@ export class FrameDecoder {
       controlChecksum: input.u64(),
       checksum: input.u64(),
     };
-    if (xxh64(viewOf(bytes, 0, HEADER_CHECKSUM_AT)) !== input.u64()) throw this.#damaged("header");
-    this.#checkSize("control part", header.controlSize, this.#limits.controlSizeMax);
-    this.#checkSize("payload", header.payloadSize, this.#limits.payloadSizeMax);
+    if (xxh64(viewOf(bytes, 0, HEADER_CHECKSUM_OFFSET)) !== input.u64())
+      throw this.#checksumError("header");
+    this.#checkSize("control part", header.controlSize, this.#limits.maxControlSize);
+    this.#checkSize("payload", header.payloadSize, this.#limits.maxPayloadSize);
     return header;
   }
 
   #checkSize(part: string, size: number, max: number): void {
     if (size > max) {
-      throw this.#fail("TOO_LARGE", `a ${part} of ${size} bytes where ${max} are allowed`);
+      throw this.#fail("TOO_LARGE", `${part} of ${size} bytes exceeds the limit of ${max}`);
     }
   }
 
-  /**
-   * The next `size` bytes, or undefined, and everything there is gathered, if there are not so
-   * many.
-   */
+  /** Returns the next `size` bytes. If fewer are available, buffers them and returns undefined. */
   #take(size: number): Uint8Array | undefined {
     if (size === 0) return EMPTY_BYTES;
     let chunk = this.#chunks[this.#chunkIndex];
@@ -280,11 +278,11 @@ export class FrameDecoder {
     this.#chunkIndex = 0;
   }
 
-  #mustLive(): void {
-    if (this.#isDead) throw this.#fail("BAD_STATE", "an earlier frame made no sense");
+  #throwIfFailed(): void {
+    if (this.#hasFailed) throw this.#fail("BAD_STATE", "the decoder failed on an earlier frame");
   }
 
-  #damaged(part: string): CodecError {
+  #checksumError(part: string): CodecError {
     return this.#fail("BAD_CHECKSUM", `the ${part} does not match its checksum`);
   }
 

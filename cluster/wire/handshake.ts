@@ -1,21 +1,20 @@
 /**
- * How two members of the cluster prove to each other that both hold the cluster key, before
- * anything else that the other sends is looked at. HMAC-SHA-256 under the key; I starts, A answers:
+ * Mutual authentication and version negotiation. Both sides prove that they hold the cluster key,
+ * using HMAC-SHA-256, before any other frame is parsed. I is the initiator and A the acceptor:
  *
- *   I -> A  HELLO      who I am, what I speak, a nonce
- *   A -> I  CHALLENGE  the same of A, and the version to speak
- *   I -> A  PROOF      HMAC(key, initiator's label, HELLO, CHALLENGE)
- *   A -> I  WELCOME    HMAC(key, acceptor's label, HELLO, CHALLENGE)
+ *   I -> A  HELLO      name, supported versions and features, nonce
+ *   A -> I  CHALLENGE  the same for A, plus the chosen version
+ *   I -> A  PROOF      HMAC(key, initiator label, HELLO, CHALLENGE)
+ *   A -> I  WELCOME    HMAC(key, acceptor label, HELLO, CHALLENGE)
  *
- * - Both nonces are in what is proven, so nothing recorded earlier proves anything; the labels
- *   differ, so neither proof can be sent back to whoever made it.
- * - Both opening messages are in it byte for byte, so nobody between the two can take away versions
- *   or features, or change a name, unnoticed.
- * - I proves first: who only knocks at a port learns no HMAC to try keys against.
+ * - The MACs cover both nonces, which prevents replay. The labels differ, which prevents
+ *   reflection.
+ * - The MACs cover both opening messages, so a man in the middle cannot downgrade versions or
+ *   features or change a name.
+ * - The initiator proves itself first, so connecting to a port yields no MAC for an offline attack.
  *
- * It says who is there when the connection opens. What travels later is protected against damage,
- * not against somebody who can write into the connection: across networks that are not trusted, TLS
- * goes below this.
+ * Later frames are checksummed but not authenticated or encrypted. An untrusted network needs TLS
+ * beneath this protocol.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { assert } from "../base/assert.ts";
@@ -37,11 +36,11 @@ import { CodecError } from "./codec-error.ts";
 import { encodeFrame, type Frame, type FrameLimits, TRANSPORT_FRAMES } from "./frame.ts";
 import { versioned } from "./versioned.ts";
 
-export const HANDSHAKE_LIMITS: FrameLimits = { controlSizeMax: 1024, payloadSizeMax: 0 };
+export const HANDSHAKE_LIMITS: FrameLimits = { maxControlSize: 1024, maxPayloadSize: 0 };
 export const CLUSTER_KEY_SIZE = 32;
 export const NONCE_SIZE = 32;
-const FEATURES_MAX = 64;
-const REASON_LENGTH_MAX = 256;
+const MAX_FEATURES = 64;
+const MAX_REASON_LENGTH = 256;
 const MAC_SIZE = 32;
 
 const INITIATOR_LABEL = "kelp handshake 1, initiator\n";
@@ -51,10 +50,10 @@ const nonce = checked(bytes, (raw) => (raw.byteLength === NONCE_SIZE ? raw : und
 const feature = checked(str, (text) => (/^[a-z0-9-]{1,32}$/.test(text) ? text : undefined));
 const opening = {
   name: checked(str, parsePeerName),
-  versionMin: u16,
-  versionMax: u16,
-  features: list(feature, { max: FEATURES_MAX }),
-  requiredFeatures: list(feature, { max: FEATURES_MAX }),
+  minVersion: u16,
+  maxVersion: u16,
+  features: list(feature, { max: MAX_FEATURES }),
+  requiredFeatures: list(feature, { max: MAX_FEATURES }),
   nonce,
 };
 const hello = versioned(1, record(opening));
@@ -62,44 +61,43 @@ const challenge = versioned(1, record({ ...opening, version: u16 }));
 const mac = checked(bytes, (raw) => (raw.byteLength === MAC_SIZE ? raw : undefined));
 const proof = versioned(1, record({ mac }));
 /**
- * Nobody has proven anything when this arrives, and it is shown to people: short, and nothing but
- * plain characters.
+ * The reason comes from an unauthenticated peer and is shown to users, so it is limited to short,
+ * printable ASCII.
  */
 const reason = checked(str, (text) =>
-  text.length <= REASON_LENGTH_MAX && /^[ -~]*$/.test(text) ? text : undefined,
+  text.length <= MAX_REASON_LENGTH && /^[ -~]*$/.test(text) ? text : undefined,
 );
-const refusal = versioned(1, record({ reason }));
-/** What both proofs are about. Each part with its size, so that no two pairs read the same. */
+const rejection = versioned(1, record({ reason }));
+/** Input to both MACs. The length prefixes make the encoding unambiguous. */
 const transcript = record({ hello: bytes, challenge: bytes });
 
 type Hello = TypeOf<typeof hello>;
 
-/** Grows when frames change: daemons that would misunderstand each other refuse to talk. */
+/** Increment on incompatible frame changes, so that mismatched daemons fail the handshake. */
 const WIRE_VERSION = 3;
 
 export interface HandshakeIdentity {
   readonly name: PeerName;
   readonly clusterKey: Uint8Array;
-  readonly versionMin: number;
-  readonly versionMax: number;
+  readonly minVersion: number;
+  readonly maxVersion: number;
   /**
-   * At most 64 of [a-z0-9-], up to 32 characters each. All of them must fit into one handshake
-   * frame.
+   * At most 64 names of up to 32 characters from [a-z0-9-]. They must fit in one handshake frame.
    */
   readonly features: readonly string[];
-  /** Those without which this side will not talk to anybody. */
+  /** Features that the peer must support. */
   readonly requiredFeatures: readonly string[];
 }
 
-/** What daemons of this build speak. */
-export const SPOKEN = {
-  versionMin: WIRE_VERSION,
-  versionMax: WIRE_VERSION,
+/** The protocol versions and features of this build. */
+export const SUPPORTED_PROTOCOL = {
+  minVersion: WIRE_VERSION,
+  maxVersion: WIRE_VERSION,
   features: [],
   requiredFeatures: [],
 } as const satisfies Partial<HandshakeIdentity>;
 
-/** What both sides agreed on. */
+/** The negotiated parameters of a connection. */
 export interface HandshakeSession {
   readonly peer: PeerName;
   readonly version: number;
@@ -108,11 +106,11 @@ export interface HandshakeSession {
 
 export interface HandshakeStep {
   readonly send: Uint8Array[];
-  /** There when the handshake has succeeded; `send` goes out first. */
+  /** Set once the handshake has succeeded. The caller must write `send` before using it. */
   readonly session?: HandshakeSession;
 }
 
-/** The connection must be closed, after `send` if there is any. */
+/** The handshake failed. The caller writes `send`, if set, and closes the connection. */
 export class HandshakeError extends Error {
   override readonly name = "HandshakeError";
   readonly send?: Uint8Array[];
@@ -123,16 +121,16 @@ export class HandshakeError extends Error {
   }
 }
 
-interface Awaited {
+interface PendingSession {
   readonly expectedMac: Uint8Array;
   readonly session: HandshakeSession;
 }
 
 type InitiatorState =
-  | { readonly step: "new" | "greeted" | "over" }
-  | ({ readonly step: "proven" } & Awaited);
+  | { readonly step: "new" | "greeted" | "finished" }
+  | ({ readonly step: "proven" } & PendingSession);
 
-/** The side that opened the connection. */
+/** The connecting side of the handshake. */
 export class HandshakeInitiator {
   readonly #identity: HandshakeIdentity;
   readonly #expectedPeer: PeerName | undefined;
@@ -143,54 +141,56 @@ export class HandshakeInitiator {
   constructor(identity: HandshakeIdentity, nonceBytes: Uint8Array, expectedPeer?: PeerName) {
     this.#identity = identity;
     this.#expectedPeer = expectedPeer;
-    this.#hello = openingOf(identity, nonceBytes);
+    this.#hello = createHello(identity, nonceBytes);
     this.#helloBytes = encode(hello, this.#hello);
   }
 
   start(): Uint8Array[] {
-    assert(this.#state.step === "new", "a handshake starts once");
+    assert(this.#state.step === "new", "handshake already started");
     this.#state = { step: "greeted" };
-    return frameOf(TRANSPORT_FRAMES.HELLO, this.#helloBytes);
+    return encodeHandshakeFrame(TRANSPORT_FRAMES.HELLO, this.#helloBytes);
   }
 
   receive(frame: Frame): HandshakeStep {
     const state = this.#state;
-    this.#state = { step: "over" }; // Unless what follows succeeds.
+    this.#state = { step: "finished" }; // Stays final if the code below throws.
     switch (state.step) {
       case "greeted":
-        return this.#prove(controlOf(frame, TRANSPORT_FRAMES.CHALLENGE));
+        return this.#prove(expectFrame(frame, TRANSPORT_FRAMES.CHALLENGE));
       case "proven":
-        checkMac(controlOf(frame, TRANSPORT_FRAMES.WELCOME), state.expectedMac);
+        checkMac(expectFrame(frame, TRANSPORT_FRAMES.WELCOME), state.expectedMac);
         return { send: [], session: state.session };
       case "new":
-      case "over":
-        throw refuse("a handshake frame before the handshake or after it");
+      case "finished":
+        throw handshakeError("unexpected handshake frame: no handshake in progress");
     }
   }
 
   #prove(control: Uint8Array): HandshakeStep {
-    const theirs = parse(challenge, control);
+    const remote = parse(challenge, control);
     const expected = this.#expectedPeer;
-    if (expected !== undefined && theirs.name !== expected) {
-      throw refuse(`this address should be ${expected}, but ${theirs.name} answers`);
+    if (expected !== undefined && remote.name !== expected) {
+      throw handshakeError(`expected ${expected} at this address, but found ${remote.name}`);
     }
-    const session = negotiate(this.#hello, theirs);
-    if (theirs.version !== session.version) {
-      throw refuse(`version ${theirs.version} is not the highest that both sides speak`);
+    const session = negotiate(this.#hello, remote);
+    if (remote.version !== session.version) {
+      throw handshakeError(`version ${remote.version} is not the highest common version`);
     }
     const { clusterKey } = this.#identity;
-    const expectedMac = macOf(clusterKey, ACCEPTOR_LABEL, this.#helloBytes, control);
+    const expectedMac = computeMac(clusterKey, ACCEPTOR_LABEL, this.#helloBytes, control);
     this.#state = { step: "proven", expectedMac, session };
-    const ours = macOf(clusterKey, INITIATOR_LABEL, this.#helloBytes, control);
-    return { send: frameOf(TRANSPORT_FRAMES.PROOF, encode(proof, { mac: ours })) };
+    const localBytes = computeMac(clusterKey, INITIATOR_LABEL, this.#helloBytes, control);
+    return {
+      send: encodeHandshakeFrame(TRANSPORT_FRAMES.PROOF, encode(proof, { mac: localBytes })),
+    };
   }
 }
 
 type AcceptorState =
-  | { readonly step: "new" | "over" }
-  | ({ readonly step: "challenged"; readonly welcomeMac: Uint8Array } & Awaited);
+  | { readonly step: "new" | "finished" }
+  | ({ readonly step: "challenged"; readonly welcomeMac: Uint8Array } & PendingSession);
 
-/** The side that was called. */
+/** The listening side of the handshake. */
 export class HandshakeAcceptor {
   readonly #identity: HandshakeIdentity;
   readonly #opening: Hello;
@@ -198,68 +198,75 @@ export class HandshakeAcceptor {
 
   constructor(identity: HandshakeIdentity, nonceBytes: Uint8Array) {
     this.#identity = identity;
-    this.#opening = openingOf(identity, nonceBytes);
+    this.#opening = createHello(identity, nonceBytes);
   }
 
   receive(frame: Frame): HandshakeStep {
     const state = this.#state;
-    this.#state = { step: "over" }; // Unless what follows succeeds.
+    this.#state = { step: "finished" }; // Stays final if the code below throws.
     switch (state.step) {
       case "new":
-        return this.#challenge(controlOf(frame, TRANSPORT_FRAMES.HELLO));
+        return this.#challenge(expectFrame(frame, TRANSPORT_FRAMES.HELLO));
       case "challenged": {
-        checkMac(controlOf(frame, TRANSPORT_FRAMES.PROOF), state.expectedMac);
+        checkMac(expectFrame(frame, TRANSPORT_FRAMES.PROOF), state.expectedMac);
         const body = encode(proof, { mac: state.welcomeMac });
-        return { send: frameOf(TRANSPORT_FRAMES.WELCOME, body), session: state.session };
+        return {
+          send: encodeHandshakeFrame(TRANSPORT_FRAMES.WELCOME, body),
+          session: state.session,
+        };
       }
-      case "over":
-        throw refuse("a handshake frame after the handshake");
+      case "finished":
+        throw handshakeError("unexpected handshake frame: no handshake in progress");
     }
   }
 
   #challenge(control: Uint8Array): HandshakeStep {
     const session = negotiate(this.#opening, parse(hello, control));
-    const ours = encode(challenge, { ...this.#opening, version: session.version });
+    const localBytes = encode(challenge, { ...this.#opening, version: session.version });
     const { clusterKey } = this.#identity;
-    const expectedMac = macOf(clusterKey, INITIATOR_LABEL, control, ours);
-    const welcomeMac = macOf(clusterKey, ACCEPTOR_LABEL, control, ours);
+    const expectedMac = computeMac(clusterKey, INITIATOR_LABEL, control, localBytes);
+    const welcomeMac = computeMac(clusterKey, ACCEPTOR_LABEL, control, localBytes);
     this.#state = { step: "challenged", expectedMac, welcomeMac, session };
-    return { send: frameOf(TRANSPORT_FRAMES.CHALLENGE, ours) };
+    return { send: encodeHandshakeFrame(TRANSPORT_FRAMES.CHALLENGE, localBytes) };
   }
 }
 
-function openingOf(identity: HandshakeIdentity, nonceBytes: Uint8Array): Hello {
-  const { name, clusterKey, versionMin, versionMax, features, requiredFeatures } = identity;
-  assert(clusterKey.byteLength === CLUSTER_KEY_SIZE, "a cluster key has 32 bytes");
-  assert(versionMin <= versionMax, `versions ${versionMin} to ${versionMax} are none`);
-  const mine = { name, versionMin, versionMax, features, requiredFeatures, nonce: nonceBytes };
-  // Now, and not only when the first peer calls.
-  const { byteLength } = encode(challenge, { ...mine, version: versionMax });
-  assert(byteLength <= HANDSHAKE_LIMITS.controlSizeMax, "all features fit into one frame");
-  return mine;
+function createHello(identity: HandshakeIdentity, nonceBytes: Uint8Array): Hello {
+  const { name, clusterKey, minVersion, maxVersion, features, requiredFeatures } = identity;
+  assert(clusterKey.byteLength === CLUSTER_KEY_SIZE, "cluster key must be 32 bytes");
+  assert(minVersion <= maxVersion, `empty version range ${minVersion} to ${maxVersion}`);
+  const local = { name, minVersion, maxVersion, features, requiredFeatures, nonce: nonceBytes };
+  // Check the size up front, before anything is sent.
+  const { byteLength } = encode(challenge, { ...local, version: maxVersion });
+  assert(byteLength <= HANDSHAKE_LIMITS.maxControlSize, "features must fit in one handshake frame");
+  return local;
 }
 
-function negotiate(mine: Hello, theirs: Hello): HandshakeSession {
-  if (equalBytes(mine.nonce, theirs.nonce)) throw refuse("this is this side's own nonce");
-  const version = Math.min(mine.versionMax, theirs.versionMax);
-  if (version < Math.max(mine.versionMin, theirs.versionMin)) {
-    throw refuse(`this cluster speaks ${versionsOf(mine)}, peer speaks ${versionsOf(theirs)}`);
+function negotiate(local: Hello, remote: Hello): HandshakeSession {
+  if (equalBytes(local.nonce, remote.nonce)) throw handshakeError("peer reflected the local nonce");
+  const version = Math.min(local.maxVersion, remote.maxVersion);
+  if (version < Math.max(local.minVersion, remote.minVersion)) {
+    throw handshakeError(
+      `no common protocol version: local supports ${formatVersions(local)}, peer supports ${formatVersions(remote)}`,
+    );
   }
-  const missing = mine.requiredFeatures.filter((name) => !theirs.features.includes(name));
-  if (missing.length > 0) throw refuse(`peer lacks what this side requires: ${missing.join(", ")}`);
-  const lacking = theirs.requiredFeatures.filter((name) => !mine.features.includes(name));
-  if (lacking.length > 0) throw refuse(`this side lacks what peer requires: ${lacking.join(", ")}`);
-  const features = new Set(mine.features.filter((name) => theirs.features.includes(name)));
-  return { peer: theirs.name, version, features };
+  const missing = local.requiredFeatures.filter((name) => !remote.features.includes(name));
+  if (missing.length > 0)
+    throw handshakeError(`peer lacks required features: ${missing.join(", ")}`);
+  const unsupported = remote.requiredFeatures.filter((name) => !local.features.includes(name));
+  if (unsupported.length > 0)
+    throw handshakeError(`peer requires unsupported features: ${unsupported.join(", ")}`);
+  const features = new Set(local.features.filter((name) => remote.features.includes(name)));
+  return { peer: remote.name, version, features };
 }
 
-function versionsOf({ versionMin, versionMax }: Hello): string {
-  return versionMin === versionMax
-    ? `version ${versionMin}`
-    : `versions ${versionMin}-${versionMax}`;
+function formatVersions({ minVersion, maxVersion }: Hello): string {
+  return minVersion === maxVersion
+    ? `version ${minVersion}`
+    : `versions ${minVersion}-${maxVersion}`;
 }
 
-function macOf(
+function computeMac(
   clusterKey: Uint8Array,
   label: string,
   helloBytes: Uint8Array,
@@ -271,19 +278,19 @@ function macOf(
     .digest();
 }
 
-/** The answer to every wrong proof is the same: it must help nobody to find the key. */
+/** Every invalid MAC gets the same error, so the error reveals nothing about the key. */
 function checkMac(control: Uint8Array, expected: Uint8Array): void {
   if (timingSafeEqual(parse(proof, control).mac, expected)) return;
-  throw refuse("peer did not prove that it has this cluster's key");
+  throw handshakeError("authentication failed: cluster key mismatch");
 }
 
-/** The frame's control part, if it is the frame that must come now. */
-function controlOf(frame: Frame, type: number): Uint8Array {
+/** Returns the encoded message in `frame`, or throws if the frame is not of the expected type. */
+function expectFrame(frame: Frame, type: number): Uint8Array {
   if (frame.type === type) return frame.control;
   if (frame.type === TRANSPORT_FRAMES.REFUSED) {
-    throw new HandshakeError(`peer refused: ${parse(refusal, frame.control).reason}`);
+    throw new HandshakeError(`peer refused: ${parse(rejection, frame.control).reason}`);
   }
-  throw refuse(`frame of type ${frame.type} where ${type} must come`);
+  throw handshakeError(`expected frame type ${type}, got ${frame.type}`);
 }
 
 function parse<T>(codec: Codec<T>, control: Uint8Array): T {
@@ -291,17 +298,20 @@ function parse<T>(codec: Codec<T>, control: Uint8Array): T {
     return decode(codec, control);
   } catch (cause) {
     if (!(cause instanceof CodecError)) throw cause;
-    throw refuse("a handshake frame that makes no sense", cause);
+    throw handshakeError("malformed handshake frame", cause);
   }
 }
 
-function refuse(text: string, cause?: unknown): HandshakeError {
-  const said = text.slice(0, REASON_LENGTH_MAX);
-  const send = frameOf(TRANSPORT_FRAMES.REFUSED, encode(refusal, { reason: said }));
+function handshakeError(text: string, cause?: unknown): HandshakeError {
+  const truncated = text.slice(0, MAX_REASON_LENGTH);
+  const send = encodeHandshakeFrame(
+    TRANSPORT_FRAMES.REFUSED,
+    encode(rejection, { reason: truncated }),
+  );
   return new HandshakeError(text, { send, cause });
 }
 
-function frameOf(type: number, control: Uint8Array): Uint8Array[] {
+function encodeHandshakeFrame(type: number, control: Uint8Array): Uint8Array[] {
   return encodeFrame({ flags: 0, correlation: 0, timeoutMs: 0 }, (out) => {
     out.raw(control);
     return type;

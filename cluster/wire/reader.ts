@@ -1,14 +1,13 @@
 /**
- * Reads what a Writer wrote, from bytes that may be anything: whatever they are, a Reader returns a
- * value or throws CodecError. A size is compared with what remains before anything of that size is
- * made.
+ * Decodes the output of a Writer. The input is untrusted: every method returns a value or throws
+ * CodecError, and sizes are checked against the remaining input before anything is allocated.
  */
-import { lossyTextOf, textOf } from "../base/bytes.ts";
+import { decodeUtf8, decodeUtf8Lossy } from "../base/bytes.ts";
 import { CodecError, type CodecErrorCode } from "./codec-error.ts";
 
-/** Up to here adding up characters is faster than a call of the decoder. */
-const SHORT_TEXT = 24;
-const U53_HIGH_MAX = 2 ** 21 - 1;
+/** Up to this length, decoding ASCII by hand is faster than calling TextDecoder. */
+const MAX_SHORT_STRING_LENGTH = 24;
+const MAX_U53_HIGH_WORD = 2 ** 21 - 1;
 
 export class Reader {
   readonly #bytes: Uint8Array;
@@ -54,7 +53,7 @@ export class Reader {
     );
   }
 
-  /** Big-endian, as ZooKeeper's protocol and archive formats of others have it. */
+  /** Big-endian, for external formats such as the ZooKeeper protocol. */
   i32be(): number {
     const bytes = this.#bytes;
     const at = this.#advance(4);
@@ -74,7 +73,7 @@ export class Reader {
   u53(): number {
     const low = this.u32();
     const high = this.u32();
-    if (high > U53_HIGH_MAX) throw this.fail("OUT_OF_RANGE", "a number of more than 53 bits", 8);
+    if (high > MAX_U53_HIGH_WORD) throw this.fail("OUT_OF_RANGE", "integer exceeds 53 bits", 8);
     return high * 2 ** 32 + low;
   }
 
@@ -95,16 +94,16 @@ export class Reader {
 
   bool(): boolean {
     const value = this.u8();
-    if (value > 1) throw this.fail("OUT_OF_RANGE", `${value} is neither true (1) nor false (0)`, 1);
+    if (value > 1) throw this.fail("OUT_OF_RANGE", `invalid boolean value ${value}`, 1);
     return value === 1;
   }
 
-  /** A view of the input, not a copy: whoever keeps it for long copies it. */
+  /** Returns a view of the input. Copy it if it is to be kept for long. */
   bytes(): Uint8Array {
     return this.raw(this.u32());
   }
 
-  /** So many bytes as they are, as a view of the input. */
+  /** Returns a view of the next `size` bytes, which have no length prefix. */
   raw(size: number): Uint8Array {
     const at = this.#advance(size);
     return viewOf(this.#bytes, at, size);
@@ -117,23 +116,23 @@ export class Reader {
   str(): string {
     const size = this.u32();
     const at = this.#advance(size);
-    const short = size <= SHORT_TEXT ? this.#ascii(at, at + size) : undefined;
+    const short = size <= MAX_SHORT_STRING_LENGTH ? this.#ascii(at, at + size) : undefined;
     if (short !== undefined) return short;
-    const text = utf8Text(viewOf(this.#bytes, at, size));
-    if (text === undefined) throw this.fail("BAD_TEXT", "a text that is no UTF-8", size);
+    const text = tryDecodeUtf8(viewOf(this.#bytes, at, size));
+    if (text === undefined) throw this.fail("BAD_TEXT", "invalid UTF-8", size);
     return text;
   }
 
-  /** A text of so many bytes, in which a replacement character stands for what is no UTF-8. */
+  /** Decodes `size` bytes of UTF-8, replacing invalid sequences with U+FFFD. */
   lossyText(size: number): string {
     const at = this.#advance(size);
-    const short = size <= SHORT_TEXT ? this.#ascii(at, at + size) : undefined;
-    return short ?? lossyTextOf(viewOf(this.#bytes, at, size));
+    const short = size <= MAX_SHORT_STRING_LENGTH ? this.#ascii(at, at + size) : undefined;
+    return short ?? decodeUtf8Lossy(viewOf(this.#bytes, at, size));
   }
 
-  /** The error to throw about what begins `back` bytes before the present position. */
-  fail(code: CodecErrorCode, what: string, back = 0): CodecError {
-    return new CodecError(code, what, this.#offset - back);
+  /** Creates an error for the value that starts `back` bytes before the current offset. */
+  fail(code: CodecErrorCode, detail: string, back = 0): CodecError {
+    return new CodecError(code, detail, this.#offset - back);
   }
 
   #advance(size: number): number {
@@ -163,14 +162,14 @@ export class Reader {
   }
 }
 
-/** Like subarray, but always a plain Uint8Array, also of the Buffer that a socket hands over. */
+/** Like `subarray`, but returns a plain Uint8Array even for a Buffer. */
 export function viewOf(bytes: Uint8Array, from: number, size: number): Uint8Array {
   return new Uint8Array(bytes.buffer, bytes.byteOffset + from, size);
 }
 
-function utf8Text(bytes: Uint8Array): string | undefined {
+function tryDecodeUtf8(bytes: Uint8Array): string | undefined {
   try {
-    return textOf(bytes);
+    return decodeUtf8(bytes);
   } catch {
     return undefined;
   }

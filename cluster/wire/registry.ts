@@ -1,27 +1,31 @@
 /**
- * The messages that a process understands. Each has a name, which is its `type` in the program, and
- * a number, which is its type on the wire:
+ * Message registry. Each message has a name, which is its `type` tag in the program, and a numeric
+ * ID, which is its frame type on the wire:
  *
  *   const prepare = versioned(1, record({ ballot: u53 }));
  *   const registry = createRegistry({ prepare: { id: 0x0101, body: prepare } });
  *   type Message = MessageOf<typeof registry>; // { type: "prepare", ballot: number }
  *
- * A number is never used for anything else again; a message changes by a new version of its body.
+ * Never reuse an ID. To change a message, add a new version of its body.
  */
 import { type VariantOf, type Variants, VariantTable } from "./codec.ts";
 import { Reader } from "./reader.ts";
 import type { Versioned } from "./versioned.ts";
 import type { Writer } from "./writer.ts";
 
-/** The numbers below are the transport's own. */
+/** Lower IDs are reserved for transport frames. */
 export const FIRST_MESSAGE_ID = 0x0100;
 const LAST_MESSAGE_ID = 0xffff;
 
 export interface Registry<Message> {
-  /** Writes the message's control part and returns the number that tells what it is. */
+  /**
+   * Writes the message's fields (Ceph's front segment, without the bulk payload) and returns its
+   * type ID.
+   */
   encode(out: Writer, message: Message): number;
   /**
-   * Throws CodecError if the number is unknown here or the bytes are not exactly one such message.
+   * Decodes a message's fields. Throws CodecError if the ID is unknown or `control` does not hold
+   * exactly one message of that type.
    */
   decode(id: number, control: Uint8Array): Message;
 }
@@ -34,7 +38,7 @@ export function createRegistry<const M extends Messages>(messages: M): Registry<
   const table = new VariantTable(messages, FIRST_MESSAGE_ID, LAST_MESSAGE_ID);
   return {
     encode(out, message) {
-      const { id, body } = table.of(message);
+      const { id, body } = table.lookup(message);
       body.encode(out, message);
       return id;
     },
@@ -42,7 +46,7 @@ export function createRegistry<const M extends Messages>(messages: M): Registry<
       const input = new Reader(control);
       const message = table.decode(id, input);
       if (input.remaining > 0) {
-        throw input.fail("TRAILING", `${message.type}: ${input.remaining} bytes after the end`);
+        throw input.fail("TRAILING", `${message.type}: ${input.remaining} trailing bytes`);
       }
       return message as VariantOf<M>;
     },

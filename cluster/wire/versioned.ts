@@ -1,7 +1,6 @@
 /**
- * What is stored or sent outlives the program that wrote it. Each such format starts with one byte,
- * its version, and a declaration of a later version names the one before it and how to turn that
- * into its own:
+ * Versioned encodings for wire and disk formats. The first byte is the version. A new version
+ * refers to the previous one and says how to migrate from it:
  *
  *   const first = versioned(1, record({ name: str }));
  *   const pool = versioned(2, record({ name: str, size: u8 }), {
@@ -9,23 +8,23 @@
  *     migrate: (old) => ({ ...old, size: 3 }),
  *   });
  *
- * Writing is always in the newest version; reading walks down to the version at hand and migrates
- * up step by step. A declaration that was ever released is never edited: it moves to a *-history.ts
- * file beside the live one.
+ * Encoding always writes the newest version. Decoding reads the stored version and migrates it step
+ * by step. Never edit a released declaration; move it to a *-history.ts file beside the current
+ * one.
  */
 import { assert } from "../base/assert.ts";
 import type { Codec } from "./codec.ts";
 import type { Reader } from "./reader.ts";
 
-const VERSION_MAX = 255;
+const MAX_VERSION = 255;
 
 export interface Versioned<T> extends Codec<T> {
   readonly version: number;
-  /** Reads what comes after the version byte. */
+  /** Decodes the body that follows the version byte. */
   decodeVersion(version: number, input: Reader): T;
 }
 
-export interface Step<Old, T> {
+export interface Migration<Old, T> {
   readonly previous: Versioned<Old>;
   migrate(old: Old): T;
 }
@@ -33,23 +32,23 @@ export interface Step<Old, T> {
 export function versioned<T, Old = never>(
   version: number,
   codec: Codec<T>,
-  step?: Step<Old, NoInfer<T>>,
+  migration?: Migration<Old, NoInfer<T>>,
 ): Versioned<T> {
   assert(
     Number.isInteger(version) && version > 0,
-    `a version is a whole number above 0: ${version}`,
+    `version must be a positive integer, got ${version}`,
   );
-  assert(version <= VERSION_MAX, `a version fits into a byte: ${version}`);
+  assert(version <= MAX_VERSION, `version must fit in one byte, got ${version}`);
   assert(
-    step === undefined ? true : step.previous.version < version,
-    `version ${version} comes after the one it migrates from`,
+    migration === undefined ? true : migration.previous.version < version,
+    `version ${version} must be greater than the version it migrates from`,
   );
   const decodeVersion = (found: number, input: Reader): T => {
     if (found === version) return codec.decode(input);
-    if (step !== undefined && found < version) {
-      return step.migrate(step.previous.decodeVersion(found, input));
+    if (migration !== undefined && found < version) {
+      return migration.migrate(migration.previous.decodeVersion(found, input));
     }
-    throw input.fail("UNKNOWN_VERSION", `version ${found}, while this reads ${version}`, 1);
+    throw input.fail("UNKNOWN_VERSION", `unsupported version ${found}, expected ${version}`, 1);
   };
   return {
     version,
@@ -59,7 +58,7 @@ export function versioned<T, Old = never>(
       codec.encode(out, value);
     },
     decode: (input) => decodeVersion(input.u8(), input),
-    // An older version may be shorter, so the body of this one promises nothing.
-    sizeMin: 1,
+    // An older version may be shorter, so only the version byte is guaranteed.
+    minEntrySize: 1,
   };
 }

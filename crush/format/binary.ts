@@ -1,5 +1,5 @@
 /**
- * The binary map, as Ceph stores it and sends it.
+ * The binary CRUSH map format, as in Ceph's CrushWrapper::encode.
  *
  *   u32 magic   s32 slots   u32 rules   s32 max_devices
  *   per slot    u32 alg (0: empty)
@@ -14,75 +14,208 @@
  *               (u32 op, s32 arg1, s32 arg2)[count]
  *   names       of types, items and rules: tables of s32 and text
  *   tunables    in groups, as releases added them
- *   classes     class of items: table of s32 · names: table of text · shadows: table of tables
+ *   classes     item classes: table of s32 · names: table of text · shadows: table of tables
  *   choose_args u32 count, per set
  *               s64 key  u32 count, per bucket
  *               u32 slot  u32 count  (u32 size  u32 weight[size])[count]  u32 size  s32 ids[size]
  *
- * A file of an older release ends after any group of tunables, or after the classes; what is
- * missing has the value that it had then. Newer releases append two more tunables, for rules that
- * this mapper does not run; they are read over.
+ * A map from an older release may end after any group of tunables or after the classes; missing
+ * fields get their legacy values. Newer releases append two tunables for MSR rules, which this
+ * mapper does not support and skips.
  */
 
 import {
-  BUCKET_COUNT_MAX,
-  CHOOSE_ARGS_COUNT_MAX,
-  POSITION_COUNT_MAX,
-  RULE_COUNT_MAX,
-  STEP_COUNT_MAX,
+  MAX_BUCKETS,
+  MAX_CHOOSE_ARGS,
+  MAX_POSITIONS,
+  MAX_RULES,
+  MAX_STEPS,
 } from "../map/limits.ts";
-import { ITEM_COUNT_MAX } from "../map/make-bucket.ts";
+import { MAX_BUCKET_ITEMS } from "../map/make-bucket.ts";
 import { MapDraft } from "../map/map-draft.ts";
 import {
+  ALGORITHM,
+  type Algorithm,
   type BucketArgs,
   type ChooseArgs,
+  type CrushBucket,
   type CrushMap,
   type Rule,
   type RuleStep,
   slotOf,
   type Tunables,
 } from "../map/types.ts";
-import { problemOf } from "../map/validate.ts";
-import { bucketForm } from "./binary-bucket.ts";
+import { findProblem } from "../map/validate.ts";
 import {
+  type BinaryCodec,
   ByteReader,
   ByteWriter,
-  type Form,
+  fixedArray,
   list,
   nameAfterKey,
   record,
-  row,
   s32,
   s64,
   table,
   text,
   u8,
+  u16,
   u32,
-} from "./binary-form.ts";
+} from "./binary-codec.ts";
+
+const ALGORITHM_NAMES = new Map<number, Algorithm>(
+  Object.entries(ALGORITHM).map(([name, number]) => [number, name as Algorithm]),
+);
+
+interface BucketHeader {
+  readonly id: number;
+  readonly type: number;
+  readonly alg: number;
+  readonly hash: number;
+  readonly weight: number;
+  readonly items: readonly number[];
+}
+
+const bucketHeader = record<BucketHeader>({
+  id: s32,
+  type: u16,
+  alg: u8,
+  hash: u8,
+  weight: u32,
+  items: list(u32, s32, { minSize: 4, maxCount: MAX_BUCKET_ITEMS }),
+});
+
+const nodeWeights = list(u8, u32, { minSize: 4, maxCount: 255 });
+
+/** Codec for the possibly empty slot of bucket `-1 - slot`. Without `slot`, any ID is accepted. */
+export function bucketCodec(slot?: number): BinaryCodec<CrushBucket | undefined> {
+  const expectedId = slot === undefined ? undefined : -1 - slot;
+  return {
+    read: (input) => readBucket(input, expectedId),
+    write: writeBucket,
+  };
+}
+
+function readBucket(input: ByteReader, expectedId?: number): CrushBucket | undefined {
+  const { offset } = input;
+  const number = u32.read(input);
+  if (number === 0) return undefined;
+  const alg = ALGORITHM_NAMES.get(number);
+  if (alg === undefined) {
+    throw input.error("MALFORMED", `unknown bucket algorithm ${number}`, offset);
+  }
+  const { id, type, alg: headerAlg, hash, weight, items } = bucketHeader.read(input);
+  if (expectedId !== undefined && id !== expectedId) {
+    throw input.error("MALFORMED", `the slot of bucket ${expectedId} holds bucket ${id}`, offset);
+  }
+  if (headerAlg !== number) {
+    const message = `bucket ${id} has two algorithms, ${number} and ${headerAlg}`;
+    throw input.error("MALFORMED", message, offset);
+  }
+  return readWeights(input, { id, type, hash, weight, items }, alg);
+}
+
+function readWeights(
+  input: ByteReader,
+  base: Omit<BucketHeader, "alg">,
+  alg: Algorithm,
+): CrushBucket {
+  const count = base.items.length;
+  switch (alg) {
+    case "uniform":
+      return { ...base, alg, itemWeight: u32.read(input) };
+    case "list": {
+      const [itemWeights, sumWeights] = readPairs(input, count);
+      return { ...base, alg, itemWeights, sumWeights };
+    }
+    case "tree": {
+      const { offset } = input;
+      const nodes = nodeWeights.read(input);
+      if (isValidTreeSize(count, nodes.length)) return { ...base, alg, nodeWeights: nodes };
+      const message = `a tree of ${count} items cannot have ${nodes.length} nodes`;
+      throw input.error("MALFORMED", message, offset);
+    }
+    case "straw": {
+      const [itemWeights, straws] = readPairs(input, count);
+      return { ...base, alg, itemWeights, straws };
+    }
+    case "straw2":
+      input.checkCount(count, 4, MAX_BUCKET_ITEMS);
+      return { ...base, alg, itemWeights: fixedArray(u32, count).read(input) };
+  }
+}
+
+function writeBucket(output: ByteWriter, bucket: CrushBucket | undefined): void {
+  const number = bucket === undefined ? 0 : ALGORITHM[bucket.alg];
+  u32.write(output, number);
+  if (bucket === undefined) return;
+  bucketHeader.write(output, { ...bucket, alg: number });
+  switch (bucket.alg) {
+    case "uniform":
+      u32.write(output, bucket.itemWeight);
+      break;
+    case "list":
+      writePairs(output, bucket.itemWeights, bucket.sumWeights);
+      break;
+    case "tree":
+      nodeWeights.write(output, bucket.nodeWeights);
+      break;
+    case "straw":
+      writePairs(output, bucket.itemWeights, bucket.straws);
+      break;
+    case "straw2":
+      fixedArray(u32, bucket.items.length).write(output, bucket.itemWeights);
+      break;
+  }
+}
+
+/** Items are the leaves, which are the odd-numbered nodes. */
+function isValidTreeSize(itemCount: number, nodeCount: number): boolean {
+  const isPowerOfTwo = (nodeCount & (nodeCount - 1)) === 0;
+  return isPowerOfTwo && (itemCount === 0 || nodeCount >= 2 * itemCount);
+}
+
+function readPairs(input: ByteReader, count: number): [left: number[], right: number[]] {
+  input.checkCount(count, 8, MAX_BUCKET_ITEMS);
+  const left: number[] = [];
+  const right: number[] = [];
+  for (let index = 0; index < count; index += 1) {
+    left.push(u32.read(input));
+    right.push(u32.read(input));
+  }
+  return [left, right];
+}
+
+function writePairs(output: ByteWriter, left: readonly number[], right: readonly number[]): void {
+  for (const [index, value] of left.entries()) {
+    u32.write(output, value);
+    u32.write(output, right[index] ?? 0);
+  }
+}
 
 const MAGIC = 0x00010000;
 
-/** msr_descents and msr_collision_tries. */
-const NEWER_TUNABLES_SIZE = 8;
+/** Size of the msr_descents and msr_collision_tries tunables, which the decoder skips. */
+const MSR_TUNABLES_SIZE = 8;
 
-const ruleHead = record<Omit<Rule, "steps">>({ ruleset: u8, type: u8, minSize: u8, maxSize: u8 });
+const ruleHeader = record<Omit<Rule, "steps">>({ ruleset: u8, type: u8, minSize: u8, maxSize: u8 });
 const ruleStep = record<RuleStep>({ op: u32, arg1: s32, arg2: s32 });
 
-/** The number of steps stands before the head, and the steps behind it. */
-export const ruleForm: Form<Rule | undefined> = {
+/** In the encoding, the step count comes before the rule header, and the steps come after it. */
+export const ruleCodec: BinaryCodec<Rule | undefined> = {
   read(input) {
     if (u32.read(input) === 0) return undefined;
     const count = u32.read(input);
-    const head = ruleHead.read(input);
-    input.requireRoom(count, 12, STEP_COUNT_MAX);
-    return { ...head, steps: row(ruleStep, count).read(input) };
+    const head = ruleHeader.read(input);
+    input.checkCount(count, 12, MAX_STEPS);
+    return { ...head, steps: fixedArray(ruleStep, count).read(input) };
   },
   write(output, rule) {
     u32.write(output, rule === undefined ? 0 : 1);
     if (rule === undefined) return;
     u32.write(output, rule.steps.length);
-    ruleHead.write(output, rule);
-    row(ruleStep, rule.steps.length).write(output, rule.steps);
+    ruleHeader.write(output, rule);
+    fixedArray(ruleStep, rule.steps.length).write(output, rule.steps);
   },
 };
 
@@ -100,24 +233,24 @@ interface ChooseArgsSet {
   readonly buckets: readonly SlotArgs[];
 }
 
-const weightSet = list(u32, u32, { sizeMin: 4, countMax: ITEM_COUNT_MAX });
+const weightSet = list(u32, u32, { minSize: 4, maxCount: MAX_BUCKET_ITEMS });
 const args = {
-  weightSets: list(u32, weightSet, { sizeMin: 4, countMax: POSITION_COUNT_MAX }),
-  ids: list(u32, s32, { sizeMin: 4, countMax: ITEM_COUNT_MAX }),
+  weightSets: list(u32, weightSet, { minSize: 4, maxCount: MAX_POSITIONS }),
+  ids: list(u32, s32, { minSize: 4, maxCount: MAX_BUCKET_ITEMS }),
 };
-export const bucketArgsForm: Form<BucketArgs> = record<BucketArgs>(args);
+export const bucketArgsCodec: BinaryCodec<BucketArgs> = record<BucketArgs>(args);
 const slotArgs = record<SlotArgs>({ slot: u32, ...args });
 const chooseArgsSets = list<ChooseArgsSet>(
   u32,
   record({
     key: s64,
-    buckets: list(u32, slotArgs, { sizeMin: 12, countMax: BUCKET_COUNT_MAX }),
+    buckets: list(u32, slotArgs, { minSize: 12, maxCount: MAX_BUCKETS }),
   }),
-  { sizeMin: 12, countMax: CHOOSE_ARGS_COUNT_MAX },
+  { minSize: 12, maxCount: MAX_CHOOSE_ARGS },
 );
 
-/** Each group came with one release: a file has all groups up to one of them. */
-const TUNABLE_GROUPS: readonly (readonly [Form<number>, keyof Tunables])[][] = [
+/** Each group was added by one Ceph release. A map contains a prefix of this list. */
+const TUNABLE_GROUPS: readonly (readonly [BinaryCodec<number>, keyof Tunables])[][] = [
   [
     [u32, "chooseLocalTries"],
     [u32, "chooseLocalFallbackTries"],
@@ -130,100 +263,97 @@ const TUNABLE_GROUPS: readonly (readonly [Form<number>, keyof Tunables])[][] = [
   [[u8, "chooseleafStable"]],
 ];
 
-/** The bytes that a tool of Ceph 16 writes for this map. */
+/** Produces the same bytes as Ceph 16 (Pacific). */
 export function encodeBinary(map: CrushMap): Uint8Array {
   const output = new ByteWriter();
   u32.write(output, MAGIC);
   s32.write(output, map.buckets.length);
   u32.write(output, map.rules.length);
   s32.write(output, map.maxDevices);
-  for (const [slot, bucket] of map.buckets.entries()) bucketForm(slot).write(output, bucket);
-  for (const rule of map.rules) ruleForm.write(output, rule);
+  for (const [slot, bucket] of map.buckets.entries()) bucketCodec(slot).write(output, bucket);
+  for (const rule of map.rules) ruleCodec.write(output, rule);
   names.write(output, map.typeNames);
   names.write(output, map.itemNames);
   names.write(output, map.ruleNames);
-  for (const [form, tunable] of TUNABLE_GROUPS.flat()) form.write(output, map.tunables[tunable]);
+  for (const [codec, tunable] of TUNABLE_GROUPS.flat()) codec.write(output, map.tunables[tunable]);
   itemClasses.write(output, map.itemClasses);
   classNames.write(output, map.classNames);
   classBuckets.write(output, map.classBuckets);
-  chooseArgsSets.write(output, setsOf(map));
+  chooseArgsSets.write(output, toChooseArgsSets(map));
   return output.finish();
 }
 
-/** Throws CrushError with the offset of what is wrong. The map that it returns is valid. */
+/** Decodes and validates a map. Throws CrushError with the offset of the problem. */
 export function decodeBinary(bytes: Uint8Array): CrushMap {
   const input = new ByteReader(bytes);
   const draft = new MapDraft();
   if (u32.read(input) !== MAGIC) {
-    throw input.error("MALFORMED", "a binary map starts with the bytes 00 00 01 00", 0);
+    throw input.error("MALFORMED", "bad magic: a binary map must start with 00 00 01 00", 0);
   }
   const slotCount = u32.read(input);
   const ruleCount = u32.read(input);
-  // The number of devices is computed from what the map holds, as every reader does.
+  // Skip max_devices, which is recomputed from the map's contents.
   s32.read(input);
   const bucketOffsets = readBuckets(input, draft, slotCount);
   const ruleOffsets = readRules(input, draft, ruleCount);
-  fill(draft.typeNames, names.read(input));
-  fill(draft.itemNames, names.read(input));
-  fill(draft.ruleNames, names.read(input));
-  readLaterGroups(input, draft);
+  copyEntries(draft.typeNames, names.read(input));
+  copyEntries(draft.itemNames, names.read(input));
+  copyEntries(draft.ruleNames, names.read(input));
+  readOptionalSections(input, draft);
   const map = draft.finish();
-  const problem = problemOf(map);
+  const problem = findProblem(map);
   if (problem === undefined) return map;
-  const { code, message, place } = problem;
+  const { code, message, location } = problem;
   const offset =
-    "ruleId" in place ? ruleOffsets[place.ruleId] : bucketOffsets[slotOf(place.bucketId)];
+    "ruleId" in location ? ruleOffsets[location.ruleId] : bucketOffsets[slotOf(location.bucketId)];
   throw input.error(code, message, offset);
 }
 
-/**
- * Returns where each slot starts: what is wrong with a bucket may only be known when all are read.
- * The same holds for rules.
- */
+/** Returns the offset of each slot, for errors that are found later by validation. */
 function readBuckets(input: ByteReader, draft: MapDraft, slotCount: number): number[] {
-  input.requireRoom(slotCount, 4, BUCKET_COUNT_MAX);
+  input.checkCount(slotCount, 4, MAX_BUCKETS);
   const offsets: number[] = [];
   for (let slot = 0; slot < slotCount; slot += 1) {
     offsets.push(input.offset);
-    draft.buckets.push(bucketForm(slot).read(input));
+    draft.buckets.push(bucketCodec(slot).read(input));
   }
   return offsets;
 }
 
 function readRules(input: ByteReader, draft: MapDraft, ruleCount: number): number[] {
-  input.requireRoom(ruleCount, 4, RULE_COUNT_MAX);
+  input.checkCount(ruleCount, 4, MAX_RULES);
   const offsets: number[] = [];
   for (let id = 0; id < ruleCount; id += 1) {
     offsets.push(input.offset);
-    draft.rules.push(ruleForm.read(input));
+    draft.rules.push(ruleCodec.read(input));
   }
   return offsets;
 }
 
-function readLaterGroups(input: ByteReader, draft: MapDraft): void {
+function readOptionalSections(input: ByteReader, draft: MapDraft): void {
   const tunables: { -readonly [K in keyof Tunables]?: number } = {};
   for (const group of TUNABLE_GROUPS) {
     if (input.isAtEnd) break;
-    for (const [form, tunable] of group) tunables[tunable] = form.read(input);
+    for (const [codec, tunable] of group) tunables[tunable] = codec.read(input);
   }
   draft.tunables = { ...draft.tunables, ...tunables };
   if (input.isAtEnd) return;
-  fill(draft.itemClasses, itemClasses.read(input));
-  fill(draft.classNames, classNames.read(input));
+  copyEntries(draft.itemClasses, itemClasses.read(input));
+  copyEntries(draft.classNames, classNames.read(input));
   for (const [id, shadows] of classBuckets.read(input))
     draft.classBuckets.set(id, new Map(shadows));
   if (input.isAtEnd) return;
   const { offset } = input;
   for (const { key, buckets } of chooseArgsSets.read(input)) {
-    draft.chooseArgs.set(key, argsOf(input, draft, buckets, offset));
+    draft.chooseArgs.set(key, toChooseArgs(input, draft, buckets, offset));
   }
   if (input.isAtEnd) return;
-  input.skip(NEWER_TUNABLES_SIZE, "the last group of tunables");
-  if (!input.isAtEnd) throw input.error("MALFORMED", "the map has ended, but not the bytes");
+  input.skip(MSR_TUNABLES_SIZE, "the last group of tunables");
+  if (!input.isAtEnd) throw input.error("MALFORMED", "trailing bytes after the end of the map");
 }
 
-/** Only straw2 buckets can use them. Those of others are not kept, as in the original. */
-function argsOf(
+/** As in Ceph, choose_args are dropped for buckets other than straw2. */
+function toChooseArgs(
   input: ByteReader,
   draft: MapDraft,
   slots: readonly SlotArgs[],
@@ -235,7 +365,7 @@ function argsOf(
     if (bucket?.alg !== "straw2") continue;
     const lists = ids.length > 0 ? [...weightSets, ids] : weightSets;
     if (lists.some(({ length }) => length !== bucket.items.length)) {
-      const message = `the choose_args of bucket ${bucket.id} are not of its size`;
+      const message = `the choose_args of bucket ${bucket.id} do not match its size`;
       throw input.error("MALFORMED", message, offset);
     }
     args.set(bucket.id, { weightSets, ids });
@@ -243,10 +373,8 @@ function argsOf(
   return args;
 }
 
-/**
- * By ascending key, and in each set those buckets in the order of their slots that have something.
- */
-function setsOf(map: CrushMap): ChooseArgsSet[] {
+/** Returns the sets by ascending key, each with its non-empty buckets in slot order. */
+function toChooseArgsSets(map: CrushMap): ChooseArgsSet[] {
   const sets = [...map.chooseArgs].sort(([left], [right]) => left - right);
   return sets.map(([key, args]) => {
     const buckets = [...args]
@@ -257,6 +385,6 @@ function setsOf(map: CrushMap): ChooseArgsSet[] {
   });
 }
 
-function fill<T>(target: Map<number, T>, source: ReadonlyMap<number, T>): void {
+function copyEntries<T>(target: Map<number, T>, source: ReadonlyMap<number, T>): void {
   for (const [key, value] of source) target.set(key, value);
 }

@@ -1,23 +1,23 @@
 /**
- * The buckets of a map text: their order, ids and weights. Each bucket is made from buckets above
- * it, so that an item always stands for something complete.
+ * Compiles the bucket definitions of a text map: their order, IDs and weights. A bucket is built
+ * only after the buckets that it contains.
  */
 import type { ShadowIds } from "../map/classes.ts";
-import { DEPTH_MAX } from "../map/limits.ts";
+import { MAX_DEPTH } from "../map/limits.ts";
 import { makeBucket } from "../map/make-bucket.ts";
 import type { MapDraft } from "../map/map-draft.ts";
 import { ALGORITHM, type Algorithm, bucketOf } from "../map/types.ts";
 import { parseWeight, WEIGHT_ONE } from "../map/weight.ts";
-import type { TextErrors } from "./text-errors.ts";
-import type { BucketBlock, ItemLine } from "./text-tree.ts";
+import type { BucketBlock, ItemLine } from "./text-parser.ts";
+import type { TextErrors } from "./text-scanner.ts";
 
-/** What names mean so far. Devices and buckets share one space of names. */
+/** The names defined so far. Devices and buckets share one namespace. */
 export interface TextNames {
   readonly items: Map<string, number>;
   readonly types: ReadonlyMap<string, number>;
 }
 
-/** Adds all buckets to the draft and returns the ids that the text gives to their shadows. */
+/** Adds all buckets to `draft`. Returns the shadow bucket IDs given in the text. */
 export function defineBuckets(
   draft: MapDraft,
   blocks: readonly BucketBlock[],
@@ -26,7 +26,7 @@ export function defineBuckets(
 ): ShadowIds {
   requireNewNames(blocks, names, errors);
   const definer = new BucketDefiner(draft, blocks, names, errors);
-  for (const block of inOrderOfUse(blocks, errors)) definer.define(block);
+  for (const block of reorderBuckets(blocks, errors)) definer.define(block);
   return definer.shadowIds;
 }
 
@@ -45,32 +45,31 @@ function requireNewNames(
 }
 
 /**
- * A bucket may be used above its definition, within limits: for every bucket that lists a later
- * one, the definitions that stand at their two places are exchanged. This is no sorting. Where it
- * leaves an item above its definition the map is refused, as in the original; what it accepts
- * decides the order in which ids are given.
+ * Reorders buckets as crushtool does, to allow some forward references: each bucket that lists a
+ * later one is swapped with it. This is not a topological sort. If a forward reference remains, the
+ * map is rejected, as in Ceph. The resulting order determines the automatically assigned IDs.
  */
-function inOrderOfUse(blocks: readonly BucketBlock[], errors: TextErrors): BucketBlock[] {
-  const places = new Map(blocks.map(({ name }, index) => [name.text, index]));
+function reorderBuckets(blocks: readonly BucketBlock[], errors: TextErrors): BucketBlock[] {
+  const positions = new Map(blocks.map(({ name }, index) => [name.text, index]));
   const listed = blocks.map(({ items }) => new Set(items.map(({ name }) => name.text)));
   const order = [...blocks];
   for (const [index, block] of blocks.entries()) {
-    const later = new Map<number, ItemLine>();
+    const forwardRefs = new Map<number, ItemLine>();
     for (const item of block.items) {
-      const place = places.get(item.name.text);
-      if (place !== undefined && place > index) later.set(place, item);
+      const slot = positions.get(item.name.text);
+      if (slot !== undefined && slot > index) forwardRefs.set(slot, item);
     }
-    for (const place of [...later.keys()].sort((left, right) => left - right)) {
-      const other = blocks[place];
+    for (const slot of [...forwardRefs.keys()].sort((left, right) => left - right)) {
+      const other = blocks[slot];
       if (other === undefined) continue;
-      if (listed[place]?.has(block.name.text)) {
-        const at = later.get(place)?.name.at ?? block.name.at;
+      if (listed[slot]?.has(block.name.text)) {
+        const at = forwardRefs.get(slot)?.name.at ?? block.name.at;
         const pair = `"${block.name.text}" and "${other.name.text}"`;
-        throw errors.at(at, "LOOP", `the buckets ${pair} are in each other`);
+        throw errors.at(at, "LOOP", `the buckets ${pair} contain each other`);
       }
-      const standing = order[index] ?? block;
-      order[index] = order[place] ?? other;
-      order[place] = standing;
+      const displaced = order[index] ?? block;
+      order[index] = order[slot] ?? other;
+      order[slot] = displaced;
     }
   }
   return order;
@@ -82,14 +81,11 @@ class BucketDefiner {
   readonly #blocks: ReadonlyMap<string, BucketBlock>;
   readonly #names: TextNames;
   readonly #errors: TextErrors;
-  /**
-   * Every id that stands anywhere in the text: an id that is not given must differ from all of
-   * them.
-   */
-  readonly #givenIds: ReadonlySet<number>;
+  /** All explicit IDs in the text, which automatic IDs must avoid. */
+  readonly #explicitIds: ReadonlySet<number>;
   readonly #usedIds = new Set<number>();
   readonly #depths = new Map<number, number>();
-  #lastFree = -1;
+  #lastAllocatedId = -1;
 
   constructor(
     draft: MapDraft,
@@ -101,32 +97,32 @@ class BucketDefiner {
     this.#blocks = new Map(blocks.map((block) => [block.name.text, block]));
     this.#names = names;
     this.#errors = errors;
-    this.#givenIds = new Set(blocks.flatMap(({ ids }) => ids.map(({ id }) => id.value)));
+    this.#explicitIds = new Set(blocks.flatMap(({ ids }) => ids.map(({ id }) => id.value)));
   }
 
   define(block: BucketBlock): void {
     const { name, hash } = block;
-    const type = this.#typeOf(block);
-    const alg = this.#algorithmOf(block);
-    const id = this.#idOf(block);
-    const content = this.#contentOf(block);
-    this.#depths.set(id, this.#depthOf(block, content.items));
+    const type = this.#resolveType(block);
+    const alg = this.#resolveAlgorithm(block);
+    const id = this.#assignId(block);
+    const content = this.#resolveContent(block);
+    this.#depths.set(id, this.#checkDepth(block, content.items));
     const { strawCalcVersion } = this.#draft.tunables;
     const bucket = this.#errors.locate(name.at, () =>
       makeBucket({ id, type, alg, hash, ...content }, strawCalcVersion),
     );
     if (bucket.alg === "uniform" && bucket.items.length > 0 && bucket.itemWeight === 0) {
-      throw this.#errors.at(name.at, "WEIGHT", "the items of a uniform bucket cannot weigh 0");
+      throw this.#errors.at(name.at, "WEIGHT", "items of a uniform bucket must not have weight 0");
     }
     this.#draft.addBucket(bucket);
     this.#draft.itemNames.set(id, name.text);
     this.#names.items.set(name.text, id);
   }
 
-  #typeOf({ type }: BucketBlock): number {
+  #resolveType({ type }: BucketBlock): number {
     const id = this.#names.types.get(type.text);
     if (id === undefined) {
-      throw this.#errors.at(type.at, "UNKNOWN", `no type is named "${type.text}"`);
+      throw this.#errors.at(type.at, "UNKNOWN", `unknown type "${type.text}"`);
     }
     if (id === 0) {
       throw this.#errors.at(
@@ -138,17 +134,17 @@ class BucketDefiner {
     return id;
   }
 
-  #algorithmOf({ alg }: BucketBlock): Algorithm {
+  #resolveAlgorithm({ alg }: BucketBlock): Algorithm {
     const names = Object.keys(ALGORITHM) as Algorithm[];
     const found = names.find((name) => name === alg.text);
     if (found !== undefined) return found;
-    const message = `no algorithm is named "${alg.text}"; there are ${names.join(", ")}`;
+    const message = `unknown algorithm "${alg.text}"; expected one of ${names.join(", ")}`;
     throw this.#errors.at(alg.at, "UNKNOWN", message);
   }
 
-  /** Of several ids the last one counts. */
-  #idOf(block: BucketBlock): number {
-    let own: number | undefined;
+  /** If a bucket has several `id` lines, the last one wins. */
+  #assignId(block: BucketBlock): number {
+    let bucketId: number | undefined;
     const shadows = new Map<number, number>();
     for (const { id, deviceClass } of block.ids) {
       if (this.#usedIds.has(id.value)) {
@@ -156,11 +152,11 @@ class BucketDefiner {
       }
       this.#usedIds.add(id.value);
       if (deviceClass === undefined) {
-        own = id.value;
+        bucketId = id.value;
         continue;
       }
       const classId = this.#errors.locate(deviceClass.at, () =>
-        this.#draft.classIdOf(deviceClass.text),
+        this.#draft.getOrCreateClassId(deviceClass.text),
       );
       if (shadows.has(classId)) {
         const message = `an id for class "${deviceClass.text}" is already given`;
@@ -168,32 +164,35 @@ class BucketDefiner {
       }
       shadows.set(classId, id.value);
     }
-    own ??= this.#errors.locate(block.name.at, () => this.#freeId());
-    this.shadowIds.set(own, shadows);
-    return own;
+    bucketId ??= this.#errors.locate(block.name.at, () => this.#allocateId());
+    this.shadowIds.set(bucketId, shadows);
+    return bucketId;
   }
 
-  #freeId(): number {
-    const id = this.#draft.freeBucketId((free) => this.#givenIds.has(free), this.#lastFree);
-    this.#lastFree = id;
+  #allocateId(): number {
+    const id = this.#draft.findFreeBucketId(
+      (free) => this.#explicitIds.has(free),
+      this.#lastAllocatedId,
+    );
+    this.#lastAllocatedId = id;
     return id;
   }
 
-  #contentOf(block: BucketBlock): { items: number[]; weights: number[] } {
-    const places = this.#placesOf(block);
+  #resolveContent(block: BucketBlock): { items: number[]; weights: number[] } {
+    const positions = this.#assignPositions(block);
     const items = new Array<number>(block.items.length).fill(0);
     const weights = [...items];
     for (const [index, line] of block.items.entries()) {
-      const place = places[index] ?? index;
-      const item = this.#itemOf(block, line);
-      items[place] = item;
-      weights[place] = this.#weightOf(line, item);
+      const slot = positions[index] ?? index;
+      const item = this.#resolveItem(block, line);
+      items[slot] = item;
+      weights[slot] = this.#resolveWeight(line, item);
     }
     return { items, weights };
   }
 
-  /** Where each item stands: at its `pos`, and those without one in order at what is left. */
-  #placesOf({ items }: BucketBlock): number[] {
+  /** Returns each item's position. Items without `pos` fill the remaining positions in order. */
+  #assignPositions({ items }: BucketBlock): number[] {
     const taken = new Set<number>();
     for (const { position } of items) {
       if (position === undefined) continue;
@@ -216,32 +215,32 @@ class BucketDefiner {
     });
   }
 
-  #itemOf(block: BucketBlock, { name }: ItemLine): number {
+  #resolveItem(block: BucketBlock, { name }: ItemLine): number {
     const id = this.#names.items.get(name.text);
     if (id !== undefined) return id;
     if (!this.#blocks.has(name.text)) {
-      throw this.#errors.at(name.at, "UNKNOWN", `no device or bucket is named "${name.text}"`);
+      throw this.#errors.at(name.at, "UNKNOWN", `unknown device or bucket "${name.text}"`);
     }
     if (this.#isBelow(block.name.text, name.text)) {
-      const message = `bucket "${block.name.text}" would hold itself, through "${name.text}"`;
+      const message = `bucket "${block.name.text}" would contain itself through "${name.text}"`;
       throw this.#errors.at(name.at, "LOOP", message);
     }
-    const advice = `move it above "${block.name.text}"`;
-    const message = `bucket "${name.text}" is used above its definition; ${advice}`;
+    const hint = `move it above "${block.name.text}"`;
+    const message = `bucket "${name.text}" is used above its definition; ${hint}`;
     throw this.#errors.at(name.at, "MISPLACED", message);
   }
 
-  /** Whether `name` is reached from `top` by the names of items. */
+  /** Whether `name` is `top` or one of its descendants. */
   #isBelow(name: string, top: string): boolean {
     const seen = new Set([top]);
-    // A set is walked in the order of insertion, also over what is added on the way.
+    // Breadth-first search: iterating a Set also visits the elements added meanwhile.
     for (const next of seen) {
       for (const item of this.#blocks.get(next)?.items ?? []) seen.add(item.name.text);
     }
     return seen.has(name);
   }
 
-  #weightOf({ weight }: ItemLine, item: number): number {
+  #resolveWeight({ weight }: ItemLine, item: number): number {
     const bucket = bucketOf(this.#draft, item);
     if (weight === undefined) return bucket?.weight ?? WEIGHT_ONE;
     return this.#errors.locate(weight.at, () =>
@@ -249,10 +248,10 @@ class BucketDefiner {
     );
   }
 
-  #depthOf({ name }: BucketBlock, items: readonly number[]): number {
+  #checkDepth({ name }: BucketBlock, items: readonly number[]): number {
     let below = 0;
     for (const item of items) below = Math.max(below, this.#depths.get(item) ?? 0);
-    if (below < DEPTH_MAX) return below + 1;
-    throw this.#errors.at(name.at, "LIMIT", `there are more than ${DEPTH_MAX} levels of buckets`);
+    if (below < MAX_DEPTH) return below + 1;
+    throw this.#errors.at(name.at, "LIMIT", `there are more than ${MAX_DEPTH} levels of buckets`);
   }
 }

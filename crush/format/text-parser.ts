@@ -1,5 +1,5 @@
 /**
- * The grammar of the map text:
+ * Parser for crushtool's text format:
  *
  *   map         = { tunable | device | type } { bucket | rule } { choose_args }
  *   tunable     = "tunable" name number
@@ -17,50 +17,115 @@
  *                 [ "weight_set" "[" { "[" { real } "]" } "]" ]
  *                 [ "ids" "[" { integer } "]" ] "}" } "}"
  *
- * Keywords are words of the grammar only where it expects them: a device may be named `item`, and a
- * type `rule`.
+ * Keywords are not reserved: a device may be named `item`, and a type `rule`.
  */
 import {
-  BUCKET_COUNT_MAX,
   BUCKET_ID_RANGE,
   BYTE_RANGE,
-  CHOOSE_ARGS_COUNT_MAX,
-  CLASS_COUNT_MAX,
   COUNT_RANGE,
-  DEVICE_COUNT_MAX,
   DEVICE_ID_RANGE,
   INT32_RANGE,
-  POSITION_COUNT_MAX,
-  RULE_COUNT_MAX,
+  MAX_BUCKETS,
+  MAX_CHOOSE_ARGS,
+  MAX_CLASSES,
+  MAX_DEVICES,
+  MAX_POSITIONS,
+  MAX_RULES,
+  MAX_STEPS,
+  MAX_TUNABLE_LINES,
+  MAX_TYPE,
+  MAX_U32,
   RULE_ID_RANGE,
-  STEP_COUNT_MAX,
-  TUNABLE_LINE_COUNT_MAX,
-  TYPE_MAX,
-  U32_MAX,
 } from "../map/limits.ts";
-import { ITEM_COUNT_MAX } from "../map/make-bucket.ts";
+import { MAX_BUCKET_ITEMS } from "../map/make-bucket.ts";
 import { OPCODE, RULE_TYPE } from "../map/types.ts";
-import { TextScanner, type Word } from "./text-scanner.ts";
-import type {
-  BucketArgsBlock,
-  BucketBlock,
-  BucketIdLine,
-  ChooseArgsBlock,
-  DeviceLine,
-  ItemLine,
-  NumberedName,
-  RuleBlock,
-  StepLine,
-  TextTree,
-  TunableLine,
-} from "./text-tree.ts";
+import { type Integer, TextScanner, type Token } from "./text-scanner.ts";
 
-/** Throws CrushError at the first place where the text leaves the grammar. */
+// Syntax tree of a text map, before names are resolved and weights computed.
+
+export interface NumberedName {
+  readonly id: Integer;
+  readonly name: Token;
+}
+
+export interface TunableLine {
+  readonly name: Token;
+  readonly value: Integer;
+}
+
+export interface DeviceLine extends NumberedName {
+  readonly deviceClass: Token | undefined;
+}
+
+export interface ItemLine {
+  readonly name: Token;
+  readonly weight: Token | undefined;
+  readonly position: Integer | undefined;
+}
+
+/** `id <n>` sets the bucket's ID, and `id <n> class <c>` the ID of its shadow bucket. */
+export interface BucketIdLine {
+  readonly id: Integer;
+  readonly deviceClass: Token | undefined;
+}
+
+export interface BucketBlock {
+  readonly type: Token;
+  readonly name: Token;
+  readonly ids: readonly BucketIdLine[];
+  readonly alg: Token;
+  readonly hash: number;
+  readonly items: readonly ItemLine[];
+}
+
+export type StepLine =
+  | { readonly kind: "take"; readonly item: Token; readonly deviceClass: Token | undefined }
+  | {
+      readonly kind: "choose";
+      readonly at: number;
+      readonly op: number;
+      readonly count: number;
+      readonly type: Token;
+    }
+  | { readonly kind: "plain"; readonly op: number; readonly argument: number };
+
+export interface RuleBlock {
+  readonly at: number;
+  readonly name: Token | undefined;
+  readonly id: Integer;
+  readonly type: number;
+  readonly minSize: number;
+  readonly maxSize: number;
+  readonly steps: readonly StepLine[];
+}
+
+export interface BucketArgsBlock {
+  readonly bucketId: Integer;
+  readonly weightSets: readonly (readonly Token[])[];
+  readonly ids: readonly number[] | undefined;
+}
+
+export interface ChooseArgsBlock {
+  /** Kept as text, because large keys are truncated to 32 bits rather than rejected. */
+  readonly key: Token;
+  readonly buckets: readonly BucketArgsBlock[];
+}
+
+export interface TextTree {
+  readonly tunables: readonly TunableLine[];
+  readonly devices: readonly DeviceLine[];
+  readonly types: readonly NumberedName[];
+  readonly buckets: readonly BucketBlock[];
+  readonly rules: readonly RuleBlock[];
+  readonly chooseArgs: readonly ChooseArgsBlock[];
+}
+
+/** Throws CrushError at the first syntax error. */
 export function parseText(text: string): TextTree {
   const scanner = new TextScanner(text);
-  const tunables = new Listing<TunableLine>(TUNABLE_LINE_COUNT_MAX, "lines about tunables");
-  const devices = new Listing<DeviceLine>(DEVICE_COUNT_MAX, "devices");
-  const types = new Listing<NumberedName>(TYPE_MAX + 1, "types");
+  const tunables = new BoundedList<TunableLine>(MAX_TUNABLE_LINES, "lines about tunables");
+  const devices = new BoundedList<DeviceLine>(MAX_DEVICES, "devices");
+  const types = new BoundedList<NumberedName>(MAX_TYPE + 1, "types");
   for (;;) {
     if (startsBucket(scanner)) break;
     if (scanner.maybeKeyword("tunable")) tunables.add(scanner, parseTunable);
@@ -68,8 +133,8 @@ export function parseText(text: string): TextTree {
     else if (scanner.maybeKeyword("type")) types.add(scanner, parseType);
     else break;
   }
-  const buckets = new Listing<BucketBlock>(BUCKET_COUNT_MAX, "buckets");
-  const rules = new Listing<RuleBlock>(RULE_COUNT_MAX, "rules");
+  const buckets = new BoundedList<BucketBlock>(MAX_BUCKETS, "buckets");
+  const rules = new BoundedList<RuleBlock>(MAX_RULES, "rules");
   for (;;) {
     const { at } = scanner;
     if (startsBucket(scanner)) {
@@ -78,7 +143,7 @@ export function parseText(text: string): TextTree {
     } else if (scanner.maybeKeyword("rule")) rules.add(scanner, () => parseRule(scanner, at));
     else break;
   }
-  const chooseArgs = new Listing<ChooseArgsBlock>(CHOOSE_ARGS_COUNT_MAX, "sets of choose_args");
+  const chooseArgs = new BoundedList<ChooseArgsBlock>(MAX_CHOOSE_ARGS, "sets of choose_args");
   while (scanner.maybeKeyword("choose_args")) chooseArgs.add(scanner, parseChooseArgs);
   const tree: TextTree = {
     tunables: tunables.list,
@@ -88,36 +153,33 @@ export function parseText(text: string): TextTree {
     rules: rules.list,
     chooseArgs: chooseArgs.list,
   };
-  if (!scanner.isAtEnd) scanner.fail(whatFollows(tree));
+  if (!scanner.isAtEnd) scanner.fail(describeExpected(tree));
   return tree;
 }
 
-/**
- * Ends where there is more of something than a map can hold, and not when all of an endless text
- * has been read into memory.
- */
-class Listing<T> {
+/** A list that throws as soon as it exceeds its limit, which bounds the parser's memory. */
+class BoundedList<T> {
   readonly list: T[] = [];
-  readonly #countMax: number;
+  readonly #maxCount: number;
   readonly #what: string;
 
-  constructor(countMax: number, what: string) {
-    this.#countMax = countMax;
+  constructor(maxCount: number, what: string) {
+    this.#maxCount = maxCount;
     this.#what = what;
   }
 
   add(scanner: TextScanner, parse: (scanner: TextScanner) => T): void {
-    if (this.list.length === this.#countMax) {
-      const message = `there are more than ${this.#countMax} ${this.#what}`;
+    if (this.list.length === this.#maxCount) {
+      const message = `there are more than ${this.#maxCount} ${this.#what}`;
       throw scanner.errors.at(scanner.at, "LIMIT", message);
     }
     this.list.push(parse(scanner));
   }
 }
 
-const BUCKET_AFTER_RULE = "a bucket stands after a rule; move it above the first rule";
+const BUCKET_AFTER_RULE = "a bucket is defined after a rule; move it above the first rule";
 
-function whatFollows({ buckets, rules, chooseArgs }: TextTree): string {
+function describeExpected({ buckets, rules, chooseArgs }: TextTree): string {
   if (chooseArgs.length > 0) return '"choose_args" or the end';
   if (rules.length > 0) return '"rule", "choose_args" or the end';
   if (buckets.length > 0) return 'a bucket ("<type> <name> {"), "rule", "choose_args" or the end';
@@ -128,9 +190,7 @@ const NAME = /^[A-Za-z0-9_.-]+/;
 const BLOCK_START = [NAME, NAME, /^\{/];
 const KEYWORD = /^(?:tunable|device|type|rule|choose_args)(?![A-Za-z0-9_.-])/;
 
-/**
- * A type may have the name of a keyword; what tells its buckets from such a line is how they go on.
- */
+/** A type may be named like a keyword, so look ahead to recognize a bucket. */
 function startsBucket(scanner: TextScanner): boolean {
   if (!scanner.looksLike(...BLOCK_START)) return false;
   return (
@@ -142,7 +202,7 @@ function startsBucket(scanner: TextScanner): boolean {
 
 function parseTunable(scanner: TextScanner): TunableLine {
   const name = scanner.name("the name of a tunable");
-  return { name, value: scanner.integer(`tunable ${name.text}`, { min: 0, max: U32_MAX }) };
+  return { name, value: scanner.integer(`tunable ${name.text}`, { min: 0, max: MAX_U32 }) };
 }
 
 function parseDevice(scanner: TextScanner): DeviceLine {
@@ -151,28 +211,28 @@ function parseDevice(scanner: TextScanner): DeviceLine {
   return { id, name, deviceClass: parseClass(scanner) };
 }
 
-function parseClass(scanner: TextScanner): Word | undefined {
+function parseClass(scanner: TextScanner): Token | undefined {
   return scanner.maybeKeyword("class") ? scanner.name("the name of a device class") : undefined;
 }
 
 function parseType(scanner: TextScanner): NumberedName {
-  const id = scanner.integer("the number of a type", { min: 0, max: TYPE_MAX });
+  const id = scanner.integer("the number of a type", { min: 0, max: MAX_TYPE });
   return { id, name: scanner.name("the name of a type") };
 }
 
 function parseBucket(scanner: TextScanner): BucketBlock {
   const type = scanner.name("a bucket's type");
   const name = scanner.name("a bucket's name");
-  scanner.mark("{");
-  const ids = new Listing<BucketIdLine>(1 + CLASS_COUNT_MAX, "ids of a bucket");
+  scanner.symbol("{");
+  const ids = new BoundedList<BucketIdLine>(1 + MAX_CLASSES, "ids of a bucket");
   while (scanner.maybeKeyword("id")) ids.add(scanner, parseBucketId);
   if (!scanner.maybeKeyword("alg")) scanner.fail('"id" or "alg"');
   const alg = scanner.name("an algorithm");
   let hash = 0;
   while (scanner.maybeKeyword("hash")) hash = parseHash(scanner);
-  const items = new Listing<ItemLine>(ITEM_COUNT_MAX, "items in a bucket");
+  const items = new BoundedList<ItemLine>(MAX_BUCKET_ITEMS, "items in a bucket");
   while (scanner.maybeKeyword("item")) items.add(scanner, parseItem);
-  if (!scanner.maybeMark("}"))
+  if (!scanner.maybeSymbol("}"))
     scanner.fail(items.list.length > 0 ? '"item" or "}"' : '"hash", "item" or "}"');
   return { type, name, ids: ids.list, alg, hash, items: items.list };
 }
@@ -198,7 +258,7 @@ function parseItem(scanner: TextScanner): ItemLine {
 
 function parseRule(scanner: TextScanner, at: number): RuleBlock {
   const name = scanner.maybeName();
-  scanner.mark("{");
+  scanner.symbol("{");
   scanner.keyword("id", "ruleset");
   const id = scanner.integer("the id of a rule", RULE_ID_RANGE);
   scanner.keyword("type");
@@ -207,11 +267,11 @@ function parseRule(scanner: TextScanner, at: number): RuleBlock {
   const minSize = scanner.integer("min_size", BYTE_RANGE).value;
   scanner.keyword("max_size");
   const maxSize = scanner.integer("max_size", BYTE_RANGE).value;
-  const steps = new Listing<StepLine>(STEP_COUNT_MAX, "steps in a rule");
+  const steps = new BoundedList<StepLine>(MAX_STEPS, "steps in a rule");
   do {
     scanner.keyword("step");
     steps.add(scanner, parseStep);
-  } while (!scanner.maybeMark("}"));
+  } while (!scanner.maybeSymbol("}"));
   return { at, name, id, type: RULE_TYPE[type], minSize, maxSize, steps: steps.list };
 }
 
@@ -257,10 +317,10 @@ function parseStep(scanner: TextScanner): StepLine {
 
 function parseChooseArgs(scanner: TextScanner): ChooseArgsBlock {
   const key = scanner.digits("the id of a pool");
-  scanner.mark("{");
-  const buckets = new Listing<BucketArgsBlock>(2 * BUCKET_COUNT_MAX, "blocks in a set");
-  while (scanner.maybeMark("{")) buckets.add(scanner, parseBucketArgs);
-  if (!scanner.maybeMark("}")) scanner.fail('"{" or "}"');
+  scanner.symbol("{");
+  const buckets = new BoundedList<BucketArgsBlock>(2 * MAX_BUCKETS, "blocks in a set");
+  while (scanner.maybeSymbol("{")) buckets.add(scanner, parseBucketArgs);
+  if (!scanner.maybeSymbol("}")) scanner.fail('"{" or "}"');
   return { key, buckets: buckets.list };
 }
 
@@ -268,38 +328,38 @@ function parseBucketArgs(scanner: TextScanner): BucketArgsBlock {
   scanner.keyword("bucket_id");
   const bucketId = scanner.integer("a bucket's id", BUCKET_ID_RANGE);
   const weightSets = scanner.maybeKeyword("weight_set")
-    ? parseList(scanner, { countMax: POSITION_COUNT_MAX, what: '"["' }, maybeWeights)
+    ? parseList(scanner, { maxCount: MAX_POSITIONS, what: '"["' }, maybeWeights)
     : [];
   const ids = scanner.maybeKeyword("ids")
     ? parseList(
         scanner,
-        { countMax: ITEM_COUNT_MAX, what: "an id" },
+        { maxCount: MAX_BUCKET_ITEMS, what: "an id" },
         () => scanner.maybeInteger("an id", INT32_RANGE)?.value,
       )
     : undefined;
-  scanner.mark("}");
+  scanner.symbol("}");
   return { bucketId, weightSets, ids };
 }
 
-function maybeWeights(scanner: TextScanner): readonly Word[] | undefined {
+function maybeWeights(scanner: TextScanner): readonly Token[] | undefined {
   if (!scanner.looksLike(/^\[/)) return undefined;
-  const content = { countMax: ITEM_COUNT_MAX, what: "a weight" };
+  const content = { maxCount: MAX_BUCKET_ITEMS, what: "a weight" };
   return parseList(scanner, content, () => scanner.maybeReal());
 }
 
 interface ListContent {
-  readonly countMax: number;
+  readonly maxCount: number;
   readonly what: string;
 }
 
 function parseList<T>(
   scanner: TextScanner,
-  { countMax, what }: ListContent,
+  { maxCount, what }: ListContent,
   maybeItem: (scanner: TextScanner) => T | undefined,
 ): readonly T[] {
-  scanner.mark("[");
-  const content = new Listing<T>(countMax, "entries in a list");
-  while (!scanner.maybeMark("]")) {
+  scanner.symbol("[");
+  const content = new BoundedList<T>(maxCount, "entries in a list");
+  while (!scanner.maybeSymbol("]")) {
     content.add(scanner, () => maybeItem(scanner) ?? scanner.fail(`${what} or "]"`));
   }
   return content.list;

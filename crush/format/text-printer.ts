@@ -1,4 +1,4 @@
-/** A map as text, byte for byte as `crushtool -d` of Ceph 16 prints it. */
+/** Decompiles a map to text, byte for byte like `crushtool -d` of Ceph 16. */
 import { itemWeightsOf } from "../map/make-bucket.ts";
 import { LEGACY_TUNABLES } from "../map/tunables.ts";
 import {
@@ -14,13 +14,13 @@ import {
 import { formatWeight } from "../map/weight.ts";
 import { TUNABLE_NAMES } from "./text.ts";
 
-/** The map must be valid: a loop of buckets would be walked until the stack ends. */
+/** The map must be valid, in particular free of bucket cycles. */
 export function printText(map: CrushMap): string {
   const printer = new TextPrinter(map);
   return printer.print();
 }
 
-/** One rule as it stands in the text; nothing if there is none. */
+/** Returns the text of one rule, or no lines if it does not exist. */
 export function ruleLines(map: CrushMap, id: number): string[] {
   const printer = new TextPrinter(map);
   const rule = map.rules[id];
@@ -55,14 +55,14 @@ const SETTING_NAMES = new Map<number, string>([
   [OPCODE.setChooseleafStable, "set_chooseleaf_stable"],
 ]);
 
-/** Other names cannot be read back. Shadow buckets have such names on purpose. */
+/** Names that the parser accepts. Shadow bucket names deliberately do not match. */
 const VALID_NAME = /^[A-Za-z0-9_.-]+$/;
 
 class TextPrinter {
   readonly #map: CrushMap;
   readonly #lines: string[] = [];
   readonly #printed = new Set<number>();
-  /** What a rule says to take each shadow bucket; made when the first rule takes something. */
+  /** The `take` argument for each shadow bucket ("default class ssd"), built lazily. */
   #shadowTakes: ReadonlyMap<number, string> | undefined;
 
   constructor(map: CrushMap) {
@@ -79,7 +79,7 @@ class TextPrinter {
     for (const [id, rule] of this.#map.rules.entries())
       if (rule !== undefined) this.#line(...this.rule(id, rule));
     if (this.#map.chooseArgs.size > 0) this.#line("", "# choose_args");
-    for (const [key, args] of inKeyOrder(this.#map.chooseArgs)) this.#chooseArgs(key, args);
+    for (const [key, args] of sortByKey(this.#map.chooseArgs)) this.#chooseArgs(key, args);
     this.#line("", "# end crush map", "");
     return this.#lines.join("\n");
   }
@@ -98,7 +98,7 @@ class TextPrinter {
 
   #devices(): void {
     this.#line("", "# devices");
-    for (const [id, name] of inKeyOrder(this.#map.itemNames)) {
+    for (const [id, name] of sortByKey(this.#map.itemNames)) {
       if (id < 0) continue;
       const className = this.#map.classNames.get(this.#map.itemClasses.get(id) ?? -1);
       this.#line(`device ${id} ${name}${className === undefined ? "" : ` class ${className}`}`);
@@ -107,12 +107,12 @@ class TextPrinter {
 
   #types(): void {
     this.#line("", "# types");
-    const names = inKeyOrder(this.#map.typeNames);
+    const names = sortByKey(this.#map.typeNames);
     if (!this.#map.typeNames.has(0)) this.#line("type 0 osd");
     for (const [id, name] of names) this.#line(`type ${id} ${name}`);
   }
 
-  /** What a bucket holds is printed above it, as the compiler wants to read it. */
+  /** Prints a bucket after its children, as the compiler requires. */
   #bucket(bucket: CrushBucket): void {
     const { id, type, alg, hash, weight, items } = bucket;
     const name = this.#itemName(id);
@@ -122,9 +122,9 @@ class TextPrinter {
       const child = bucketOf(this.#map, item);
       if (child !== undefined) this.#bucket(child);
     }
-    this.#line(`${this.#typeName(type)} ${name} {`, `\tid ${id}${KEEP}`);
-    for (const [classId, shadowId] of inKeyOrder(this.#map.classBuckets.get(id) ?? [])) {
-      this.#line(`\tid ${shadowId} class ${this.#className(classId)}${KEEP}`);
+    this.#line(`${this.#typeName(type)} ${name} {`, `\tid ${id}${DO_NOT_CHANGE}`);
+    for (const [classId, shadowId] of sortByKey(this.#map.classBuckets.get(id) ?? [])) {
+      this.#line(`\tid ${shadowId} class ${this.#className(classId)}${DO_NOT_CHANGE}`);
     }
     this.#line(
       `\t# weight ${formatWeight(weight)}`,
@@ -154,23 +154,23 @@ class TextPrinter {
     ];
   }
 
-  /** Nothing for steps of newer releases. */
+  /** Omits steps with unknown opcodes. */
   #step({ op, arg1, arg2 }: RuleStep): string[] {
     const choice = CHOICE_NAMES.get(op);
     if (choice !== undefined) return [`${choice} ${arg1} type ${this.#typeName(arg2)}`];
     const setting = SETTING_NAMES.get(op);
     if (setting !== undefined) return [`${setting} ${arg1}`];
-    if (op === OPCODE.take) return [`take ${this.#takenItem(arg1)}`];
+    if (op === OPCODE.take) return [`take ${this.#formatTakeTarget(arg1)}`];
     if (op === OPCODE.emit) return ["emit"];
     return op === OPCODE.noop ? ["noop"] : [];
   }
 
-  #takenItem(id: number): string {
-    this.#shadowTakes ??= this.#namesOfShadows();
+  #formatTakeTarget(id: number): string {
+    this.#shadowTakes ??= this.#buildShadowNames();
     return this.#shadowTakes.get(id) ?? this.#itemName(id);
   }
 
-  #namesOfShadows(): Map<number, string> {
+  #buildShadowNames(): Map<number, string> {
     const names = new Map<number, string>();
     for (const [bucketId, shadows] of this.#map.classBuckets) {
       for (const [classId, shadowId] of shadows) {
@@ -182,14 +182,14 @@ class TextPrinter {
 
   #chooseArgs(key: number, args: ChooseArgs): void {
     this.#line(`choose_args ${BigInt.asUintN(64, BigInt(key))} {`);
-    for (const [bucketId, { weightSets, ids }] of inSlotOrder(args)) {
+    for (const [bucketId, { weightSets, ids }] of sortBySlot(args)) {
       if (weightSets.length === 0 && ids.length === 0) continue;
       this.#line("  {", `    bucket_id ${bucketId}`);
       if (weightSets.length > 0) {
-        const rows = weightSets.map((row) => `      ${listOf(row.map(formatWeight))}`);
+        const rows = weightSets.map((row) => `      ${formatList(row.map(formatWeight))}`);
         this.#line("    weight_set [", ...rows, "    ]");
       }
-      if (ids.length > 0) this.#line(`    ids ${listOf(ids)}`);
+      if (ids.length > 0) this.#line(`    ids ${formatList(ids)}`);
       this.#line("  }");
     }
     this.#line("}");
@@ -208,18 +208,18 @@ class TextPrinter {
   }
 }
 
-const KEEP = "\t\t# do not change unnecessarily";
+const DO_NOT_CHANGE = "\t\t# do not change unnecessarily";
 
-function listOf(values: readonly (string | number)[]): string {
+function formatList(values: readonly (string | number)[]): string {
   return ["[", ...values, "]"].join(" ");
 }
 
-/** Ascending, as the tables stand in the binary form and are printed. */
-export function inKeyOrder<T>(table: Iterable<readonly [number, T]>): (readonly [number, T])[] {
+/** Sorts by ascending key, the order of both the binary and the text format. */
+function sortByKey<T>(table: Iterable<readonly [number, T]>): (readonly [number, T])[] {
   return [...table].sort(([left], [right]) => left - right);
 }
 
-/** Bucket ids in the order of their slots: -1, -2, ... */
-export function inSlotOrder<T>(table: Iterable<readonly [number, T]>): (readonly [number, T])[] {
+/** Sorts bucket IDs in slot order: -1, -2, ... */
+function sortBySlot<T>(table: Iterable<readonly [number, T]>): (readonly [number, T])[] {
   return [...table].sort(([left], [right]) => right - left);
 }

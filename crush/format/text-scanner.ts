@@ -1,13 +1,45 @@
 /**
- * The words, numbers and marks of a map text. There is no list of tokens: whether `12` is a number
- * or a name, or where a keyword ends, depends on what may stand there, so the parser asks for one
- * thing after another.
+ * Scanner for the text format. Tokens depend on context (`12` may be a number or a name), so the
+ * parser asks for each expected token instead of reading a token stream.
  */
-import type { CrushError } from "../map/error.ts";
-import { TextErrors } from "./text-errors.ts";
+import {
+  CrushError,
+  type CrushErrorCode,
+  type CrushErrorLocation,
+  locateErrors,
+} from "../map/error.ts";
 
-/** A piece of the text and where it starts. */
-export interface Word {
+/** Creates errors that point into a text. Lines and columns are computed only on error. */
+export class TextErrors {
+  readonly #text: string;
+
+  constructor(text: string) {
+    this.#text = text;
+  }
+
+  at(offset: number, code: CrushErrorCode, message: string): CrushError {
+    return new CrushError(code, message, this.#locationOf(offset));
+  }
+
+  /** Runs `body`, and attributes any CrushError without a location to `offset`. */
+  locate<T>(offset: number, body: () => T): T {
+    return locateErrors(() => this.#locationOf(offset), body);
+  }
+
+  #locationOf(offset: number): CrushErrorLocation {
+    const text = this.#text;
+    let line = 1;
+    let start = 0;
+    for (let end = text.indexOf("\n"); end >= 0 && end < offset; end = text.indexOf("\n", start)) {
+      line += 1;
+      start = end + 1;
+    }
+    return { line, column: offset - start + 1 };
+  }
+}
+
+/** A token and its offset in the text. */
+export interface Token {
   readonly text: string;
   readonly at: number;
 }
@@ -17,9 +49,9 @@ export interface Integer {
   readonly at: number;
 }
 
-/** No name and no number needs more, and a token must not make the scanner read megabytes. */
-const WORD_SIZE_MAX = 1024;
-const FOUND_SIZE_MAX = 40;
+/** Bounds the input that is examined for one token. */
+const MAX_TOKEN_LENGTH = 1024;
+const MAX_QUOTED_LENGTH = 40;
 
 const NAME = /^[A-Za-z0-9_.-]+/;
 const DIGITS = /^[0-9]+/;
@@ -34,10 +66,10 @@ export class TextScanner {
   constructor(text: string) {
     this.errors = new TextErrors(text);
     this.#text = text;
-    this.#skipBlank();
+    this.#skipWhitespaceAndComments();
   }
 
-  /** Where the next token starts. */
+  /** Offset of the next token. */
   get at(): number {
     return this.#at;
   }
@@ -46,7 +78,7 @@ export class TextScanner {
     return this.#at >= this.#text.length;
   }
 
-  /** Whether the text goes on like this, word by word. Nothing is consumed. */
+  /** Whether the next tokens match `patterns`. Consumes nothing. */
   looksLike(...patterns: readonly RegExp[]): boolean {
     const start = this.#at;
     const matches = patterns.every((pattern) => this.#take(pattern) !== undefined);
@@ -54,7 +86,7 @@ export class TextScanner {
     return matches;
   }
 
-  /** Consumes the keyword if it stands here. A number or mark may follow it without a blank. */
+  /** Consumes `keyword` if it is next. A number or punctuation may follow without whitespace. */
   maybeKeyword(keyword: string): boolean {
     const end = this.#at + keyword.length;
     if (!this.#text.startsWith(keyword, this.#at) || /^[A-Za-z_]/.test(this.#text.charAt(end))) {
@@ -71,34 +103,34 @@ export class TextScanner {
     return found;
   }
 
-  maybeMark(mark: string): boolean {
-    if (this.#text[this.#at] !== mark) return false;
+  maybeSymbol(symbol: string): boolean {
+    if (this.#text[this.#at] !== symbol) return false;
     this.#advanceTo(this.#at + 1);
     return true;
   }
 
-  mark(mark: string): void {
-    if (!this.maybeMark(mark)) throw this.#unexpected(`"${mark}"`);
+  symbol(symbol: string): void {
+    if (!this.maybeSymbol(symbol)) throw this.#unexpected(`"${symbol}"`);
   }
 
-  maybeName(): Word | undefined {
+  maybeName(): Token | undefined {
     return this.#take(NAME);
   }
 
-  name(what: string): Word {
+  name(what: string): Token {
     return this.maybeName() ?? this.fail(what);
   }
 
-  maybeReal(): Word | undefined {
+  maybeReal(): Token | undefined {
     return this.#take(REAL);
   }
 
-  real(what: string): Word {
+  real(what: string): Token {
     return this.maybeReal() ?? this.fail(what);
   }
 
-  /** A number as it is written, for what is not limited to the range of other numbers. */
-  digits(what: string): Word {
+  /** Returns an unsigned integer as text, for values that may not fit a number. */
+  digits(what: string): Token {
     return this.#take(DIGITS) ?? this.fail(what);
   }
 
@@ -109,41 +141,45 @@ export class TextScanner {
   integer(what: string, range: { min: number; max: number }): Integer {
     const { text, at } = this.#take(INTEGER) ?? this.fail(what);
     const value = Number(text);
-    // Where no number below zero may stand, a minus sign may not stand before zero either.
+    // Reject "-0" wherever negative numbers are invalid.
     const isSigned = text.startsWith("-") && range.min >= 0;
     if (isSigned || value < range.min || value > range.max) {
-      const found = text.slice(0, FOUND_SIZE_MAX);
+      const found = text.slice(0, MAX_QUOTED_LENGTH);
       throw this.errors.at(
         at,
         "LIMIT",
-        `${what} is from ${range.min} to ${range.max}, not ${found}`,
+        `${what} must be from ${range.min} to ${range.max}, got ${found}`,
       );
     }
-    // A minus sign before zero means nothing.
+    // Adding 0 normalizes negative zero.
     return { value: value + 0, at };
   }
 
-  /** What could have stood here, and what stands there instead. */
+  /** Throws a syntax error at the next token. */
   fail(expected: string): never {
     throw this.#unexpected(expected);
   }
 
   #unexpected(expected: string): CrushError {
-    return this.errors.at(this.#at, "SYNTAX", `expected ${expected}, found ${this.#found()}`);
+    return this.errors.at(
+      this.#at,
+      "SYNTAX",
+      `expected ${expected}, found ${this.#describeNextToken()}`,
+    );
   }
 
-  #found(): string {
+  #describeNextToken(): string {
     if (this.isAtEnd) return "the end of the text";
-    const rest = this.#text.slice(this.#at, this.#at + FOUND_SIZE_MAX);
+    const rest = this.#text.slice(this.#at, this.#at + MAX_QUOTED_LENGTH);
     return JSON.stringify(NAME.exec(rest)?.[0] ?? String.fromCodePoint(rest.codePointAt(0) ?? 0));
   }
 
-  #take(pattern: RegExp): Word | undefined {
+  #take(pattern: RegExp): Token | undefined {
     const at = this.#at;
-    const text = pattern.exec(this.#text.slice(at, at + WORD_SIZE_MAX + 1))?.[0];
+    const text = pattern.exec(this.#text.slice(at, at + MAX_TOKEN_LENGTH + 1))?.[0];
     if (text === undefined) return undefined;
-    if (text.length > WORD_SIZE_MAX) {
-      throw this.errors.at(at, "LIMIT", `a word has at most ${WORD_SIZE_MAX} characters`);
+    if (text.length > MAX_TOKEN_LENGTH) {
+      throw this.errors.at(at, "LIMIT", `token is longer than ${MAX_TOKEN_LENGTH} characters`);
     }
     this.#advanceTo(at + text.length);
     return { text, at };
@@ -151,10 +187,10 @@ export class TextScanner {
 
   #advanceTo(at: number): void {
     this.#at = at;
-    this.#skipBlank();
+    this.#skipWhitespaceAndComments();
   }
 
-  #skipBlank(): void {
+  #skipWhitespaceAndComments(): void {
     const text = this.#text;
     let at = this.#at;
     for (; at < text.length; at += 1) {

@@ -1,8 +1,5 @@
-/**
- * The map text and what it means: the form in which people write maps, as `crushtool -c` reads it.
- */
-import { growShadowTrees, shadowIdOf } from "../map/classes.ts";
-import { effortProblemOf, largestItemCount } from "../map/effort.ts";
+/** Compiles a text CRUSH map, like `crushtool -c`. */
+import { buildShadowTrees, resolveShadowId } from "../map/classes.ts";
 import { MapDraft } from "../map/map-draft.ts";
 import {
   type BucketArgs,
@@ -12,10 +9,9 @@ import {
   type RuleStep,
   type Tunables,
 } from "../map/types.ts";
+import { checkRuleCost, largestItemCount } from "../map/validate.ts";
 import { parseWeight } from "../map/weight.ts";
 import { defineBuckets, type TextNames } from "./text-buckets.ts";
-import { TextErrors } from "./text-errors.ts";
-import { parseText } from "./text-parser.ts";
 import type {
   BucketArgsBlock,
   ChooseArgsBlock,
@@ -25,16 +21,18 @@ import type {
   StepLine,
   TextTree,
   TunableLine,
-} from "./text-tree.ts";
+} from "./text-parser.ts";
+import { parseText } from "./text-parser.ts";
+import { TextErrors } from "./text-scanner.ts";
 
-/** Throws CrushError with the line and column of the first thing that is wrong. */
+/** Throws CrushError with the line and column of the first error. */
 export function compileText(text: string): CrushMap {
   const tree = parseText(text);
   const compiler = new TextCompiler(new TextErrors(text));
   return compiler.compile(tree);
 }
 
-/** The tunables by their names in a text, in the order in which they are printed. */
+/** Tunables by their text name, in printing order. */
 export const TUNABLE_NAMES = {
   choose_local_tries: "chooseLocalTries",
   choose_local_fallback_tries: "chooseLocalFallbackTries",
@@ -46,7 +44,7 @@ export const TUNABLE_NAMES = {
   allowed_bucket_algs: "allowedBucketAlgs",
 } as const satisfies Record<string, keyof Tunables>;
 
-/** Of these the lowest byte is kept. */
+/** Tunables that Ceph truncates to 8 bits. */
 const BYTE_TUNABLES: ReadonlySet<keyof Tunables> = new Set([
   "chooseleafVaryR",
   "chooseleafStable",
@@ -59,8 +57,8 @@ class TextCompiler {
   readonly #items = new Map<string, number>();
   readonly #types = new Map<string, number>();
   readonly #ruleNames = new Set<string>();
-  /** Of the largest bucket; rules stand behind all of them. */
-  #itemCount: number | undefined;
+  /** Size of the largest bucket, computed at the first rule, after all buckets. */
+  #maxBucketSize: number | undefined;
 
   constructor(errors: TextErrors) {
     this.#errors = errors;
@@ -74,7 +72,7 @@ class TextCompiler {
     const shadowIds = defineBuckets(this.#draft, tree.buckets, names, this.#errors);
     const [firstRule] = tree.rules;
     if (firstRule !== undefined) {
-      this.#errors.locate(firstRule.at, () => growShadowTrees(this.#draft, shadowIds));
+      this.#errors.locate(firstRule.at, () => buildShadowTrees(this.#draft, shadowIds));
     }
     for (const block of tree.rules) this.#rule(block);
     for (const block of tree.chooseArgs) this.#chooseArgs(block);
@@ -86,13 +84,13 @@ class TextCompiler {
     const tunable = Object.hasOwn(known, name.text) ? known[name.text] : undefined;
     if (tunable === undefined) {
       const all = Object.keys(TUNABLE_NAMES).join(", ");
-      const message = `no tunable is named "${name.text}"; there are ${all}`;
+      const message = `unknown tunable "${name.text}"; expected one of ${all}`;
       throw this.#errors.at(name.at, "UNKNOWN", message);
     }
-    let kept = value.value;
-    if (BYTE_TUNABLES.has(tunable)) kept &= 0xff;
-    if (tunable === "chooseleafDescendOnce") kept = kept === 0 ? 0 : 1;
-    this.#draft.tunables = { ...this.#draft.tunables, [tunable]: kept };
+    let storedValue = value.value;
+    if (BYTE_TUNABLES.has(tunable)) storedValue &= 0xff;
+    if (tunable === "chooseleafDescendOnce") storedValue = storedValue === 0 ? 0 : 1;
+    this.#draft.tunables = { ...this.#draft.tunables, [tunable]: storedValue };
   }
 
   #device({ id, name, deviceClass }: DeviceLine): void {
@@ -106,7 +104,7 @@ class TextCompiler {
     this.#items.set(name.text, id.value);
     if (deviceClass === undefined) return;
     const classId = this.#errors.locate(deviceClass.at, () =>
-      this.#draft.classIdOf(deviceClass.text),
+      this.#draft.getOrCreateClassId(deviceClass.text),
     );
     this.#draft.itemClasses.set(id.value, classId);
   }
@@ -134,17 +132,17 @@ class TextCompiler {
       this.#draft.ruleNames.set(id.value, name.text);
     }
     const steps = lines.map((line) => this.#step(line));
-    this.#requireEffort(lines, steps);
+    this.#checkRuleCost(lines, steps);
     this.#draft.addRule(id.value, { ruleset: id.value, type, minSize, maxSize, steps });
   }
 
-  #requireEffort(lines: readonly StepLine[], steps: readonly RuleStep[]): void {
+  #checkRuleCost(lines: readonly StepLine[], steps: readonly RuleStep[]): void {
     const { tunables } = this.#draft;
-    this.#itemCount ??= largestItemCount(this.#draft);
-    const problem = effortProblemOf({ steps, tunables, itemCount: this.#itemCount });
+    this.#maxBucketSize ??= largestItemCount(this.#draft);
+    const problem = checkRuleCost({ steps, tunables, itemCount: this.#maxBucketSize });
     if (problem === undefined) return;
     const line = lines[problem.step];
-    // Only choose steps try.
+    // Only choose steps can exceed the limit.
     const at = line?.kind === "choose" ? line.at : 0;
     throw this.#errors.at(at, "LIMIT", problem.message);
   }
@@ -152,11 +150,11 @@ class TextCompiler {
   #step(line: StepLine): RuleStep {
     switch (line.kind) {
       case "take":
-        return { op: OPCODE.take, arg1: this.#takenItem(line), arg2: 0 };
+        return { op: OPCODE.take, arg1: this.#resolveTakeTarget(line), arg2: 0 };
       case "choose": {
         const type = this.#types.get(line.type.text);
         if (type === undefined) {
-          throw this.#errors.at(line.type.at, "UNKNOWN", `no type is named "${line.type.text}"`);
+          throw this.#errors.at(line.type.at, "UNKNOWN", `unknown type "${line.type.text}"`);
         }
         return { op: line.op, arg1: line.count, arg2: type };
       }
@@ -165,14 +163,14 @@ class TextCompiler {
     }
   }
 
-  #takenItem({ item, deviceClass }: StepLine & { kind: "take" }): number {
+  #resolveTakeTarget({ item, deviceClass }: StepLine & { kind: "take" }): number {
     const id = this.#items.get(item.text);
     if (id === undefined) {
-      throw this.#errors.at(item.at, "UNKNOWN", `no device or bucket is named "${item.text}"`);
+      throw this.#errors.at(item.at, "UNKNOWN", `unknown device or bucket "${item.text}"`);
     }
     if (deviceClass === undefined) return id;
     const { at, text: className } = deviceClass;
-    return this.#errors.locate(at, () => shadowIdOf(this.#draft, { item: id, className }));
+    return this.#errors.locate(at, () => resolveShadowId(this.#draft, { item: id, className }));
   }
 
   #chooseArgs({ key, buckets }: ChooseArgsBlock): void {
@@ -188,13 +186,11 @@ class TextCompiler {
     this.#draft.chooseArgs.set(id, args);
   }
 
-  /**
-   * What the block gives; a bucket may have one block for its weights and another one for its ids.
-   */
+  /** Returns only the fields in this block. Weights and IDs may come from separate blocks. */
   #bucketArgs({ bucketId, weightSets, ids }: BucketArgsBlock): Partial<BucketArgs> {
     const bucket = bucketOf(this.#draft, bucketId.value);
     if (bucket === undefined) {
-      throw this.#errors.at(bucketId.at, "UNKNOWN", `there is no bucket ${bucketId.value}`);
+      throw this.#errors.at(bucketId.at, "UNKNOWN", `unknown bucket ${bucketId.value}`);
     }
     const size = bucket.items.length;
     const lists = ids === undefined ? weightSets : [...weightSets, ids];
@@ -212,11 +208,11 @@ class TextCompiler {
 const NO_ARGS: BucketArgs = { weightSets: [], ids: [] };
 
 /**
- * Keys are 64 bits wide and the original keeps 32 of them, so that the default set is 2^64 - 1 in a
- * text.
+ * Like Ceph, parses a key as a saturating 64-bit integer and truncates it to 32 bits. The default
+ * set (-1) is written as 2^64 - 1.
  */
 function chooseArgsKey(digits: string): number {
   const key = BigInt(digits);
-  const most = 2n ** 63n - 1n;
-  return Number(BigInt.asIntN(32, key > most ? most : key));
+  const max = 2n ** 63n - 1n;
+  return Number(BigInt.asIntN(32, key > max ? max : key));
 }

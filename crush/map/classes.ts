@@ -1,28 +1,28 @@
 /**
- * Device classes. A rule that takes `root class ssd` walks a shadow tree: a copy of the root in
- * which only the devices of the class are left. The copies are buckets of the map like all others,
- * with ids and weights of their own, so they must come out the same wherever they are made.
+ * Device classes. A rule that takes `root class ssd` descends a shadow tree: a copy of the root
+ * with only the devices of that class. Shadow buckets are ordinary buckets whose IDs and weights
+ * affect placement, so they must be built exactly as Ceph builds them.
  */
 import { CrushError } from "./error.ts";
 import { itemWeightsOf, makeBucket } from "./make-bucket.ts";
-import { idOf, type MapDraft } from "./map-draft.ts";
+import { findIdByName, type MapDraft } from "./map-draft.ts";
 import { bucketOf, type CrushBucket, type CrushMap, slotOf } from "./types.ts";
 
-/** Original bucket's id to class id to the shadow bucket's id. */
+/** Original bucket ID -> class ID -> shadow bucket ID. */
 export type ShadowIds = CrushMap["classBuckets"];
 
 export function shadowName(original: string, className: string): string {
   return `${original}~${className}`;
 }
 
-/** What `take <bucket> class <class>` takes. Throws CrushError where there is no such shadow. */
-export function shadowIdOf(
+/** Resolves `take <bucket> class <class>`. Throws CrushError if there is no such shadow bucket. */
+export function resolveShadowId(
   map: CrushMap,
   { item, className }: { item: number; className: string },
 ): number {
-  const classId = idOf(map.classNames, className);
+  const classId = findIdByName(map.classNames, className);
   if (classId === undefined) {
-    throw new CrushError("UNKNOWN", `nothing in the map has a class "${className}"`);
+    throw new CrushError("UNKNOWN", `unknown device class "${className}"`);
   }
   const shadow = map.classBuckets.get(item)?.get(classId);
   if (shadow !== undefined) return shadow;
@@ -31,7 +31,7 @@ export function shadowIdOf(
     "MISPLACED",
     item >= 0
       ? `"${name}" is a device; only buckets are taken by class`
-      : `"${name}" has no shadow for class "${className}": a uniform bucket is in the way`,
+      : `"${name}" has no shadow bucket for class "${className}": uniform buckets do not support classes`,
   );
 }
 
@@ -39,40 +39,33 @@ export function shadowIdsOf(map: CrushMap): Set<number> {
   return new Set([...map.classBuckets.values()].flatMap((shadows) => [...shadows.values()]));
 }
 
-/**
- * The buckets that stand in no bucket, in ascending order of their ids; shadow trees have roots
- * too.
- */
-export function rootsOf(map: CrushMap): CrushBucket[] {
-  const held = new Set(map.buckets.flatMap((bucket) => bucket?.items ?? []));
+/** Returns the buckets without a parent, including shadow roots, by ascending ID. */
+export function findRoots(map: CrushMap): CrushBucket[] {
+  const children = new Set(map.buckets.flatMap((bucket) => bucket?.items ?? []));
   return map.buckets
     .filter((bucket) => bucket !== undefined)
-    .filter((bucket) => !held.has(bucket.id))
+    .filter((bucket) => !children.has(bucket.id))
     .sort((left, right) => left.id - right.id);
 }
 
 /**
- * Makes the shadow tree of every root and class. A shadow gets the id that is given for it, else a
- * free one that is given for no other. The draft must have no shadow buckets yet.
+ * Builds the shadow tree of every root and class, like CrushWrapper::populate_classes. IDs come
+ * from `existingIds` where possible. The draft must have no shadow buckets yet.
  *
- * A uniform bucket has one weight for all its items and a new one has weight 0, so a shadow of it
- * can hold nothing that weighs more. The original stops silently at the first such bucket and keeps
- * the shadows made until then; a rule that takes one of the others does not compile.
+ * The shadow of a uniform bucket starts with item weight 0 and cannot accept heavier items. Like
+ * Ceph, this stops silently at the first such bucket and keeps the shadows built so far.
  */
-export function growShadowTrees(draft: MapDraft, given: ShadowIds = new Map()): void {
-  const grower = new ShadowGrower(draft, given);
+export function buildShadowTrees(draft: MapDraft, existingIds: ShadowIds = new Map()): void {
+  const builder = new ShadowBuilder(draft, existingIds);
   const classIds = [...draft.classNames.keys()].sort((left, right) => left - right);
-  for (const root of rootsOf(draft)) {
+  for (const root of findRoots(draft)) {
     for (const classId of classIds) {
-      if (grower.grow(root, classId) === undefined) return;
+      if (builder.build(root, classId) === undefined) return;
     }
   }
 }
 
-/**
- * Takes all shadow trees away and returns their ids, so that they can be made again under the same
- * ones.
- */
+/** Removes all shadow trees. Returns their IDs, so that they can be rebuilt with the same ones. */
 export function dropShadowTrees(draft: MapDraft): ShadowIds {
   const ids = new Map(draft.classBuckets);
   for (const id of shadowIdsOf(draft)) {
@@ -84,28 +77,28 @@ export function dropShadowTrees(draft: MapDraft): ShadowIds {
   return ids;
 }
 
-class ShadowGrower {
+class ShadowBuilder {
   readonly #draft: MapDraft;
-  readonly #given: ShadowIds;
+  readonly #existingIds: ShadowIds;
   readonly #reserved: ReadonlySet<number>;
-  #lastFree = -1;
+  #lastAllocatedId = -1;
 
-  constructor(draft: MapDraft, given: ShadowIds) {
+  constructor(draft: MapDraft, existingIds: ShadowIds) {
     this.#draft = draft;
-    this.#given = given;
-    this.#reserved = new Set([...given.values()].flatMap((shadows) => [...shadows.values()]));
+    this.#existingIds = existingIds;
+    this.#reserved = new Set([...existingIds.values()].flatMap((shadows) => [...shadows.values()]));
   }
 
   /**
-   * The shadow, or undefined where it cannot be made. A bucket in several others is copied once.
+   * Returns the shadow bucket, or undefined if it cannot be built. A shared bucket is copied once.
    */
-  grow(original: CrushBucket, classId: number): CrushBucket | undefined {
+  build(original: CrushBucket, classId: number): CrushBucket | undefined {
     const draft = this.#draft;
     const known = draft.classBuckets.get(original.id)?.get(classId);
     if (known !== undefined) return bucketOf(draft, known);
-    const content = this.#contentOf(original, classId);
+    const content = this.#buildShadowContent(original, classId);
     if (content === undefined) return undefined;
-    const id = this.#given.get(original.id)?.get(classId) ?? this.#freeId();
+    const id = this.#existingIds.get(original.id)?.get(classId) ?? this.#allocateId();
     const { type, alg, hash } = original;
     const { strawCalcVersion } = draft.tunables;
     const shadow = makeBucket({ id, type, alg, hash, ...content }, strawCalcVersion);
@@ -117,7 +110,7 @@ class ShadowGrower {
     return shadow;
   }
 
-  #contentOf(
+  #buildShadowContent(
     original: CrushBucket,
     classId: number,
   ): { items: number[]; weights: number[] } | undefined {
@@ -127,7 +120,7 @@ class ShadowGrower {
     for (const [index, item] of original.items.entries()) {
       const child = bucketOf(this.#draft, item);
       if (child === undefined && this.#draft.itemClasses.get(item) !== classId) continue;
-      const shadow = child && this.grow(child, classId);
+      const shadow = child && this.build(child, classId);
       if (child !== undefined && shadow === undefined) return undefined;
       const weight = shadow?.weight ?? itemWeights[index] ?? 0;
       if (original.alg === "uniform" && weight !== 0) return undefined;
@@ -137,9 +130,12 @@ class ShadowGrower {
     return { items, weights };
   }
 
-  #freeId(): number {
-    const id = this.#draft.freeBucketId((free) => this.#reserved.has(free), this.#lastFree);
-    this.#lastFree = id;
+  #allocateId(): number {
+    const id = this.#draft.findFreeBucketId(
+      (free) => this.#reserved.has(free),
+      this.#lastAllocatedId,
+    );
+    this.#lastAllocatedId = id;
     return id;
   }
 }

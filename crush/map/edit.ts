@@ -1,12 +1,12 @@
 /**
- * The frame of every edit: what must hold of a map again when something in it was changed. Sums go
- * up to the roots, shadow trees and choose_args follow, and what a rule takes is still there. An
- * edit that cannot keep that throws CrushError, and the map that it was to change is untouched.
+ * Common framework of map edits. After a change it restores the map's invariants: weights are
+ * propagated to the roots, shadow trees and choose_args are updated, and every item that a rule
+ * takes still exists. A failed edit throws CrushError and leaves the original map unchanged.
  */
-import { dropShadowTrees, growShadowTrees, rootsOf, type ShadowIds } from "./classes.ts";
+import { buildShadowTrees, dropShadowTrees, findRoots, type ShadowIds } from "./classes.ts";
 import { CrushError } from "./error.ts";
 import { itemWeightsOf, makeBucket } from "./make-bucket.ts";
-import { idOf, MapDraft } from "./map-draft.ts";
+import { findIdByName, MapDraft } from "./map-draft.ts";
 import {
   type BucketArgs,
   bucketOf,
@@ -22,19 +22,19 @@ export interface Content {
   readonly weights: readonly number[];
 }
 
-/** The new map. `change` works on a draft without shadow trees. */
+/** Applies `change` to a draft without shadow trees, and returns the new map. */
 export function editMap(map: CrushMap, change: (edit: Edit) => void): CrushMap {
   const draft = new MapDraft(map);
   const shadowIds = dropShadowTrees(draft);
   const edit = new Edit(draft);
   change(edit);
-  // A loop is looked for before sums go up: they would go around in it.
+  // Check for cycles before propagating weights.
   requireValid(draft);
-  edit.settle();
-  forgetUnusedClasses(map, draft, shadowIds);
-  growShadowTrees(draft, shadowIds);
-  followItems(map, draft);
-  requireTakenItems(map, draft);
+  edit.propagateWeights();
+  removeUnusedClasses(map, draft, shadowIds);
+  buildShadowTrees(draft, shadowIds);
+  updateChooseArgs(map, draft);
+  requireTakeTargets(map, draft);
   return draft.finish();
 }
 
@@ -47,9 +47,9 @@ export class Edit {
   }
 
   itemId(name: string): number {
-    const id = idOf(this.draft.itemNames, name);
+    const id = findIdByName(this.draft.itemNames, name);
     if (id !== undefined) return id;
-    throw new CrushError("UNKNOWN", `no device or bucket is named "${name}"`);
+    throw new CrushError("UNKNOWN", `unknown device or bucket "${name}"`);
   }
 
   bucket(name: string): CrushBucket {
@@ -59,19 +59,18 @@ export class Edit {
   }
 
   typeId(name: string): number {
-    const id = idOf(this.draft.typeNames, name);
+    const id = findIdByName(this.draft.typeNames, name);
     if (id !== undefined) return id;
-    throw new CrushError("UNKNOWN", `no type is named "${name}"`);
+    throw new CrushError("UNKNOWN", `unknown type "${name}"`);
   }
 
-  /** The buckets that hold an item. */
   parentsOf(item: number): CrushBucket[] {
     return this.draft.buckets
       .filter((bucket) => bucket !== undefined)
       .filter(({ items }) => items.includes(item));
   }
 
-  /** Whether the item is the bucket itself or somewhere below it. */
+  /** Whether `item` is the bucket or one of its descendants. */
   isWithin(item: number, bucketId: number, seen = new Set<number>()): boolean {
     if (item === bucketId) return true;
     if (seen.has(bucketId)) return false;
@@ -80,10 +79,10 @@ export class Edit {
     return items.some((child) => this.isWithin(item, child, seen));
   }
 
-  /** The devices below an item; of a device, itself. */
+  /** Returns the devices in the subtree of `top`, or `top` itself if it is a device. */
   devicesBelow(top: number): Set<number> {
     const seen = new Set([top]);
-    // A set is walked in the order of insertion, also over what is added on the way.
+    // Breadth-first search: iterating a Set also visits the elements added meanwhile.
     for (const id of seen) for (const item of bucketOf(this.draft, id)?.items ?? []) seen.add(item);
     return new Set([...seen].filter((id) => id >= 0));
   }
@@ -112,14 +111,14 @@ export class Edit {
     });
   }
 
-  /** Gives every parent of a changed bucket its new weight, from below up. */
-  settle(): void {
+  /** Updates the weights of all ancestors of changed buckets, bottom up. */
+  propagateWeights(): void {
     const done = new Set<number>();
-    const settleBelow = (id: number): void => {
+    const propagate = (id: number): void => {
       const bucket = bucketOf(this.draft, id);
       if (bucket === undefined || done.has(id)) return;
       done.add(id);
-      for (const item of bucket.items) settleBelow(item);
+      for (const item of bucket.items) propagate(item);
       if (!bucket.items.some((item) => this.#changed.has(item))) return;
       const weights = itemWeightsOf(bucket).map((weight, index) => {
         const item = bucket.items[index] ?? 0;
@@ -127,13 +126,13 @@ export class Edit {
       });
       this.setContent(bucket, { items: bucket.items, weights });
     };
-    for (const { id } of rootsOf(this.draft)) settleBelow(id);
+    for (const { id } of findRoots(this.draft)) propagate(id);
   }
 }
 
-/** A class without devices goes away, unless a rule takes it: the rule then finds nothing. */
-function forgetUnusedClasses(before: CrushMap, draft: MapDraft, shadowIds: ShadowIds): void {
-  const taken = takenItems(before);
+/** Removes classes that have no devices and are not used by a rule. */
+function removeUnusedClasses(before: CrushMap, draft: MapDraft, shadowIds: ShadowIds): void {
+  const taken = findTakeTargets(before);
   const used = new Set(draft.itemClasses.values());
   for (const shadows of shadowIds.values()) {
     for (const [classId, id] of shadows) if (taken.has(id)) used.add(classId);
@@ -144,63 +143,63 @@ function forgetUnusedClasses(before: CrushMap, draft: MapDraft, shadowIds: Shado
 }
 
 /**
- * Keeps choose_args in step with the buckets: an item brings its entries along, a new one starts
- * with its own weight and id, and one whose weight was changed gets the new weight at every
- * position.
+ * Updates choose_args to match the buckets. Existing items keep their entries. New or reweighted
+ * items get their CRUSH weight at every position.
  */
-function followItems(before: CrushMap, draft: MapDraft): void {
+function updateChooseArgs(before: CrushMap, draft: MapDraft): void {
   for (const [key, args] of draft.chooseArgs) {
-    const followed = new Map<number, BucketArgs>();
+    const updated = new Map<number, BucketArgs>();
     for (const [id, bucketArgs] of args) {
       const previous = bucketOf(before, id);
       const bucket = bucketOf(draft, id);
       if (previous === undefined || bucket === undefined) continue;
-      followed.set(id, argsFollowing(bucketArgs, previous, bucket));
+      updated.set(id, updateBucketArgs(bucketArgs, previous, bucket));
     }
-    draft.chooseArgs.set(key, followed);
+    draft.chooseArgs.set(key, updated);
   }
 }
 
-function argsFollowing(args: BucketArgs, previous: CrushBucket, bucket: CrushBucket): BucketArgs {
+function updateBucketArgs(
+  args: BucketArgs,
+  previous: CrushBucket,
+  bucket: CrushBucket,
+): BucketArgs {
   const previousWeights = itemWeightsOf(previous);
-  const previousPlaces = new Map(previous.items.map((item, place) => [item, place]));
+  const previousIndexes = new Map(previous.items.map((item, index) => [item, index]));
   const weights = itemWeightsOf(bucket);
-  const entries = bucket.items.map((item, place) => {
-    const previousPlace = previousPlaces.get(item) ?? -1;
-    const weight = weights[place] ?? 0;
-    const isSameWeight = previousWeights[previousPlace] === weight;
-    return { item, weight, previousPlace, isSameWeight };
+  const entries = bucket.items.map((item, index) => {
+    const previousIndex = previousIndexes.get(item) ?? -1;
+    const weight = weights[index] ?? 0;
+    const isSameWeight = previousWeights[previousIndex] === weight;
+    return { item, weight, previousIndex, isSameWeight };
   });
   return {
     weightSets: args.weightSets.map((set) =>
-      entries.map(({ weight, previousPlace, isSameWeight }) =>
-        isSameWeight ? (set[previousPlace] ?? weight) : weight,
+      entries.map(({ weight, previousIndex, isSameWeight }) =>
+        isSameWeight ? (set[previousIndex] ?? weight) : weight,
       ),
     ),
     ids:
       args.ids.length === 0
         ? []
-        : entries.map(({ item, previousPlace }) => args.ids[previousPlace] ?? item),
+        : entries.map(({ item, previousIndex }) => args.ids[previousIndex] ?? item),
   };
 }
 
-/**
- * A rule must not lose what it takes; what was missing before the edit is not the fault of the
- * edit.
- */
-function requireTakenItems(before: CrushMap, draft: MapDraft): void {
+/** Throws if the edit removed an item that a rule takes. Items already missing are ignored. */
+function requireTakeTargets(before: CrushMap, draft: MapDraft): void {
   const existed = (id: number): boolean => before.itemNames.has(id);
-  for (const [item, ruleId] of takenItems(draft)) {
+  for (const [item, ruleId] of findTakeTargets(draft)) {
     if (draft.itemNames.has(item) || !existed(item)) continue;
     const rule = draft.ruleNames.get(ruleId) ?? ruleId;
     const name = before.itemNames.get(item) ?? item;
-    const message = `rule "${rule}" takes "${name}", which would go away; change the rule first`;
+    const message = `cannot remove "${name}": rule "${rule}" takes it; change the rule first`;
     throw new CrushError("IN_USE", message);
   }
 }
 
-/** Item ids to the id of a rule that takes them. */
-function takenItems(map: CrushMap): Map<number, number> {
+/** Maps each item that a rule takes to the ID of one such rule. */
+function findTakeTargets(map: CrushMap): Map<number, number> {
   const taken = new Map<number, number>();
   for (const [id, rule] of map.rules.entries()) {
     for (const { op, arg1 } of rule?.steps ?? []) if (op === OPCODE.take) taken.set(arg1, id);

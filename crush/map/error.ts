@@ -1,55 +1,56 @@
 /**
- * Everything that can be wrong with a map, its text, its bytes or an edit of it. Callers compare
- * codes; the message tells a person what is wrong and what would be right, and starts with the
- * place where there is one.
+ * Errors in parsing, decoding, validating or editing a CRUSH map. Callers compare codes. Messages
+ * start with the location, if there is one.
  */
-export const CRUSH_ERRORS = {
-  SYNTAX: "the text is not written as a map is",
-  MALFORMED: "the bytes are not a map, or a part of one is missing",
-  UNKNOWN: "something is named that the map does not have",
-  DUPLICATE: "a name or number is given twice",
-  LOOP: "a bucket would hold itself",
-  WEIGHT: "a weight is negative, too large, or not one that the bucket can give to the item",
-  LIMIT: "there is more of something than a map can hold",
-  MISPLACED: "the item is of a kind that cannot stand there",
-  IN_USE: "something still refers to what would go away",
+const CRUSH_ERRORS = {
+  SYNTAX: "the text has a syntax error",
+  MALFORMED: "the binary map is malformed or truncated",
+  UNKNOWN: "a name or ID does not exist in the map",
+  DUPLICATE: "a name or ID is defined twice",
+  LOOP: "a bucket would contain itself",
+  WEIGHT: "a weight is negative, too large, or invalid for the bucket",
+  LIMIT: "a limit is exceeded",
+  MISPLACED: "the item is of the wrong kind for this use",
+  IN_USE: "the item is still in use",
 } as const;
 
 export type CrushErrorCode = keyof typeof CRUSH_ERRORS;
 
 /** Lines and columns count from 1, offsets from 0. */
-export type CrushErrorPlace =
+export type CrushErrorLocation =
   | { readonly line: number; readonly column: number }
   | { readonly offset: number };
 
 export class CrushError extends Error {
   override readonly name = "CrushError";
   readonly code: CrushErrorCode;
-  readonly place: CrushErrorPlace | undefined;
+  readonly location: CrushErrorLocation | undefined;
 
-  constructor(code: CrushErrorCode, message: string, place?: CrushErrorPlace) {
-    super(place === undefined ? message : `${placeName(place)}: ${message}`);
+  constructor(code: CrushErrorCode, message: string, location?: CrushErrorLocation) {
+    super(location === undefined ? message : `${formatLocation(location)}: ${message}`);
     this.code = code;
-    this.place = place;
+    this.location = location;
   }
 
-  /** The same error, told by somebody who knows where it is. */
-  at(place: CrushErrorPlace): CrushError {
-    return new CrushError(this.code, this.message, place);
+  /** Returns a copy of this error with a location. */
+  at(location: CrushErrorLocation): CrushError {
+    return new CrushError(this.code, this.message, location);
   }
 }
 
-function placeName(place: CrushErrorPlace): string {
-  return "offset" in place
-    ? `at byte ${place.offset}`
-    : `line ${place.line}, column ${place.column}`;
+function formatLocation(location: CrushErrorLocation): string {
+  return "offset" in location
+    ? `at byte ${location.offset}`
+    : `line ${location.line}, column ${location.column}`;
 }
 
-/** Errors of code that knows no place get the place of whoever called it. */
-export function locateErrors<T>(place: () => CrushErrorPlace, body: () => T): T {
+/** Runs `body`, and adds `location` to any CrushError that lacks one. */
+export function locateErrors<T>(location: () => CrushErrorLocation, body: () => T): T {
   try {
     return body();
   } catch (error) {
-    throw error instanceof CrushError && error.place === undefined ? error.at(place()) : error;
+    throw error instanceof CrushError && error.location === undefined
+      ? error.at(location())
+      : error;
   }
 }

@@ -1,29 +1,31 @@
 /**
- * The largest numbers that a map may hold. Ids are indexes of arrays, so that one absurd id would
- * cost gigabytes; these bounds are far above any cluster and far below any harm.
+ * Limits on a CRUSH map. IDs index arrays, so a single huge ID could otherwise allocate gigabytes.
+ * The limits are far above any real cluster.
  */
-export const DEVICE_COUNT_MAX = 2 ** 20;
-export const BUCKET_COUNT_MAX = 2 ** 18;
-export const CLASS_COUNT_MAX = 256;
-/** A rule's id is stored in a byte. */
-export const RULE_COUNT_MAX = 256;
-export const STEP_COUNT_MAX = 1024;
-/** There are eight; the last line about one counts. */
-export const TUNABLE_LINE_COUNT_MAX = 1024;
+export const MAX_DEVICES = 2 ** 20;
+export const MAX_BUCKETS = 2 ** 18;
+export const MAX_CLASSES = 256;
+/** Rule ids are stored in one byte. */
+export const MAX_RULES = 256;
+export const MAX_STEPS = 1024;
+/** There are only eight tunables, but each may be repeated; the last value wins. */
+export const MAX_TUNABLE_LINES = 1024;
 /** One set of choose_args for each pool. */
-export const CHOOSE_ARGS_COUNT_MAX = 2 ** 16;
-/** In a set of choose_args, one list of weights for each replica. */
-export const POSITION_COUNT_MAX = 4096;
-/** Trees are walked by recursion. Real ones have up to a dozen levels. */
-export const DEPTH_MAX = 100;
+export const MAX_CHOOSE_ARGS = 2 ** 16;
+/** A weight set has one list of weights per replica position. */
+export const MAX_POSITIONS = 4096;
+/**
+ * Maximum depth of the hierarchy, which bounds recursion. Real ones have at most a dozen levels.
+ */
+export const MAX_DEPTH = 100;
 
 /** Types are stored in 16 bits; 0 is the type of devices. */
-export const TYPE_MAX = 0xffff;
-export const BYTE_MAX = 0xff;
-export const U32_MAX = 0xffffffff;
+export const MAX_TYPE = 0xffff;
+const MAX_BYTE = 0xff;
+export const MAX_U32 = 0xffffffff;
 export const INT32_RANGE = { min: -0x80000000, max: 0x7fffffff } as const;
 export const COUNT_RANGE = { min: 0, max: 0x7fffffff } as const;
-export const BYTE_RANGE = { min: 0, max: BYTE_MAX } as const;
-export const DEVICE_ID_RANGE = { min: 0, max: DEVICE_COUNT_MAX - 1 } as const;
-export const BUCKET_ID_RANGE = { min: -BUCKET_COUNT_MAX, max: -1 } as const;
-export const RULE_ID_RANGE = { min: 0, max: RULE_COUNT_MAX - 1 } as const;
+export const BYTE_RANGE = { min: 0, max: MAX_BYTE } as const;
+export const DEVICE_ID_RANGE = { min: 0, max: MAX_DEVICES - 1 } as const;
+export const BUCKET_ID_RANGE = { min: -MAX_BUCKETS, max: -1 } as const;
+export const RULE_ID_RANGE = { min: 0, max: MAX_RULES - 1 } as const;

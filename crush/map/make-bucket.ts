@@ -1,16 +1,19 @@
 /**
- * Buckets from what they hold: each algorithm's own sums, nodes and straws are computed here and
- * nowhere else.
+ * Builds buckets from items and weights, including each algorithm's derived data (Ceph's
+ * builder.c).
  */
 import { CrushError } from "./error.ts";
 import { strawLengths } from "./straw.ts";
 import type { Algorithm, CrushBucket } from "./types.ts";
 import { formatWeight } from "./weight.ts";
 
-/** A permutation of more items is not defined: the original marks its state with 0xffff. */
-export const ITEM_COUNT_MAX = 65534;
-/** The number of nodes is stored in a byte, and 65 items would need 256 nodes. */
-export const TREE_ITEM_COUNT_MAX = 64;
+/** Maximum items per bucket. Ceph's permutation code reserves 0xffff as a marker. */
+export const MAX_BUCKET_ITEMS = 65534;
+/**
+ * Maximum items per tree bucket. Its node count is stored in a byte, and 65 items would need 256
+ * nodes.
+ */
+const MAX_TREE_ITEMS = 64;
 
 export interface BucketContent {
   readonly id: number;
@@ -18,14 +21,14 @@ export interface BucketContent {
   readonly alg: Algorithm;
   readonly hash: number;
   readonly items: readonly number[];
-  /** One for each item, also in a uniform bucket. */
+  /** One weight per item, even for a uniform bucket. */
   readonly weights: readonly number[];
 }
 
-/** Throws CrushError where the algorithm cannot hold such items. */
+/** Throws CrushError if the algorithm cannot represent these items or weights. */
 export function makeBucket(content: BucketContent, strawCalcVersion: number): CrushBucket {
   const { id, type, alg, hash, items, weights } = content;
-  requireRoom(alg, items.length);
+  checkItemCount(alg, items.length);
   const sums = prefixSums(weights);
   const base = { id, type, hash, weight: sums.at(-1) ?? 0, items };
   switch (alg) {
@@ -47,7 +50,7 @@ export function makeBucket(content: BucketContent, strawCalcVersion: number): Cr
   }
 }
 
-/** What each item of a bucket weighs, whatever the algorithm. */
+/** Returns the item weights of a bucket of any algorithm. */
 export function itemWeightsOf(bucket: CrushBucket): readonly number[] {
   switch (bucket.alg) {
     case "uniform":
@@ -59,15 +62,18 @@ export function itemWeightsOf(bucket: CrushBucket): readonly number[] {
   }
 }
 
-/** The size of a tree's array of nodes: a power of two, with every second node a leaf. */
+/** Length of a tree bucket's node array: a power of two, with the leaves at odd indexes. */
 export function treeNodeCount(itemCount: number): number {
   return itemCount === 0 ? 0 : 2 ** (33 - Math.clz32(itemCount - 1));
 }
 
-function requireRoom(alg: Algorithm, itemCount: number): void {
-  const limit = alg === "tree" ? TREE_ITEM_COUNT_MAX : ITEM_COUNT_MAX;
+function checkItemCount(alg: Algorithm, itemCount: number): void {
+  const limit = alg === "tree" ? MAX_TREE_ITEMS : MAX_BUCKET_ITEMS;
   if (itemCount <= limit) return;
-  throw new CrushError("LIMIT", `${itemCount} items are too many: a ${alg} bucket holds ${limit}`);
+  throw new CrushError(
+    "LIMIT",
+    `${itemCount} items exceed the limit of ${limit} for a ${alg} bucket`,
+  );
 }
 
 function prefixSums(weights: readonly number[]): number[] {
@@ -77,7 +83,10 @@ function prefixSums(weights: readonly number[]): number[] {
     return sum;
   });
   if (sum >= 2 ** 32) {
-    throw new CrushError("WEIGHT", "the items weigh 65536.0 or more together; use smaller weights");
+    throw new CrushError(
+      "WEIGHT",
+      "total weight of the items must be below 65536.0; use smaller weights",
+    );
   }
   return sums;
 }
@@ -87,13 +96,10 @@ function sharedWeight(weights: readonly number[]): number {
   const other = weights.find((weight) => weight !== first);
   if (other === undefined) return first;
   const pair = `${formatWeight(first)} and ${formatWeight(other)}`;
-  throw new CrushError("WEIGHT", `items of a uniform bucket all weigh the same, not ${pair}`);
+  throw new CrushError("WEIGHT", `items of a uniform bucket must have equal weights, got ${pair}`);
 }
 
-/**
- * Leaves are the odd nodes in the order of the items; every other node is the sum of what is below
- * it.
- */
+/** Leaves are the odd nodes, in item order. Every other node holds the sum of its subtree. */
 function treeNodes(weights: readonly number[]): number[] {
   const nodes = new Array<number>(treeNodeCount(weights.length)).fill(0);
   for (const [index, weight] of weights.entries()) nodes[2 * index + 1] = weight;

@@ -1,9 +1,6 @@
-/**
- * A map in the making. Whoever builds or edits one fills a draft of their own and then takes the
- * map from it.
- */
+/** A mutable CRUSH map under construction. `finish` returns the immutable map. */
 import { CrushError } from "./error.ts";
-import { BUCKET_COUNT_MAX, CLASS_COUNT_MAX } from "./limits.ts";
+import { MAX_BUCKETS, MAX_CLASSES } from "./limits.ts";
 import { LEGACY_TUNABLES } from "./tunables.ts";
 import {
   bucketOf,
@@ -27,7 +24,7 @@ export class MapDraft implements CrushMap {
   readonly classBuckets: Map<number, Map<number, number>>;
   readonly chooseArgs: Map<number, ChooseArgs>;
 
-  /** Starts empty, or as a copy of a map that shares its buckets and rules. */
+  /** Starts empty, or as a shallow copy of `map`. */
   constructor(map?: CrushMap) {
     this.buckets = [...(map?.buckets ?? [])];
     this.rules = [...(map?.rules ?? [])];
@@ -44,7 +41,7 @@ export class MapDraft implements CrushMap {
     this.chooseArgs = new Map(map?.chooseArgs);
   }
 
-  /** Counts the devices that no bucket holds, as long as they have a name. */
+  /** Includes named devices that are not in any bucket. */
   get maxDevices(): number {
     let largest = -1;
     for (const bucket of this.buckets) {
@@ -54,7 +51,7 @@ export class MapDraft implements CrushMap {
     return largest + 1;
   }
 
-  /** Slots grow as in the original, so that the same buckets give the same bytes. */
+  /** The slot array doubles as in Ceph, so that the binary encoding is identical. */
   addBucket(bucket: CrushBucket): void {
     const slot = slotOf(bucket.id);
     if (bucketOf(this, bucket.id) !== undefined) {
@@ -66,12 +63,12 @@ export class MapDraft implements CrushMap {
     this.buckets[slot] = bucket;
   }
 
-  /** The largest bucket id (-1, -2, ...) that no bucket has and that is not reserved either. */
-  freeBucketId(isReserved: (id: number) => boolean = () => false, start = -1): number {
+  /** Returns the first unused, unreserved bucket ID, counting down from `start`. */
+  findFreeBucketId(isReserved: (id: number) => boolean = () => false, start = -1): number {
     let id = start;
     while (bucketOf(this, id) !== undefined || isReserved(id)) id -= 1;
-    if (-id > BUCKET_COUNT_MAX)
-      throw new CrushError("LIMIT", `a map has at most ${BUCKET_COUNT_MAX} buckets`);
+    if (-id > MAX_BUCKETS)
+      throw new CrushError("LIMIT", `a map can have at most ${MAX_BUCKETS} buckets`);
     return id;
   }
 
@@ -80,12 +77,12 @@ export class MapDraft implements CrushMap {
     this.rules[id] = rule;
   }
 
-  /** The id of a class, which gets the next number if it is new. */
-  classIdOf(name: string): number {
-    const known = idOf(this.classNames, name);
+  /** Returns the ID of a class, creating the class if it is new. */
+  getOrCreateClassId(name: string): number {
+    const known = findIdByName(this.classNames, name);
     if (known !== undefined) return known;
-    if (this.classNames.size >= CLASS_COUNT_MAX) {
-      throw new CrushError("LIMIT", `there are more than ${CLASS_COUNT_MAX} device classes`);
+    if (this.classNames.size >= MAX_CLASSES) {
+      throw new CrushError("LIMIT", `there are more than ${MAX_CLASSES} device classes`);
     }
     const id = Math.max(-1, ...this.classNames.keys()) + 1;
     this.classNames.set(id, name);
@@ -97,15 +94,15 @@ export class MapDraft implements CrushMap {
     this.classBuckets.set(originalId, shadows.set(classId, shadowId));
   }
 
-  /** The draft must not be changed any more. */
+  /** The draft must not be modified afterwards. */
   finish(): CrushMap {
     const { maxDevices } = this;
     return { ...this, maxDevices };
   }
 }
 
-/** The id that has this name, in any of a map's tables of names. */
-export function idOf(names: ReadonlyMap<number, string>, name: string): number | undefined {
+/** Reverse lookup in one of a map's name tables. */
+export function findIdByName(names: ReadonlyMap<number, string>, name: string): number | undefined {
   for (const [id, other] of names) if (other === name) return id;
   return undefined;
 }

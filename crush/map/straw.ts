@@ -1,12 +1,63 @@
 /**
- * Straw lengths of the old straw algorithm: each item draws `length * random`, and lengths are
- * chosen so that items should win in proportion to their weights. They do so only for some sets of
- * weights, which is why straw2 replaced it. Version 0 also mistreats equal and zero weights; its
- * lengths stay computable because a changed straw moves data.
+ * Straw lengths for the legacy straw algorithm (Ceph's crush_calc_straw). Each item draws `length *
+ * random`, and the largest draw wins. An item's chance of winning is not always proportional to its
+ * weight, which is why straw2 replaced straw. straw_calc_version 0 also mishandles equal and zero
+ * weights, but is kept because changing a straw length moves data.
  */
-import { power } from "./power.ts";
 
-/** The lengths of items with these weights, 16.16 in 32 bits. */
+// Correctly rounded `pow`. Straw lengths are products of powers truncated to integers, so a
+// last-bit difference from the C library can change placement. `Math.pow` is not guaranteed to be
+// exact.
+
+/** Fixed-point precision: 53 bits for the result, and the rest as guard bits. */
+const FRACTION_BITS = 128n;
+const ONE = 1n << FRACTION_BITS;
+const LN_2 = lnByAtanh(2n * ONE);
+
+/** `base ** exponent` for base >= 1 and exponent in (0, 1]. */
+export function power(base: number, exponent: number): number {
+  if (base === 1) return 1;
+  const product = (ln(toFixedPoint(base)) * toFixedPoint(exponent)) >> FRACTION_BITS;
+  const doublings = product / LN_2;
+  // The conversion to double is the only rounding. Scaling by a power of two is exact.
+  return (Number(exp(product % LN_2)) / 2 ** Number(FRACTION_BITS)) * 2 ** Number(doublings);
+}
+
+function toFixedPoint(value: number): bigint {
+  return BigInt(value * 2 ** Number(FRACTION_BITS));
+}
+
+function ln(value: bigint): bigint {
+  let halvings = 0n;
+  while (value >> halvings >= 2n * ONE) halvings++;
+  return lnByAtanh(value >> halvings) + halvings * LN_2;
+}
+
+/** 2 * atanh((v - 1) / (v + 1)) as a series, which converges fast for v from 1 to 2. */
+function lnByAtanh(value: bigint): bigint {
+  const z = ((value - ONE) << FRACTION_BITS) / (value + ONE);
+  const square = (z * z) >> FRACTION_BITS;
+  let sum = 0n;
+  let term = z;
+  for (let i = 1n; term > 0n; i += 2n) {
+    sum += term / i;
+    term = (term * square) >> FRACTION_BITS;
+  }
+  return 2n * sum;
+}
+
+/** Taylor series, for values below ln 2. */
+function exp(value: bigint): bigint {
+  let sum = 0n;
+  let term = ONE;
+  for (let i = 1n; term > 0n; i++) {
+    sum += term;
+    term = ((term * value) >> FRACTION_BITS) / i;
+  }
+  return sum;
+}
+
+/** Returns the straw length of each item, in 16.16 fixed point. */
 export function strawLengths(weights: readonly number[], version: number): number[] {
   const ascending = [...weights.entries()].sort(([, a], [, b]) => a - b);
   const sorted = ascending.map(([, weight]) => weight);
@@ -16,61 +67,67 @@ export function strawLengths(weights: readonly number[], version: number): numbe
   return straws;
 }
 
-/** A walk from the lightest item up, on which the straw grows at each step to a heavier one. */
-class Walk {
+/** Visits the items in ascending order of weight, and increases the straw length at each step. */
+class StrawCalculator {
   #straw = 1;
-  /** The share of all draws that the items passed so far take, in units of weight. */
-  #below = 0;
-  #counted = 0;
+  /** Ceph's `wbelow`: the weight accounted for by the items passed so far. */
+  #weightBelow = 0;
+  #lastWeight = 0;
 
-  /** 32 bits of the length, as the original's conversion leaves them. */
+  /** The length truncated to 32 bits, as in Ceph. */
   get length(): number {
     return (this.#straw * 65536) >>> 0;
   }
 
-  /** From `weight` to `next`, with `left` items counted at `weight` and `leftAbove` at `next`. */
-  step(weight: number, next: number, left: number, leftAbove: number): void {
-    this.#below += (weight - this.#counted) * left;
-    // The original multiplies in 32 bits and loses what does not fit.
-    const above = Math.imul(leftAbove, next - weight) >>> 0;
-    const share = this.#below / (this.#below + above);
-    this.#straw *= power(1 / share, 1 / leftAbove);
-    this.#counted = weight;
+  /**
+   * Advances from `weight` to `nextWeight`. `numLeft` and `numLeftAfter` are the values of Ceph's
+   * `numleft` before and after the step.
+   */
+  step(weight: number, nextWeight: number, numLeft: number, numLeftAfter: number): void {
+    this.#weightBelow += (weight - this.#lastWeight) * numLeft;
+    // Ceph's multiplication overflows at 32 bits.
+    const weightAbove = Math.imul(numLeftAfter, nextWeight - weight) >>> 0;
+    const probabilityBelow = this.#weightBelow / (this.#weightBelow + weightAbove);
+    this.#straw *= power(1 / probabilityBelow, 1 / numLeftAfter);
+    this.#lastWeight = weight;
   }
 }
 
 function lengthsVersion1(sorted: readonly number[]): number[] {
-  const walk = new Walk();
+  const calculator = new StrawCalculator();
   return sorted.map((weight, i) => {
     if (weight === 0) return 0;
-    const length = walk.length;
-    const left = sorted.length - i;
-    const next = sorted[i + 1];
-    if (next !== undefined) walk.step(weight, next, left, left - 1);
+    const length = calculator.length;
+    const numLeft = sorted.length - i;
+    const nextWeight = sorted[i + 1];
+    if (nextWeight !== undefined) calculator.step(weight, nextWeight, numLeft, numLeft - 1);
     return length;
   });
 }
 
-/** Counts items of weight 0 as left, and forgets to take the lightest items off. */
+/**
+ * Reproduces the bugs of straw_calc_version 0: zero-weight items and the lightest items are never
+ * subtracted from `numLeft`.
+ */
 function lengthsVersion0(sorted: readonly number[]): number[] {
-  const walk = new Walk();
-  const ends = lastOfEqual(sorted);
-  let left = sorted.length;
+  const calculator = new StrawCalculator();
+  const ends = findRunEnds(sorted);
+  let numLeft = sorted.length;
   return sorted.map((weight, i) => {
     if (weight === 0) return 0;
-    const length = walk.length;
-    const next = sorted[i + 1];
-    if (next !== undefined && next !== weight) {
-      const leftAbove = left - ((ends[i + 1] ?? 0) - i);
-      walk.step(weight, next, left, leftAbove);
-      left = leftAbove;
+    const length = calculator.length;
+    const nextWeight = sorted[i + 1];
+    if (nextWeight !== undefined && nextWeight !== weight) {
+      const numLeftAfter = numLeft - ((ends[i + 1] ?? 0) - i);
+      calculator.step(weight, nextWeight, numLeft, numLeftAfter);
+      numLeft = numLeftAfter;
     }
     return length;
   });
 }
 
-/** By index, that of the last of the same weight. */
-function lastOfEqual(sorted: readonly number[]): number[] {
+/** For each index, returns the last index with the same weight. */
+function findRunEnds(sorted: readonly number[]): number[] {
   const ends = new Array<number>(sorted.length);
   for (let i = sorted.length - 1; i >= 0; i -= 1) {
     ends[i] = sorted[i] === sorted[i + 1] ? (ends[i + 1] ?? i) : i;

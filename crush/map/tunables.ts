@@ -1,7 +1,7 @@
-/** The named sets of tunables, each after the release whose clients first understood it. */
+/** Tunables profiles, named after the Ceph release that introduced each. */
 import type { Tunables } from "./types.ts";
 
-/** Straw lengths belong to the buckets that were built, so most profiles leave their version. */
+/** As in Ceph, most profiles leave `strawCalcVersion` unchanged. */
 export type TunablesProfile = Omit<Tunables, "strawCalcVersion"> & Partial<Tunables>;
 
 const ARGONAUT: TunablesProfile = {
@@ -28,10 +28,10 @@ const FIREFLY: TunablesProfile = { ...BOBTAIL, chooseleafVaryR: 1 };
 const HAMMER: TunablesProfile = { ...FIREFLY, allowedBucketAlgs: 54 };
 const JEWEL: TunablesProfile = { ...HAMMER, chooseleafStable: 1 };
 
-/** What a map that says nothing means: old text and binary files carry no tunables. */
+/** The values of tunables that a map does not specify. */
 export const LEGACY_TUNABLES: Tunables = { ...ARGONAUT, strawCalcVersion: 0 };
 
-/** What a new map should use. */
+/** Recommended for new maps. */
 export const OPTIMAL_TUNABLES: Tunables = { ...JEWEL, strawCalcVersion: 1 };
 
 export const TUNABLES_PROFILES: ReadonlyMap<string, TunablesProfile> = new Map([

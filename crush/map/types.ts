@@ -1,17 +1,16 @@
 /**
- * A CRUSH map as plain data, with everything its text and binary forms hold. Nothing here is ever
- * changed in place: an edit makes a new map that shares what stayed the same.
+ * An immutable CRUSH map (Ceph's struct crush_map plus the names in CrushWrapper).
  *
- * Numbers. Devices have ids from 0 up, buckets have ids below 0, and bucket `id` lives in slot
- * `-1 - id`. A weight is 16.16 fixed point in 32 unsigned bits (1.0 is 0x10000). Sums, straws and
- * node weights are kept as they were given, because a map read from its binary form must place
- * data as its writer did, even where the writer's sums were wrong.
+ * Devices have non-negative IDs and buckets negative ones; bucket `id` is stored in slot `-1 - id`.
+ * Weights are unsigned 16.16 fixed point (1.0 is 0x10000). Derived values (sums, straws, node
+ * weights) are kept as decoded, because placement must match the map's writer even if they are
+ * wrong.
  */
 
-/** Stands for "no device" in a mapping; only indep rules leave such holes. */
+/** CRUSH_ITEM_NONE: a hole in a mapping. Only indep rules produce it. */
 export const NONE = 0x7fffffff;
 
-/** The algorithms by their number in the binary map, and as bits in `allowedBucketAlgs`. */
+/** Algorithm numbers in the binary map, also the bit positions in `allowedBucketAlgs`. */
 export const ALGORITHM = { uniform: 1, list: 2, tree: 3, straw: 4, straw2: 5 } as const;
 
 export type Algorithm = keyof typeof ALGORITHM;
@@ -20,16 +19,16 @@ interface BucketBase {
   readonly id: number;
   /** Above 0; type 0 is a device. */
   readonly type: number;
-  /** 0 is rjenkins1; under any other number every hash of this bucket is 0. */
+  /** 0 is rjenkins1. Any other value makes every hash in this bucket 0. */
   readonly hash: number;
-  /** What this bucket counts for, which need not be what its parent weighs it with. */
+  /** Total weight. The parent may list this bucket with a different one. */
   readonly weight: number;
   readonly items: readonly number[];
 }
 
 export interface UniformBucket extends BucketBase {
   readonly alg: "uniform";
-  /** Of every item. */
+  /** The weight shared by all items. */
   readonly itemWeight: number;
 }
 
@@ -76,7 +75,7 @@ export const OPCODE = {
   setChooseleafStable: 13,
 } as const;
 
-/** As stored, so that steps of newer releases survive a round trip; the mapper skips them. */
+/** Opcodes are not validated, so steps from newer releases round-trip. The mapper skips them. */
 export interface RuleStep {
   readonly op: number;
   readonly arg1: number;
@@ -94,35 +93,35 @@ export interface Rule {
 }
 
 export interface Tunables {
-  /** Retries in the same bucket before the descent starts again at the top. */
+  /** Retries within a bucket before restarting the descent. */
   readonly chooseLocalTries: number;
-  /** Further retries in the same bucket, walking a permutation of its items. */
+  /** Further retries within a bucket, using a permutation of its items. */
   readonly chooseLocalFallbackTries: number;
-  /** Retries of the whole descent: one more than this many tries. */
+  /** Retries of the whole descent, in addition to the first try. */
   readonly chooseTotalTries: number;
-  /** 1: the search for a leaf is tried once and then the whole descent again. */
+  /** If 1, a failed leaf search is not retried; the whole descent is. */
   readonly chooseleafDescendOnce: number;
-  /** How the parent's try enters the leaf's: 0 not at all, n as `r >> (n - 1)`. */
+  /** If n > 0, the leaf search starts at `r >> (n - 1)` of the parent's r. If 0, it ignores r. */
   readonly chooseleafVaryR: number;
-  /** 1: a leaf does not depend on the place of its replica in the list. */
+  /** If 1, the leaf chosen does not depend on the replica's position. */
   readonly chooseleafStable: number;
-  /** Which computation of straw lengths builders use. */
+  /** Version of the straw length calculation used when building buckets. */
   readonly strawCalcVersion: number;
-  /** Bits of ALGORITHM that tools may give to a new bucket; the mapper does not look at it. */
+  /** Bitmask of the algorithms allowed for new buckets. The mapper ignores it. */
   readonly allowedBucketAlgs: number;
 }
 
-/** What replaces a straw2 bucket's weights and hashed ids. An empty list replaces nothing. */
+/** Overrides a straw2 bucket's weights and hashed IDs. An empty list means no override. */
 export interface BucketArgs {
-  /** One list of weights for each position in the result; the last serves all further ones. */
+  /** One list of weights per result position. The last applies to all later positions. */
   readonly weightSets: readonly (readonly number[])[];
   readonly ids: readonly number[];
 }
 
-/** By bucket id. */
+/** The overrides of one choose_args set, by bucket ID. */
 export type ChooseArgs = ReadonlyMap<number, BucketArgs>;
 
-/** The key of the choose_args that serve where a pool has none of its own. */
+/** Key of the choose_args for pools without their own. */
 export const DEFAULT_CHOOSE_ARGS = -1;
 
 export interface CrushMap {
@@ -135,14 +134,14 @@ export interface CrushMap {
   readonly tunables: Tunables;
 
   readonly typeNames: ReadonlyMap<number, string>;
-  /** Of devices and buckets, shadow buckets (`name~class`) included. */
+  /** Names of devices and buckets, including shadow buckets (`name~class`). */
   readonly itemNames: ReadonlyMap<number, string>;
   readonly ruleNames: ReadonlyMap<number, string>;
 
   readonly classNames: ReadonlyMap<number, string>;
   /** Item id to class id, for devices and for shadow buckets. */
   readonly itemClasses: ReadonlyMap<number, number>;
-  /** Original bucket's id to class id to the shadow bucket's id. */
+  /** Original bucket ID -> class ID -> shadow bucket ID. */
   readonly classBuckets: ReadonlyMap<number, ReadonlyMap<number, number>>;
 
   /** By pool id or DEFAULT_CHOOSE_ARGS. */
@@ -153,13 +152,13 @@ export function slotOf(bucketId: number): number {
   return -1 - bucketId;
 }
 
-/** The bucket of this id; undefined for a device, NONE and an empty slot. */
+/** Returns undefined for a device, NONE or an empty slot. */
 export function bucketOf(map: CrushMap, id: number): CrushBucket | undefined {
-  // To look for what is no index of an array is slow, and most items are devices.
+  // Check the sign first: negative array indexes are slow, and most items are devices.
   return id < 0 ? map.buckets[slotOf(id)] : undefined;
 }
 
-/** The set made for this key (a pool id), else the default one, else none. */
+/** Returns the choose_args for a pool ID, falling back to the default set. */
 export function chooseArgsFor(map: CrushMap, key: number): ChooseArgs | undefined {
   return map.chooseArgs.get(key) ?? map.chooseArgs.get(DEFAULT_CHOOSE_ARGS);
 }

@@ -1,75 +1,198 @@
 /**
- * What makes a map unusable: the mapper walks it without looking, so a loop would hang it, an item
- * without a bucket would end every search, and a rule that may try billions of times would do so.
- * Maps from a text are valid as they are made; maps from bytes and from edits are checked.
+ * Map validation. The mapper trusts its map, so bucket cycles, references to missing buckets and
+ * excessive retry counts must be rejected beforehand. Decoded and edited maps are checked here; the
+ * text compiler does its own checks.
  */
-import { effortProblemOf, largestItemCount } from "./effort.ts";
 import { CrushError, type CrushErrorCode } from "./error.ts";
-import { DEPTH_MAX, DEVICE_COUNT_MAX } from "./limits.ts";
-import { bucketOf, type CrushBucket, type CrushMap } from "./types.ts";
+import { MAX_DEPTH, MAX_DEVICES } from "./limits.ts";
+import {
+  bucketOf,
+  type CrushBucket,
+  type CrushMap,
+  OPCODE,
+  type RuleStep,
+  type Tunables,
+} from "./types.ts";
 
-export interface CrushProblem {
-  readonly code: CrushErrorCode;
+// Bounds the worst-case work of a rule. Retry counts multiply: each try of a choose step can use
+// all leaf tries, and each of those all local retries. Ceph accepts rules with billions of tries
+// and then effectively hangs when no device fits. The limits here are hundreds of times what any
+// tunables profile or documented rule needs.
+
+/** Maximum tries per replica in one mapping. This many take a few seconds. */
+export const MAX_TRIES = 2 ** 24;
+/** Maximum tries times bucket size, since each try draws for every item in a bucket. */
+const MAX_DRAWS = 2 ** 32;
+
+export interface RuleCostProblem {
   readonly message: string;
-  readonly place: { readonly bucketId: number } | { readonly ruleId: number };
+  /** Index of the step at which the limit is exceeded. */
+  readonly step: number;
 }
 
-/** Throws a CrushError for the first problem. */
-export function requireValid(map: CrushMap): void {
-  const problem = problemOf(map);
-  if (problem !== undefined) throw new CrushError(problem.code, problem.message);
+export interface RuleCostInput {
+  readonly steps: readonly RuleStep[];
+  readonly tunables: Tunables;
+  /** Size of the map's largest bucket. */
+  readonly itemCount: number;
 }
 
-/** The first thing that makes the map unusable. */
-export function problemOf(map: CrushMap): CrushProblem | undefined {
-  const heights = new Map<number, number>();
-  for (const bucket of map.buckets) {
-    if (bucket === undefined) continue;
-    const problem = problemOfBucket(map, bucket) ?? problemBelow(map, bucket, heights);
-    if (problem !== undefined) return problem;
-  }
-  return problemOfRules(map);
-}
-
-function problemOfRules(map: CrushMap): CrushProblem | undefined {
-  const { rules, tunables, ruleNames } = map;
-  const itemCount = largestItemCount(map);
-  for (const [ruleId, rule] of rules.entries()) {
-    if (rule === undefined) continue;
-    const problem = effortProblemOf({ steps: rule.steps, tunables, itemCount });
-    if (problem === undefined) continue;
-    const name = ruleNames.get(ruleId) ?? String(ruleId);
-    const message = `step ${problem.step + 1} of rule "${name}": ${problem.message}`;
-    return { code: "LIMIT", message, place: { ruleId } };
+export function checkRuleCost(input: RuleCostInput): RuleCostProblem | undefined {
+  const { steps, tunables, itemCount } = input;
+  const counter = new TryCounter(tunables);
+  for (const [step, line] of steps.entries()) {
+    counter.add(line);
+    const { tryCount } = counter;
+    if (tryCount > MAX_TRIES) {
+      const limit = `the limit of ${MAX_TRIES}`;
+      return { message: `up to ${tryCount} tries per replica exceed ${limit}`, step };
+    }
+    if (tryCount * itemCount > MAX_DRAWS) {
+      const limit = `the limit of ${MAX_DRAWS} draws`;
+      const tries = `up to ${tryCount} tries per replica in a bucket of ${itemCount} items`;
+      return { message: `${tries} exceed ${limit}`, step };
+    }
   }
   return undefined;
 }
 
-function problemOfBucket(map: CrushMap, bucket: CrushBucket): CrushProblem | undefined {
+export function largestItemCount(map: Pick<CrushMap, "buckets">): number {
+  return map.buckets.reduce((limit, bucket) => Math.max(limit, bucket?.items.length ?? 0), 0);
+}
+
+/** Counts worst-case tries, interpreting a rule's steps as the mapper does. */
+class TryCounter {
+  tryCount = 0;
+  readonly #descendOnce: boolean;
+  #tries: number;
+  #leafTries = 0;
+  #localTries: number;
+  #fallbackTries: number;
+  /** Upper bound on the buckets that the next choose step starts from. */
+  #workingSetSize = 0;
+
+  constructor(tunables: Tunables) {
+    this.#tries = tunables.chooseTotalTries + 1;
+    this.#localTries = tunables.chooseLocalTries;
+    this.#fallbackTries = tunables.chooseLocalFallbackTries;
+    this.#descendOnce = tunables.chooseleafDescendOnce !== 0;
+  }
+
+  add(step: RuleStep): void {
+    const { op, arg1 } = step;
+    switch (op) {
+      case OPCODE.take:
+        this.#workingSetSize = 1;
+        return;
+      case OPCODE.setChooseTries:
+        if (arg1 > 0) this.#tries = arg1;
+        return;
+      case OPCODE.setChooseleafTries:
+        if (arg1 > 0) this.#leafTries = arg1;
+        return;
+      case OPCODE.setChooseLocalTries:
+        if (arg1 >= 0) this.#localTries = arg1;
+        return;
+      case OPCODE.setChooseLocalFallbackTries:
+        if (arg1 >= 0) this.#fallbackTries = arg1;
+        return;
+      case OPCODE.chooseFirstn:
+      case OPCODE.chooseleafFirstn:
+        this.#choose(arg1, this.#countFirstnTries(op === OPCODE.chooseleafFirstn));
+        return;
+      case OPCODE.chooseIndep:
+      case OPCODE.chooseleafIndep:
+        this.#choose(arg1, this.#countIndepTries(op === OPCODE.chooseleafIndep));
+        return;
+    }
+  }
+
+  #countFirstnTries(toLeaf: boolean): number {
+    const local = 1 + Math.max(this.#localTries, this.#fallbackTries);
+    const leafTries = this.#leafTries || (this.#descendOnce ? 1 : this.#tries);
+    return this.#tries * local * (toLeaf ? leafTries * local : 1);
+  }
+
+  #countIndepTries(toLeaf: boolean): number {
+    return this.#tries * (toLeaf ? this.#leafTries || 1 : 1);
+  }
+
+  /**
+   * Adds the cost of one choose step. A `count` of 0 or less is relative to the pool size, which is
+   * unknown here, so it is treated as 1.
+   */
+  #choose(count: number, tries: number): void {
+    const replicas = Math.max(count, 1);
+    this.tryCount += this.#workingSetSize * replicas * tries;
+    this.#workingSetSize = Math.min(this.#workingSetSize * replicas, MAX_WORKING_SET_SIZE);
+  }
+}
+
+/** Maximum buckets in a step's working set: one per replica, and a pool's size fits in a byte. */
+const MAX_WORKING_SET_SIZE = 255;
+
+export interface CrushProblem {
+  readonly code: CrushErrorCode;
+  readonly message: string;
+  readonly location: { readonly bucketId: number } | { readonly ruleId: number };
+}
+
+/** Throws a CrushError for the first problem. */
+export function requireValid(map: CrushMap): void {
+  const problem = findProblem(map);
+  if (problem !== undefined) throw new CrushError(problem.code, problem.message);
+}
+
+/** Returns the first problem that makes the map invalid, if any. */
+export function findProblem(map: CrushMap): CrushProblem | undefined {
+  const heights = new Map<number, number>();
+  for (const bucket of map.buckets) {
+    if (bucket === undefined) continue;
+    const problem = checkBucket(map, bucket) ?? checkSubtree(map, bucket, heights);
+    if (problem !== undefined) return problem;
+  }
+  return checkRules(map);
+}
+
+function checkRules(map: CrushMap): CrushProblem | undefined {
+  const { rules, tunables, ruleNames } = map;
+  const itemCount = largestItemCount(map);
+  for (const [ruleId, rule] of rules.entries()) {
+    if (rule === undefined) continue;
+    const problem = checkRuleCost({ steps: rule.steps, tunables, itemCount });
+    if (problem === undefined) continue;
+    const name = ruleNames.get(ruleId) ?? String(ruleId);
+    const message = `step ${problem.step + 1} of rule "${name}": ${problem.message}`;
+    return { code: "LIMIT", message, location: { ruleId } };
+  }
+  return undefined;
+}
+
+function checkBucket(map: CrushMap, bucket: CrushBucket): CrushProblem | undefined {
   const { id: bucketId, type, items } = bucket;
-  const name = nameOf(map, bucketId);
+  const name = describeBucket(map, bucketId);
   if (type === 0) {
     const message = `${name} has type 0, which is the type of devices`;
-    return { code: "MISPLACED", message, place: { bucketId } };
+    return { code: "MISPLACED", message, location: { bucketId } };
   }
   for (const item of items) {
-    if (item >= DEVICE_COUNT_MAX) {
-      const message = `${name} holds device ${item}; the largest id is ${DEVICE_COUNT_MAX - 1}`;
-      return { code: "LIMIT", message, place: { bucketId } };
+    if (item >= MAX_DEVICES) {
+      const message = `${name} contains device ${item}; the maximum id is ${MAX_DEVICES - 1}`;
+      return { code: "LIMIT", message, location: { bucketId } };
     }
     if (item < 0 && bucketOf(map, item) === undefined) {
       return {
         code: "UNKNOWN",
-        message: `${name} holds bucket ${item}, which is not there`,
-        place: { bucketId },
+        message: `${name} contains bucket ${item}, which does not exist`,
+        location: { bucketId },
       };
     }
   }
   return undefined;
 }
 
-/** Looks for loops and for trees that are too high. Heights of subtrees that are done are kept. */
-function problemBelow(
+/** Checks a subtree for cycles and excessive depth. `heights` memoizes finished subtrees. */
+function checkSubtree(
   map: CrushMap,
   top: CrushBucket,
   heights: Map<number, number>,
@@ -80,33 +203,37 @@ function problemBelow(
     if (heights.has(bucketId)) return undefined;
     if (path.has(bucketId)) {
       const loop = [...path, bucketId].slice([...path].indexOf(bucketId));
-      const names = loop.map((id) => nameOf(map, id)).join(" > ");
-      return { code: "LOOP", message: `a bucket would hold itself: ${names}`, place: { bucketId } };
+      const names = loop.map((id) => describeBucket(map, id)).join(" > ");
+      return {
+        code: "LOOP",
+        message: `a bucket would contain itself: ${names}`,
+        location: { bucketId },
+      };
     }
     path.add(bucketId);
-    let below = 0;
+    let childHeight = 0;
     for (const item of bucket.items) {
       const child = bucketOf(map, item);
       if (child === undefined) continue;
-      // The path is checked first: the walk must not go deeper than any tree may be.
-      const problem = path.size > DEPTH_MAX ? tooHigh(map, bucketId) : walk(child);
+      // Check the depth before recursing, to bound the stack.
+      const problem = path.size > MAX_DEPTH ? tooDeepProblem(map, bucketId) : walk(child);
       if (problem !== undefined) return problem;
-      below = Math.max(below, heights.get(item) ?? 0);
+      childHeight = Math.max(childHeight, heights.get(item) ?? 0);
     }
-    if (below >= DEPTH_MAX) return tooHigh(map, bucketId);
+    if (childHeight >= MAX_DEPTH) return tooDeepProblem(map, bucketId);
     path.delete(bucketId);
-    heights.set(bucketId, below + 1);
+    heights.set(bucketId, childHeight + 1);
     return undefined;
   };
   return walk(top);
 }
 
-function tooHigh(map: CrushMap, bucketId: number): CrushProblem {
-  const message = `more than ${DEPTH_MAX} levels of buckets stand below ${nameOf(map, bucketId)}`;
-  return { code: "LIMIT", message, place: { bucketId } };
+function tooDeepProblem(map: CrushMap, bucketId: number): CrushProblem {
+  const message = `more than ${MAX_DEPTH} levels of buckets below ${describeBucket(map, bucketId)}`;
+  return { code: "LIMIT", message, location: { bucketId } };
 }
 
-function nameOf(map: CrushMap, bucketId: number): string {
+function describeBucket(map: CrushMap, bucketId: number): string {
   const name = map.itemNames.get(bucketId);
   return name === undefined ? `bucket ${bucketId}` : `bucket "${name}"`;
 }

@@ -1,35 +1,32 @@
 /**
- * Weights between their written form and 16.16 fixed point. Both ways go through 32-bit floats, as
- * in the original: a weight must come out of a text as the same 32 bits everywhere, because every
- * bit moves data.
+ * Converts weights between decimal text and 16.16 fixed point. Both directions go through 32-bit
+ * floats, as in Ceph, because any difference in a weight changes placement.
  */
 import { CrushError } from "./error.ts";
 
 export const WEIGHT_ONE = 0x10000;
-export const DEVICE_WEIGHT_MAX = 100 * WEIGHT_ONE;
-export const BUCKET_WEIGHT_MAX = 65535 * WEIGHT_ONE;
-const WEIGHT_END = 2 ** 32;
+export const MAX_DEVICE_WEIGHT = 100 * WEIGHT_ONE;
+const MAX_BUCKET_WEIGHT = 65535 * WEIGHT_ONE;
+const WEIGHT_OVERFLOW = 2 ** 32;
 
-/**
- * The text must be a decimal number. Throws CrushError where a device or bucket cannot weigh that.
- */
+/** `text` must be a decimal number. Throws CrushError if it is out of range for `kind`. */
 export function parseWeight(text: string, kind: "device" | "bucket"): number {
   if (text.startsWith("-")) throw new CrushError("WEIGHT", `weight ${text} is negative`);
   const scaled = Math.trunc(nearestFloat(text) * WEIGHT_ONE);
-  // The original computes in 32 bits, so that 65536.0 is 0 to it, and maps may rely on that.
-  const weight = scaled === WEIGHT_END ? 0 : scaled;
-  const limit = kind === "device" ? DEVICE_WEIGHT_MAX : BUCKET_WEIGHT_MAX;
+  // Ceph computes in 32 bits, so 65536.0 wraps to 0. Existing maps may rely on that.
+  const weight = scaled === WEIGHT_OVERFLOW ? 0 : scaled;
+  const limit = kind === "device" ? MAX_DEVICE_WEIGHT : MAX_BUCKET_WEIGHT;
   if (weight > limit) {
     const name = `${limit / WEIGHT_ONE}`;
-    throw new CrushError("WEIGHT", `weight ${text} is above ${name}, the most of a ${kind}`);
+    throw new CrushError("WEIGHT", `weight ${text} exceeds the maximum of ${name} for a ${kind}`);
   }
   return weight;
 }
 
-/** With three digits and ties to even, read as signed: `%.3f` of a float in C. */
+/** Matches C's `%.3f` of a float: the weight is signed, and ties round to even. */
 export function formatWeight(weight: number): string {
   const signed = Math.fround(weight | 0);
-  // A float has 24 bits, so this product is exact and a tie is a tie.
+  // A float has 24 significant bits, so this product is exact and ties are detected exactly.
   const thousandths = (Math.abs(signed) * 1000) / WEIGHT_ONE;
   const below = Math.floor(thousandths);
   const rest = thousandths - below;
@@ -39,16 +36,17 @@ export function formatWeight(weight: number): string {
 }
 
 /**
- * The 32-bit float nearest to a decimal number. Rounding to a double first goes wrong where that
- * double lies half-way between two floats: then the text itself has to decide.
+ * Returns the float32 nearest to a decimal number, like `strtof`. Converting through a double
+ * rounds twice, which is wrong if the double lies halfway between two floats. In that case, the
+ * exact decimal value determines the rounding direction.
  */
 export function nearestFloat(text: string): number {
   const double = Number(text);
   const near = Math.fround(double);
   const far = 2 * double - near;
   const isHalfWay = far !== near && Math.fround(far) === far;
-  // Outside of these bounds the float is no weight or less than the least one, whichever it is.
-  if (!isHalfWay || double < 1 / WEIGHT_END || double > WEIGHT_END) return near;
+  // Outside this range, both candidates give the same result: zero or an error.
+  if (!isHalfWay || double < 1 / WEIGHT_OVERFLOW || double > WEIGHT_OVERFLOW) return near;
   const side = compareDecimal(text, double);
   if (side === 0) return near;
   return side < 0 ? Math.min(near, far) : Math.max(near, far);
@@ -56,15 +54,14 @@ export function nearestFloat(text: string): number {
 
 const DECIMAL = /^\+?(\d*)(?:\.(\d*))?(?:[eE]([+-]?\d+))?$/;
 
-/**
- * Negative, zero or positive as the decimal text is below, equal to or above the double, exactly.
- */
+/** Compares decimal text with a double exactly. Returns a negative, zero or positive number. */
 function compareDecimal(text: string, double: number): number {
-  const [, whole = "", fraction = "", exponent = "0"] = DECIMAL.exec(text) ?? [];
+  const [, integer = "", fraction = "", exponent = "0"] = DECIMAL.exec(text) ?? [];
   const tens = BigInt(Number(exponent) - fraction.length);
-  // The double is half-way between floats, so it has at most 25 bits and is whole after this shift.
+  // The double has at most 25 significant bits and is at least 2^-32, so the shift gives an
+  // integer.
   const shift = 64;
-  let left = BigInt(`${whole}${fraction}`) << BigInt(shift);
+  let left = BigInt(`${integer}${fraction}`) << BigInt(shift);
   let right = BigInt(double * 2 ** shift);
   if (tens >= 0n) left *= 10n ** tens;
   else right *= 10n ** -tens;

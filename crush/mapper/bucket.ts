@@ -1,6 +1,6 @@
 /**
- * How a bucket chooses one of its items for (x, r): the plain form of each algorithm, after which
- * the faster ones are tested. A bucket with no items cannot choose.
+ * Reference implementations of the bucket algorithms (bucket_*_choose in Ceph's mapper.c). The
+ * optimized versions are tested against them. Buckets must not be empty.
  */
 
 import {
@@ -15,7 +15,7 @@ import {
 import { hash3, hash4 } from "./hash.ts";
 import { LN } from "./ln-table.ts";
 
-/** `args` and the position in the result matter to straw2 only. */
+/** `args` and `position` are used only by straw2. */
 export function chooseItem(
   bucket: CrushBucket,
   x: number,
@@ -38,38 +38,38 @@ export function chooseItem(
 }
 
 /**
- * The r-th item of a shuffle that depends on x. Uniform buckets choose so, and buckets of any kind
- * when the search falls back to trying all their items.
+ * Returns the r-th item of a permutation seeded by x (bucket_perm_choose). Used by uniform buckets,
+ * and by the local fallback search in any bucket.
  */
 export function chooseByPermutation(bucket: CrushBucket, x: number, r: number): number {
   const { items } = bucket;
-  const place = (r >>> 0) % items.length;
+  const position = (r >>> 0) % items.length;
   const order = [...items.keys()];
-  for (let p = 0; p <= place; p++) {
+  for (let p = 0; p <= position; p++) {
     const q = p + permutationStep(bucket, x, p);
     const displaced = order[p] as number;
     order[p] = order[q] as number;
     order[q] = displaced;
   }
-  return itemAt(bucket, order[place] as number);
+  return itemAt(bucket, order[position] as number);
 }
 
-/** How far beyond place `p` the item comes from that the shuffle puts there. */
+/** Fisher-Yates step: the offset of the item that is swapped into position `p`. */
 export function permutationStep(bucket: CrushBucket, x: number, p: number): number {
   return bucketHash(bucket, hash3(x, bucket.id, p)) % (bucket.items.length - p);
 }
 
-/** Under an unknown hash function the original hashes everything to 0. */
+/** Ceph returns 0 for an unknown hash type. */
 function bucketHash(bucket: CrushBucket, hash: number): number {
   return bucket.hash === 0 ? hash : 0;
 }
 
-/** A tree whose weights lead nowhere ends beyond the items, where there is no device. */
+/** A tree bucket with inconsistent weights can select an index past its items. */
 function itemAt(bucket: CrushBucket, index: number): number {
   return bucket.items[index] ?? NONE;
 }
 
-/** From the newest item down, each is taken with its share of the weight up to it. */
+/** From the last item down, takes each with probability weight / cumulative weight. */
 function chooseFromList(bucket: ListBucket, x: number, r: number): number {
   const { id, items, itemWeights, sumWeights } = bucket;
   for (let i = items.length - 1; i >= 0; i--) {
@@ -80,7 +80,7 @@ function chooseFromList(bucket: ListBucket, x: number, r: number): number {
   return itemAt(bucket, 0);
 }
 
-/** Node n has its children at the same distance on both sides; odd nodes are the leaves. */
+/** A node's children are equidistant on either side of it. Odd nodes are leaves. */
 function chooseFromTree(bucket: TreeBucket, x: number, r: number): number {
   const { id, nodeWeights } = bucket;
   let node = nodeWeights.length >> 1;
@@ -92,7 +92,7 @@ function chooseFromTree(bucket: TreeBucket, x: number, r: number): number {
   return itemAt(bucket, node >> 1);
 }
 
-/** The upper 32 of the 64 bits of a product of unsigned words. */
+/** The upper 32 bits of an unsigned 32 x 32-bit product. */
 function highProduct(a: number, b: number): number {
   const low = Math.floor(((a & 0xffff) * b) / 65536);
   return Math.floor(((a >>> 16) * b + low) / 65536);
@@ -117,7 +117,7 @@ export interface Straw2Args {
   readonly weights: readonly number[];
 }
 
-/** What a straw2 bucket hashes and weighs with at this position. */
+/** Returns the IDs and weights that a straw2 bucket uses at `position`, after choose_args. */
 export function straw2Args(
   bucket: Straw2Bucket,
   args: BucketArgs | undefined,
@@ -131,15 +131,14 @@ export function straw2Args(
 }
 
 /**
- * Each item draws an exponential variate whose rate is its weight, and the first to arrive wins.
- * Variates are negative here, so that is the largest. The quotient must be cut to an integer:
- * two that differ in the fraction only are a tie, which the earlier item wins.
+ * Each item draws ln(u) / weight, a negated exponential variate, and the largest draw wins. Draws
+ * are truncated to integers as in Ceph, and the earlier item wins a tie.
  */
 function chooseByStraw2(bucket: Straw2Bucket, x: number, r: number, args: Straw2Args): number {
   let best = 0;
   let largest = Number.NEGATIVE_INFINITY;
   for (let i = 0; i < args.ids.length; i++) {
-    // The original reads the weight as signed; 32768.0 and more give draws above all others.
+    // Ceph treats the weight as signed, so 32768.0 and above give positive draws.
     const weight = (args.weights[i] as number) | 0;
     if (weight === 0) continue;
     const u = bucketHash(bucket, hash3(x, args.ids[i] as number, r)) & 0xffff;

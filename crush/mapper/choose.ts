@@ -1,37 +1,37 @@
 /**
- * The search of one choose step: from a bucket down to items of a type, with retries where an item
- * is taken already or cannot be used. firstn fills its list without holes, each place depending on
- * those before; indep gives each place its own sequence of tries and leaves NONE where it fails.
+ * One choose step: descends from a bucket to items of a given type, retrying on collisions and
+ * rejected devices (crush_choose_firstn and crush_choose_indep in Ceph's mapper.c). firstn leaves
+ * no holes, and each position depends on the earlier ones. indep retries each position
+ * independently and leaves NONE where it fails.
  *
- * Every failure counts against a number of tries, and every descent ends because a valid map has no
- * loop of buckets.
+ * The search terminates because retries are bounded and a valid map has no cycles.
  */
 
 import { NONE } from "../map/types.ts";
 import { hash2 } from "./hash.ts";
 
-/** What the search needs to know of a map. */
+/** The operations on a CRUSH map that the choose steps need. */
 export interface Hierarchy {
-  /** 0 for a device, a bucket's type, or NO_ITEM for an id that the map does not have. */
+  /** Returns 0 for a device, the type of a bucket, or NO_ITEM for an unknown ID. */
   typeOf(item: number): number;
   sizeOf(bucket: number): number;
   isUniform(bucket: number): boolean;
-  /** By the bucket's own algorithm. `place` is the one being filled, for choose_args. */
-  choose(bucket: number, x: number, r: number, place: number): number;
-  /** By permutation, whatever the bucket's algorithm. */
+  /** Chooses with the bucket's algorithm. `position` selects the choose_args weights. */
+  choose(bucket: number, x: number, r: number, position: number): number;
+  /** Chooses by permutation, regardless of the bucket's algorithm. */
   permute(bucket: number, x: number, r: number): number;
 }
 
 export const NO_ITEM = -1;
 
-/** Marks a place that indep may still fill. */
+/** CRUSH_ITEM_UNDEF: a position that indep has not filled yet. */
 const UNDEFINED = 0x7ffffffe;
 
-/** What holds at all levels of one mapping; `set_` steps change it for the steps that follow. */
+/** Parameters of one mapping. `set_` steps change them for the steps that follow. */
 export interface Search {
   readonly hierarchy: Hierarchy;
   x: number;
-  /** By device id, 16.16: the share of its data that a device takes. */
+  /** Reweight of each device by ID, in 16.16 fixed point: 0 is out and 1.0 is fully in. */
   deviceWeights: ArrayLike<number>;
   localTries: number;
   fallbackTries: number;
@@ -39,30 +39,30 @@ export interface Search {
   stable: boolean;
 }
 
-/** A list that is being filled with items of one type. */
+/** The output list of a choose step (Ceph's `out`), with the item type and retry limit for it. */
 export interface Level {
   type: number;
   tries: number;
   out: Int32Array;
-  /** Where in `out` place 0 is. */
+  /** Index of position 0 in `out`. */
   start: number;
-  /** The places to fill are those from `from` to before `end`. */
+  /** The positions to fill are [from, end). */
   from: number;
   end: number;
-  /** Of how many replicas those places are a part. */
+  /** Ceph's `numrep`: the number of replicas that the step asks for. */
   replicas: number;
-  /** For chooseleaf: the list of the devices below the items, which has the same `start`. */
+  /** For chooseleaf, the list of leaf devices (Ceph's `out2`). It has the same `start`. */
   leaf: Level | undefined;
 }
 
-/** The weight of a device that takes all of its data. */
-const WHOLE = 0x10000;
+/** Reweight of a device that is fully in. */
+const FULL_WEIGHT = 0x10000;
 
 function isOut(search: Search, device: number): boolean {
   const { deviceWeights, x } = search;
   if (device >= deviceWeights.length) return true;
   const weight = deviceWeights[device] as number;
-  if (weight >= WHOLE) return false;
+  if (weight >= FULL_WEIGHT) return false;
   return weight === 0 || (hash2(x, device) & 0xffff) >= weight;
 }
 
@@ -73,22 +73,22 @@ function contains(level: Level, from: number, end: number, item: number): boolea
   return false;
 }
 
-/** Returns how many places it filled. A replica that finds no item leaves its place to the next. */
+/** Returns the number of positions filled. A replica that finds no item is skipped. */
 export function chooseFirstn(search: Search, level: Level, root: number): number {
-  let place = level.from;
-  for (let replica = 0; replica < level.replicas && place < level.end; replica++) {
-    if (fillFirstn(search, level, root, replica, place)) place++;
+  let position = level.from;
+  for (let replica = 0; replica < level.replicas && position < level.end; replica++) {
+    if (fillFirstn(search, level, root, replica, position)) position++;
   }
-  return place - level.from;
+  return position - level.from;
 }
 
-/** Puts an item that no earlier place has into `place`; `firstR` is the r of the first try. */
+/** Fills `position` with an item not chosen before. `firstR` is the r of the first try. */
 function fillFirstn(
   search: Search,
   level: Level,
   root: number,
   firstR: number,
-  place: number,
+  position: number,
 ): boolean {
   const { hierarchy, x, localTries, fallbackTries } = search;
   let bucket = root;
@@ -99,64 +99,64 @@ function fillFirstn(
     let collides = false;
     if (size > 0) {
       const r = firstR + failures;
-      // Hashing may miss an item for long; a permutation comes to each one.
+      // Unlike hashing, a permutation is guaranteed to reach every item.
       const exhaustive =
         fallbackTries > 0 && localFailures >= size >> 1 && localFailures > fallbackTries;
       const item = exhaustive
         ? hierarchy.permute(bucket, x, r)
-        : hierarchy.choose(bucket, x, r, place);
+        : hierarchy.choose(bucket, x, r, position);
       const type = hierarchy.typeOf(item);
       if (type !== level.type) {
         if (type <= 0) return false;
         bucket = item;
         continue;
       }
-      collides = contains(level, 0, place, item);
-      if (!collides && acceptFirstn(search, level, item, r, place)) {
-        level.out[level.start + place] = item;
+      collides = contains(level, 0, position, item);
+      if (!collides && acceptFirstn(search, level, item, r, position)) {
+        level.out[level.start + position] = item;
         return true;
       }
     }
     failures++;
     localFailures++;
-    const stay =
+    const retryInBucket =
       (collides && localFailures <= localTries) ||
       (fallbackTries > 0 && localFailures <= size + fallbackTries);
-    if (stay) continue;
+    if (retryInBucket) continue;
     if (failures >= level.tries) return false;
     bucket = root;
     localFailures = 0;
   }
 }
 
-/** Whether the item will do; for chooseleaf it needs a device below it. */
+/** Whether the item is usable. For chooseleaf, this also finds its leaf device. */
 function acceptFirstn(
   search: Search,
   level: Level,
   item: number,
   r: number,
-  place: number,
+  position: number,
 ): boolean {
   const { leaf } = level;
   if (item < 0) {
     if (leaf === undefined) return true;
     const parentR = search.varyR > 0 ? r >> (search.varyR - 1) : 0;
-    return fillFirstn(search, leaf, item, parentR + (search.stable ? 0 : place), place);
+    return fillFirstn(search, leaf, item, parentR + (search.stable ? 0 : position), position);
   }
-  if (leaf !== undefined) leaf.out[leaf.start + place] = item;
+  if (leaf !== undefined) leaf.out[leaf.start + position] = item;
   return !isOut(search, item);
 }
 
-/** Fills places with items or, when tries run out, with NONE. Returns their number. */
+/** Fills each position with an item, or NONE if tries run out. Returns the number of positions. */
 export function chooseIndep(search: Search, level: Level, root: number, parentR: number): number {
   const { out, start, from, end, leaf } = level;
   out.fill(UNDEFINED, start + from, start + end);
   leaf?.out.fill(UNDEFINED, start + from, start + end);
-  let left = end - from;
-  for (let round = 0; left > 0 && round < level.tries; round++) {
-    for (let place = from; place < end; place++) {
-      if (out[start + place] !== UNDEFINED) continue;
-      if (fillIndep(search, level, root, place, parentR + place, round)) left--;
+  let unfilledCount = end - from;
+  for (let round = 0; unfilledCount > 0 && round < level.tries; round++) {
+    for (let position = from; position < end; position++) {
+      if (out[start + position] !== UNDEFINED) continue;
+      if (fillIndep(search, level, root, position, parentR + position, round)) unfilledCount--;
     }
   }
   for (let i = start + from; i < start + end; i++) {
@@ -166,25 +166,26 @@ export function chooseIndep(search: Search, level: Level, root: number, parentR:
   return end - from;
 }
 
-/** One try for one place; false leaves it to the next round. */
+/** Makes one try for one position. Returns false if it must be retried in the next round. */
 function fillIndep(
   search: Search,
   level: Level,
   root: number,
-  place: number,
+  position: number,
   firstR: number,
   round: number,
 ): boolean {
   const { hierarchy } = search;
   const { replicas, leaf } = level;
-  const at = level.start + place;
+  const at = level.start + position;
   let bucket = root;
   for (;;) {
     const size = hierarchy.sizeOf(bucket);
     if (size === 0) return false;
-    // A permutation of a multiple of `replicas` items would bring each place the same few again.
-    const repeats = hierarchy.isUniform(bucket) && size % replicas === 0;
-    const r = firstR + round * (repeats ? replicas + 1 : replicas);
+    // In a uniform bucket whose size is a multiple of `replicas`, a stride of `replicas` would
+    // revisit the same few items.
+    const needsWiderStride = hierarchy.isUniform(bucket) && size % replicas === 0;
+    const r = firstR + round * (needsWiderStride ? replicas + 1 : replicas);
     const item = hierarchy.choose(bucket, search.x, r, level.from);
     const type = hierarchy.typeOf(item);
     if (type !== level.type) {
@@ -197,7 +198,7 @@ function fillIndep(
       return true;
     }
     if (contains(level, level.from, level.end, item)) return false;
-    if (leaf !== undefined && !findLeaf(search, level, leaf, item, place, r)) return false;
+    if (leaf !== undefined && !findLeaf(search, level, leaf, item, position, r)) return false;
     if (item >= 0 && isOut(search, item)) return false;
     level.out[at] = item;
     return true;
@@ -205,24 +206,24 @@ function fillIndep(
 }
 
 /**
- * Puts the device below an item, or the item if it is one, into the leaves. It stays there even if
- * the item is refused afterwards, and so an out device can end up in a mapping.
+ * Stores the leaf device for `item`. As in Ceph, the leaf stays even if the item is then rejected,
+ * so an out device can appear in a mapping.
  */
 function findLeaf(
   search: Search,
   level: Level,
   leaf: Level,
   item: number,
-  place: number,
+  position: number,
   r: number,
 ): boolean {
   if (item >= 0) {
-    leaf.out[leaf.start + place] = item;
+    leaf.out[leaf.start + position] = item;
     return true;
   }
-  leaf.from = place;
-  leaf.end = place + 1;
+  leaf.from = position;
+  leaf.end = position + 1;
   leaf.replicas = level.replicas;
   chooseIndep(search, leaf, item, r);
-  return leaf.out[leaf.start + place] !== NONE;
+  return leaf.out[leaf.start + position] !== NONE;
 }

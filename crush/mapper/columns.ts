@@ -1,17 +1,16 @@
 /**
- * A map flattened into columns of 32-bit integers.
+ * A CRUSH map flattened into Int32Array columns for fast mapping. A view is a bucket with the
+ * weights of one choose_args position, and a row is one item of a view.
  *
- *   by slot   type, size, firstView, lastView    of the bucket in that slot
- *   by view   plan, firstRow, endRow             one view for each position with weights of its own
- *   by row    item, hashId, weight               in the bucket's order
+ *   by slot   type, size, firstView, lastView    one slot per bucket
+ *   by view   plan, firstRow, endRow             plan: the algorithm to use (see PLAN)
+ *   by row    item, hashId, weight               in bucket order
  *
- * A straw2 bucket's views hold only what can win. Items of weight 0 are left out (if all are, the
- * first item wins, so it stays alone). Rows come in pairs, because they are hashed in pairs: where
- * their number is odd the last one is repeated, which changes nothing, because the first of equal
- * draws wins. The views of other buckets have no rows.
+ * Only straw2 views have rows. Zero-weight items are omitted, unless all weights are zero: straw2
+ * then chooses the first item, so it is kept. Rows are hashed in pairs, so an odd count is padded
+ * by repeating the last row, which is harmless because the earlier of two equal draws wins.
  *
- * All columns lie in one buffer, one after the other, so a copy of it at any aligned address of a
- * WebAssembly memory is the same map: a column is then at that address plus its `byteOffset`.
+ * All columns share one buffer, so they can be copied into WebAssembly memory as a block.
  */
 
 import type { ChooseArgs, CrushBucket, CrushMap, Straw2Bucket } from "../map/types.ts";
@@ -19,21 +18,21 @@ import { type Straw2Args, straw2Args } from "./bucket.ts";
 import { NO_ITEM } from "./choose.ts";
 import { LN_STEP } from "./ln-table.ts";
 
-/** How a view chooses. */
+/** The algorithm that a view uses to choose an item. */
 export const PLAN = {
-  /** The only row wins. */
+  /** The bucket has a single candidate item, so no hashing is needed. */
   single: 0,
-  /** straw2 with one weight for all rows, no more of them than MAX_EQUAL_ROWS. */
+  /** straw2 with equal weights and at most MAX_EQUAL_ROWS rows. */
   equal: 1,
   /** straw2 with weights below 32768.0. */
   weighted: 2,
-  /** By permutation. */
+  /** A uniform bucket, which chooses by permutation. */
   uniform: 3,
-  /** By the plain form of the bucket's algorithm. */
+  /** Any other bucket, which uses the reference implementation in bucket.ts. */
   plain: 4,
 } as const;
 
-/** So that a rank and a row's index fit into 31 bits. */
+/** Maximum rows for PLAN.equal, so that a 16-bit rank and a row index fit in 31 bits. */
 export const MAX_EQUAL_ROWS = 32768;
 
 interface ColumnsOf<Column> {
@@ -75,7 +74,7 @@ export function flatten(map: CrushMap, chooseArgs?: ChooseArgs): Columns {
     if (bucket !== undefined) addViews(lists, bucket, chooseArgs);
     lists.lastView.push(lists.plan.length - 1);
   }
-  return pack(lists);
+  return packColumns(lists);
 }
 
 function addViews(lists: Lists, bucket: CrushBucket, chooseArgs?: ChooseArgs): void {
@@ -87,7 +86,7 @@ function addViews(lists: Lists, bucket: CrushBucket, chooseArgs?: ChooseArgs): v
   const positions = Math.max(args?.weightSets.length ?? 0, 1);
   for (let position = 0; position < positions; position++) {
     const rows = straw2Rows(bucket, straw2Args(bucket, args, position));
-    addView(lists, planOf(rows), rows);
+    addView(lists, selectPlan(rows), rows);
   }
 }
 
@@ -103,30 +102,30 @@ function straw2Rows(bucket: Straw2Bucket, { ids, weights }: Straw2Args): Row[] {
     hashId: ids[i] as number,
     weight: (weights[i] as number) | 0,
   }));
-  const contenders = rows.filter((row) => row.weight !== 0);
-  return contenders.length > 0 ? contenders : rows.slice(0, 1);
+  const candidates = rows.filter((row) => row.weight !== 0);
+  return candidates.length > 0 ? candidates : rows.slice(0, 1);
 }
 
 /**
- * Divided by one weight, logarithms keep their order. As long as the weight is no more than the
- * least difference between two of them, their quotients differ even when they are cut to integers;
- * then comparing ranks decides as comparing draws does.
+ * With equal weights, straw2 draws have the same order as their logarithms. If the weight is at
+ * most LN_STEP, distinct logarithms also give distinct truncated draws, so comparing the
+ * logarithms' ranks (LN_RANK) gives the exact result.
  */
-function planOf(rows: readonly Row[]): number {
+function selectPlan(rows: readonly Row[]): number {
   if (rows.length === 1) return PLAN.single;
   if (rows.some((row) => row.weight < 0)) return PLAN.plain;
   const weight = rows[0]?.weight ?? 0;
   const equal = rows.every((row) => row.weight === weight);
-  const ranked = equal && weight <= LN_STEP && rows.length <= MAX_EQUAL_ROWS;
-  return ranked ? PLAN.equal : PLAN.weighted;
+  const canCompareRanks = equal && weight <= LN_STEP && rows.length <= MAX_EQUAL_ROWS;
+  return canCompareRanks ? PLAN.equal : PLAN.weighted;
 }
 
 function addView(lists: Lists, plan: number, rows: readonly Row[]): void {
   lists.plan.push(plan);
   lists.firstRow.push(lists.item.length);
   const last = rows.at(-1);
-  const pairs = last !== undefined && rows.length % 2 === 1 ? [...rows, last] : rows;
-  for (const row of pairs) {
+  const padded = last !== undefined && rows.length % 2 === 1 ? [...rows, last] : rows;
+  for (const row of padded) {
     lists.item.push(row.item);
     lists.hashId.push(row.hashId);
     lists.weight.push(row.weight);
@@ -134,7 +133,7 @@ function addView(lists: Lists, plan: number, rows: readonly Row[]): void {
   lists.endRow.push(lists.item.length);
 }
 
-function pack(lists: Lists): Columns {
+function packColumns(lists: Lists): Columns {
   const cells = Object.values(lists).reduce((sum, values) => sum + values.length, 0);
   const buffer = new ArrayBuffer(cells * Int32Array.BYTES_PER_ELEMENT);
   let used = 0;

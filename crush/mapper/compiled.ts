@@ -1,7 +1,7 @@
 /**
- * The fast form of a map, for mapping many x at a microsecond or so each. It gives exactly what
- * `doRule` gives: the search is the same code, and only the ways in which straw2 and uniform
- * buckets choose are others. The remaining algorithms are used in their plain form.
+ * A map compiled for fast scalar mapping, at about a microsecond per x. Results are identical to
+ * `doRule`: the search code is shared, and only the straw2 and uniform bucket choices are
+ * optimized.
  */
 
 import type { ChooseArgs, CrushBucket, CrushMap } from "../map/types.ts";
@@ -10,9 +10,9 @@ import { type Hierarchy, NO_ITEM } from "./choose.ts";
 import { type Columns, flatten, MAX_EQUAL_ROWS, PLAN } from "./columns.ts";
 import { hash3Pair } from "./hash-pair.ts";
 import { LN, LN_RANK } from "./ln-table.ts";
-import { RuleMachine } from "./rule.ts";
+import { RuleInterpreter } from "./rule.ts";
 
-/** The choose_args become part of what is compiled, so each set needs a compilation of its own. */
+/** `chooseArgs` is compiled in, so each set needs its own CompiledMap. */
 export function compile(map: CrushMap, chooseArgs?: ChooseArgs): CompiledMap {
   return new CompiledMap(map, chooseArgs);
 }
@@ -20,19 +20,21 @@ export function compile(map: CrushMap, chooseArgs?: ChooseArgs): CompiledMap {
 export class CompiledMap {
   readonly columns: Columns;
   readonly hierarchy: Hierarchy;
-  readonly #machine: RuleMachine;
+  readonly #interpreter: RuleInterpreter;
 
   constructor(map: CrushMap, chooseArgs: ChooseArgs | undefined) {
     this.columns = flatten(map, chooseArgs);
     this.hierarchy = new CompiledHierarchy(map, chooseArgs, this.columns);
-    this.#machine = new RuleMachine(map, this.hierarchy);
+    this.#interpreter = new RuleInterpreter(map, this.hierarchy);
   }
 
   doRule(ruleId: number, x: number, resultMax: number, deviceWeights: ArrayLike<number>): number[] {
-    return this.#machine.run(ruleId, x, resultMax, deviceWeights);
+    return this.#interpreter.run(ruleId, x, resultMax, deviceWeights);
   }
 
-  /** As `doRule`, but writes to `result` from index `at`, returns the number, allocates nothing. */
+  /**
+   * Like `doRule`, but allocation-free: writes to `result` from index `at` and returns the count.
+   */
   mapInto(
     ruleId: number,
     x: number,
@@ -41,7 +43,7 @@ export class CompiledMap {
     result: Int32Array,
     at: number,
   ): number {
-    return this.#machine.runInto(ruleId, x, resultMax, deviceWeights, result, at);
+    return this.#interpreter.runInto(ruleId, x, resultMax, deviceWeights, result, at);
   }
 }
 
@@ -49,7 +51,7 @@ class CompiledHierarchy implements Hierarchy {
   readonly #map: CrushMap;
   readonly #chooseArgs: ChooseArgs | undefined;
   readonly #columns: Columns;
-  /** By slot; only of buckets that have been permuted. */
+  /** Cached permutations by slot, created on demand. */
   readonly #shuffles: (Shuffle | undefined)[];
 
   constructor(map: CrushMap, chooseArgs: ChooseArgs | undefined, columns: Columns) {
@@ -75,10 +77,10 @@ class CompiledHierarchy implements Hierarchy {
     return plan[firstView[-1 - bucket] as number] === PLAN.uniform;
   }
 
-  choose(bucket: number, x: number, r: number, place: number): number {
+  choose(bucket: number, x: number, r: number, position: number): number {
     const { firstView, lastView, plan, firstRow, item } = this.#columns;
     const slot = -1 - bucket;
-    const view = Math.min((firstView[slot] as number) + place, lastView[slot] as number);
+    const view = Math.min((firstView[slot] as number) + position, lastView[slot] as number);
     switch (plan[view]) {
       case PLAN.single:
         return item[firstRow[view] as number] as number;
@@ -89,7 +91,7 @@ class CompiledHierarchy implements Hierarchy {
       case PLAN.uniform:
         return this.permute(bucket, x, r);
       default:
-        return chooseItem(this.#bucket(slot), x, r, this.#chooseArgs?.get(bucket), place);
+        return chooseItem(this.#bucket(slot), x, r, this.#chooseArgs?.get(bucket), position);
     }
   }
 
@@ -105,9 +107,10 @@ class CompiledHierarchy implements Hierarchy {
   }
 
   /**
-   * The key of a row is its rank and, for ties, how early it comes. The greatest is found without
-   * branches, as each new one would be mispredicted: `lead >> 31` is all ones if the key is greater
-   * than the best so far, else 0.
+   * straw2 with equal weights. Finds the item with the greatest key, which is the rank of its
+   * logarithm with the item order as a tie-break. The maximum is branch-free to avoid
+   * mispredictions: `diff >> 31` is all ones if the key is greater than the best so far, and 0
+   * otherwise.
    */
   #chooseByRank(view: number, x: number, r: number): number {
     const { firstRow, endRow, item, hashId } = this.#columns;
@@ -115,22 +118,22 @@ class CompiledHierarchy implements Hierarchy {
     const start = firstRow[view] as number;
     const end = endRow[view] as number;
     let best = -1;
-    let earliness = MAX_EQUAL_ROWS - 1;
+    let tieBreak = MAX_EQUAL_ROWS - 1;
     for (let row = start; row < end; row += 2) {
       const pair = hash3Pair(x, hashId[row] as number, hashId[row + 1] as number, r);
-      let lead = best - (((ranks[pair & 0xffff] as number) << 15) | earliness);
-      best -= lead & (lead >> 31);
-      lead = best - (((ranks[pair >>> 16] as number) << 15) | (earliness - 1));
-      best -= lead & (lead >> 31);
-      earliness -= 2;
+      let diff = best - (((ranks[pair & 0xffff] as number) << 15) | tieBreak);
+      best -= diff & (diff >> 31);
+      diff = best - (((ranks[pair >>> 16] as number) << 15) | (tieBreak - 1));
+      best -= diff & (diff >> 31);
+      tieBreak -= 2;
     }
     return item[start + (~best & (MAX_EQUAL_ROWS - 1))] as number;
   }
 
   /**
-   * A quotient cut towards zero exceeds the whole number `largest` exactly if the logarithm exceeds
-   * `largest * weight`, so only a new best costs a division. The product is exact where it matters:
-   * beyond 2^53 it is below every logarithm, rounded or not.
+   * straw2 with unequal weights. A draw truncated towards zero exceeds the integer `largest`
+   * exactly if its logarithm exceeds `largest * weight`, so only a new maximum needs a division.
+   * The product is inexact only beyond 2^53 in magnitude, where it is below every logarithm anyway.
    */
   #chooseByDraw(view: number, x: number, r: number): number {
     const { firstRow, endRow, item, hashId, weight } = this.#columns;
@@ -158,14 +161,14 @@ class CompiledHierarchy implements Hierarchy {
   }
 }
 
-/** The permutation of a bucket for the last x, as far as it was needed. */
+/** A bucket's permutation for the most recent x, computed incrementally. */
 class Shuffle {
   readonly #bucket: CrushBucket;
   readonly #items: Int32Array;
   readonly #shuffled: Int32Array;
   #x = 0;
-  /** So many places are final. */
-  #done = 0;
+  /** Number of positions that are final. */
+  #finalCount = 0;
 
   constructor(bucket: CrushBucket) {
     this.#bucket = bucket;
@@ -175,18 +178,18 @@ class Shuffle {
 
   itemAt(x: number, r: number): number {
     const items = this.#shuffled;
-    const place = (r >>> 0) % items.length;
+    const position = (r >>> 0) % items.length;
     if (x !== this.#x) {
       items.set(this.#items);
       this.#x = x;
-      this.#done = 0;
+      this.#finalCount = 0;
     }
-    for (; this.#done <= place; this.#done++) {
-      const from = this.#done + permutationStep(this.#bucket, x, this.#done);
-      const displaced = items[this.#done] as number;
-      items[this.#done] = items[from] as number;
+    for (; this.#finalCount <= position; this.#finalCount++) {
+      const from = this.#finalCount + permutationStep(this.#bucket, x, this.#finalCount);
+      const displaced = items[this.#finalCount] as number;
+      items[this.#finalCount] = items[from] as number;
       items[from] = displaced;
     }
-    return items[place] as number;
+    return items[position] as number;
   }
 }

@@ -1,12 +1,11 @@
 /**
- * Two `hash3` at once, for the scalar fast path. A hash is one long chain of operations, each of
- * which waits for the one before. Two chains side by side keep more of the processor's units busy
- * and take a quarter longer than one; a third would gain nothing, for want of registers.
+ * Computes two `hash3` values at once for the scalar fast path. One hash is a single dependency
+ * chain, so two interleaved hashes take only 25% longer than one. Three would run out of registers.
  */
 
 const SEED = 1315423911;
 
-/** The low halves of hash3(x, id1, r) and, in the upper bits, of hash3(x, id2, r). */
+/** Returns the low 16 bits of hash3(x, id1, r), with those of hash3(x, id2, r) above them. */
 // biome-ignore lint/complexity/noExcessiveLinesPerFunction: calls would cost what pairing gains
 export function hash3Pair(x: number, id1: number, id2: number, r: number): number {
   let a1 = x;

@@ -1,15 +1,15 @@
 /**
- * Robert Jenkins' 96-bit mix, as CRUSH hashes one to five 32-bit words with it, and the two string
- * hashes that place objects. Words may come signed or unsigned; results are unsigned.
+ * CRUSH's rjenkins1 hash of one to five 32-bit words (Ceph's crush/hash.c), and the two object name
+ * hashes (ceph_str_hash). Inputs may be signed or unsigned; results are unsigned.
  */
 
 const SEED = 1315423911;
 
-/** The words being mixed, by place. One array serves all calls: hashing allocates nothing. */
+/** Scratch space shared by all calls, so that hashing does not allocate. */
 const words = new Int32Array(8);
 const [A, B, C, D, E, X, Y, H] = [0, 1, 2, 3, 4, 5, 6, 7] as const;
 
-/** One round over three of the words, in place. */
+/** Ceph's crush_hashmix, applied in place to three of the words. */
 function mix(i: number, j: number, k: number): void {
   let a = words[i] as number;
   let b = words[j] as number;
@@ -28,7 +28,7 @@ function mix(i: number, j: number, k: number): void {
   words[k] = c;
 }
 
-function load(a: number, b: number, c: number, d: number, e: number): void {
+function loadWords(a: number, b: number, c: number, d: number, e: number): void {
   words[A] = a;
   words[B] = b;
   words[C] = c;
@@ -39,49 +39,49 @@ function load(a: number, b: number, c: number, d: number, e: number): void {
   words[H] = SEED ^ a ^ b ^ c ^ d ^ e;
 }
 
-function mixed(): number {
+function hashResult(): number {
   return (words[H] as number) >>> 0;
 }
 
 export function hash1(a: number): number {
-  load(a, 0, 0, 0, 0);
+  loadWords(a, 0, 0, 0, 0);
   words[B] = a;
   mix(B, X, H);
   mix(Y, A, H);
-  return mixed();
+  return hashResult();
 }
 
 export function hash2(a: number, b: number): number {
-  load(a, b, 0, 0, 0);
+  loadWords(a, b, 0, 0, 0);
   mix(A, B, H);
   mix(X, A, H);
   mix(B, Y, H);
-  return mixed();
+  return hashResult();
 }
 
 export function hash3(a: number, b: number, c: number): number {
-  load(a, b, c, 0, 0);
+  loadWords(a, b, c, 0, 0);
   mix(A, B, H);
   mix(C, X, H);
   mix(Y, A, H);
   mix(B, X, H);
   mix(Y, C, H);
-  return mixed();
+  return hashResult();
 }
 
 export function hash4(a: number, b: number, c: number, d: number): number {
-  load(a, b, c, d, 0);
+  loadWords(a, b, c, d, 0);
   mix(A, B, H);
   mix(C, D, H);
   mix(A, X, H);
   mix(Y, B, H);
   mix(C, X, H);
   mix(Y, D, H);
-  return mixed();
+  return hashResult();
 }
 
 export function hash5(a: number, b: number, c: number, d: number, e: number): number {
-  load(a, b, c, d, e);
+  loadWords(a, b, c, d, e);
   mix(A, B, H);
   mix(C, D, H);
   mix(E, X, H);
@@ -90,7 +90,7 @@ export function hash5(a: number, b: number, c: number, d: number, e: number): nu
   mix(Y, C, H);
   mix(D, X, H);
   mix(Y, E, H);
-  return mixed();
+  return hashResult();
 }
 
 /** A pool's `object_hash`. */
@@ -106,21 +106,21 @@ export function rjenkinsString(bytes: Uint8Array): number {
   words[C] = 0;
   let at = 0;
   for (; bytes.length - at >= BLOCK_BYTES; at += BLOCK_BYTES) {
-    for (let word = 0; word < 3; word++) add(word, view.getInt32(at + 4 * word, true));
+    for (let word = 0; word < 3; word++) addToWord(word, view.getInt32(at + 4 * word, true));
     mix(A, B, C);
   }
-  // The lowest byte of the last word holds the length, so the bytes of the rest go around it.
-  add(C, bytes.length);
+  // The low byte of the last word holds the length, so the trailing bytes skip it.
+  addToWord(C, bytes.length);
   for (let i = 0; at + i < bytes.length; i++) {
-    const place = i < 8 ? i : i + 1;
-    add(place >> 2, (bytes[at + i] as number) << (8 * (place & 3)));
+    const index = i < 8 ? i : i + 1;
+    addToWord(index >> 2, (bytes[at + i] as number) << (8 * (index & 3)));
   }
   mix(A, B, C);
   return (words[C] as number) >>> 0;
 }
 
-function add(place: number, value: number): void {
-  words[place] = (words[place] as number) + value;
+function addToWord(index: number, value: number): void {
+  words[index] = (words[index] as number) + value;
 }
 
 export function linuxString(bytes: Uint8Array): number {
@@ -129,7 +129,7 @@ export function linuxString(bytes: Uint8Array): number {
   return hash >>> 0;
 }
 
-/** What an unknown kind of hash makes of every string. */
+/** Ceph's result for an unknown hash type. */
 const UNKNOWN_STRING_HASH = 0xffffffff;
 
 export function hashString(kind: number, bytes: Uint8Array): number {

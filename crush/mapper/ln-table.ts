@@ -1,24 +1,24 @@
 /**
- * The logarithm of straw2: `crush_ln(u)` approximates 2^44 * log2(u + 1) for 16-bit u, by a coarse
- * table of pairs (RH, LH) and a fine table LL. The tables follow formulas, with exceptions that
- * look like slips of the program that once printed them. Every placement depends on the exceptions
- * too, so they are part of the format; the checksums in the tests guard all values.
+ * The straw2 logarithm. Ceph's `crush_ln(u)` approximates 2^44 * log2(u + 1) for 16-bit u, using a
+ * coarse table (RH, LH) and a fine table (LL). The tables are generated here from their formulas,
+ * plus the apparent errors in Ceph's crush_ln_table.h, on which placement depends. The tests verify
+ * all values by checksum.
  *
- * The domain has 16 bits, so all its values are computed once, here. They fit doubles exactly.
+ * All 65,536 results are precomputed. They fit in doubles exactly.
  */
 
 const LN_COUNT = 65536;
 const TWO_48 = 2 ** 48;
 
-/** What `floorLog2` works with; its truncations stay far below the 48 bits that it returns. */
+/** Working precision of `floorLog2`, far above the 48 bits that it returns. */
 const FRACTION_BITS = 200n;
 
-/** floor(2^48 * log2(numerator / denominator)), exactly, for a quotient from 1 up to 2. */
+/** Exact floor(2^48 * log2(numerator / denominator)), for a quotient in [1, 2). */
 export function floorLog2(numerator: number, denominator: number): number {
   let power = (BigInt(numerator) << FRACTION_BITS) / BigInt(denominator);
   let bits = 0;
   for (let i = 0; i < 48; i++) {
-    // Squaring doubles the logarithm; its next bit says whether the square reached 2.
+    // Squaring doubles the logarithm, so the next bit of the result is 1 if the square reaches 2.
     power = (power * power) >> FRACTION_BITS;
     const bit = Number(power >> (FRACTION_BITS + 1n));
     if (bit === 1) power >>= 1n;
@@ -33,22 +33,22 @@ function coarseTables(): { reciprocals: number[]; logarithms: number[] } {
   for (let k = 0; k <= 128; k++) {
     const divisor = BigInt(128 + k);
     reciprocals.push(Number(((1n << 55n) + divisor - 1n) / divisor));
-    // The last one should be 2^48. It makes crush_ln(65535) smaller than crush_ln(65534).
+    // Ceph's last entry should be 2^48. Its error makes crush_ln(65535) < crush_ln(65534).
     logarithms.push(k === 128 ? TWO_48 - 2 ** 32 : floorLog2(128 + k, 128));
   }
   return { reciprocals, logarithms };
 }
 
-/** What nearly every entry of the fine table is too large by. */
+/** Almost every entry of Ceph's fine table exceeds the formula by this amount. */
 const FINE_OFFSET = 0x147700000;
 
-/** The entries that are not. */
+/** Entries that match the formula without the offset. */
 const FINE_WITHOUT_OFFSET = new Set([
   0, 1, 203, 216, 222, 233, 237, 238, 239, 243, 244, 245, 246, 248, 249, 250, 251, 252, 253, 254,
   255,
 ]);
 
-/** The entries that no formula gives. */
+/** Entries that match no formula. */
 const FINE_EXCEPTIONS: ReadonlyMap<number, number> = new Map([
   [56, 0xa2b07f3458],
   [127, 0x16df6ca19bd],
@@ -84,7 +84,7 @@ function fineTable(): number[] {
   return fine;
 }
 
-function lnMinus48(): Float64Array {
+function buildLnTable(): Float64Array {
   const { reciprocals, logarithms } = coarseTables();
   const fine = fineTable();
   const table = new Float64Array(LN_COUNT);
@@ -104,11 +104,11 @@ function lnMinus48(): Float64Array {
 }
 
 /** `crush_ln(u) - 2^48` for u in 0..65535: at most 0, and larger for a longer straw. */
-export const LN: Float64Array = lnMinus48();
+export const LN: Float64Array = buildLnTable();
 
 /**
- * Where `LN[u]` stands among all distinct values: the same order and the same ties in 16 bits.
- * `step` is the least difference between two that differ.
+ * Ranks the distinct values of LN, which preserves their order and ties in 16 bits. `step` is the
+ * smallest difference between two distinct values.
  */
 function rankLn(): { ranks: Uint16Array; step: number } {
   const ascending = [...LN.keys()].sort((a, b) => (LN[a] as number) - (LN[b] as number));

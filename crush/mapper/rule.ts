@@ -1,4 +1,4 @@
-/** Rules: short programs that take a bucket, choose items below it and emit them. */
+/** Rule interpreter (Ceph's crush_do_rule): take a bucket, choose items under it, emit them. */
 
 import {
   bucketOf,
@@ -19,9 +19,8 @@ import {
 } from "./choose.ts";
 
 /**
- * The ids that the rule emits for x, at most `resultMax`; nothing if there is no such rule.
- * `deviceWeights` has by device id the share of its data (16.16) that each device takes; devices
- * beyond its end take none. The map must be valid: a loop of buckets would be walked forever.
+ * Returns up to `resultMax` IDs for input x, or none if the rule does not exist. `deviceWeights`
+ * holds the 16.16 reweight of each device; devices beyond its end are out. The map must be valid.
  */
 export function doRule(
   map: CrushMap,
@@ -31,11 +30,11 @@ export function doRule(
   deviceWeights: ArrayLike<number>,
   chooseArgs?: ChooseArgs,
 ): number[] {
-  const machine = new RuleMachine(map, plainHierarchy(map, chooseArgs));
-  return machine.run(ruleId, x, resultMax, deviceWeights);
+  const interpreter = new RuleInterpreter(map, referenceHierarchy(map, chooseArgs));
+  return interpreter.run(ruleId, x, resultMax, deviceWeights);
 }
 
-function plainHierarchy(map: CrushMap, chooseArgs: ChooseArgs | undefined): Hierarchy {
+function referenceHierarchy(map: CrushMap, chooseArgs: ChooseArgs | undefined): Hierarchy {
   const bucket = (id: number) => bucketOf(map, id) as CrushBucket;
   return {
     typeOf(item) {
@@ -44,13 +43,13 @@ function plainHierarchy(map: CrushMap, chooseArgs: ChooseArgs | undefined): Hier
     },
     sizeOf: (id) => bucket(id).items.length,
     isUniform: (id) => bucket(id).alg === "uniform",
-    choose: (id, x, r, place) => chooseItem(bucket(id), x, r, chooseArgs?.get(id), place),
+    choose: (id, x, r, position) => chooseItem(bucket(id), x, r, chooseArgs?.get(id), position),
     permute: (id, x, r) => chooseByPermutation(bucket(id), x, r),
   };
 }
 
-/** Executes a map's rules over any form of its hierarchy, and keeps its lists between runs. */
-export class RuleMachine {
+/** Executes rules against any Hierarchy, reusing its buffers between runs. */
+export class RuleInterpreter {
   readonly #map: CrushMap;
   readonly #search: Search;
   #working: Int32Array = new Int32Array(0);
@@ -58,7 +57,7 @@ export class RuleMachine {
   readonly #level = emptyLevel();
   readonly #leaf = emptyLevel();
   #tries = 0;
-  /** 0 while the rule has not set it. */
+  /** The value of set_chooseleaf_tries, or 0 if the rule has not set it. */
   #leafTries = 0;
 
   constructor(map: CrushMap, hierarchy: Hierarchy) {
@@ -80,7 +79,7 @@ export class RuleMachine {
     return [...result.subarray(0, count)];
   }
 
-  /** Writes the ids to `result` from index `at` and returns their number. */
+  /** Writes the IDs to `result` from index `at` and returns their count. */
   runInto(
     ruleId: number,
     x: number,
@@ -98,8 +97,8 @@ export class RuleMachine {
         this.#execute(step, resultMax);
         continue;
       }
-      const room = Math.min(this.#workingSize, resultMax - count);
-      for (let i = 0; i < room; i++) result[at + count++] = this.#working[i] as number;
+      const emitCount = Math.min(this.#workingSize, resultMax - count);
+      for (let i = 0; i < emitCount; i++) result[at + count++] = this.#working[i] as number;
       this.#workingSize = 0;
     }
     return count;
@@ -113,7 +112,7 @@ export class RuleMachine {
     this.#search.fallbackTries = tunables.chooseLocalFallbackTries;
     this.#search.varyR = tunables.chooseleafVaryR;
     this.#search.stable = tunables.chooseleafStable !== 0;
-    // The tunable counts retries, the step that overrides it counts tries.
+    // The tunable counts retries, whereas set_choose_tries counts tries.
     this.#tries = tunables.chooseTotalTries + 1;
     this.#leafTries = 0;
     this.#workingSize = 0;
@@ -160,7 +159,9 @@ export class RuleMachine {
     }
   }
 
-  /** Replaces each bucket worked on by what is chosen below it; the rest is dropped. */
+  /**
+   * Replaces each bucket in the working set with the items chosen under it. Devices are dropped.
+   */
   #choose(step: RuleStep, resultMax: number): void {
     const { op, arg1, arg2 } = step;
     const firstn = op === OPCODE.chooseFirstn || op === OPCODE.chooseleafFirstn;
@@ -171,7 +172,7 @@ export class RuleMachine {
     level.tries = this.#tries;
     level.replicas = replicas;
     level.leaf = toLeaf ? leaf : undefined;
-    leaf.tries = this.#triesOfLeaf(firstn);
+    leaf.tries = this.#effectiveLeafTries(firstn);
     let filled = 0;
     for (let i = 0; i < this.#workingSize && replicas > 0; i++) {
       const root = this.#working[i] as number;
@@ -191,7 +192,7 @@ export class RuleMachine {
     this.#workingSize = filled;
   }
 
-  #triesOfLeaf(firstn: boolean): number {
+  #effectiveLeafTries(firstn: boolean): number {
     if (this.#leafTries > 0) return this.#leafTries;
     return firstn && this.#map.tunables.chooseleafDescendOnce === 0 ? this.#tries : 1;
   }

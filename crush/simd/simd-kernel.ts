@@ -1,7 +1,6 @@
 /**
- * The WebAssembly kernel of crush/simd and its memory. It works on copies: of the map's columns, of
- * the rule, of the devices' weights. Where its quick scores cannot decide, and in buckets that are
- * not straw2, it asks the scalar form of the map.
+ * Loads the WebAssembly SIMD kernel and copies the map, rule and device weights into its memory.
+ * The kernel calls back into the scalar mapper for near ties and for buckets other than straw2.
  */
 import type { Columns } from "../mapper/columns.ts";
 import { PLAN } from "../mapper/columns.ts";
@@ -9,7 +8,7 @@ import type { CompiledMap } from "../mapper/compiled.ts";
 import { LN } from "../mapper/ln-table.ts";
 import { SIMD_BINARY } from "./simd-binary.ts";
 
-/** The part of WebAssembly's interface that is used here; the language's own types lack it. */
+/** The subset of the WebAssembly API used here. TypeScript declares it only in the DOM library. */
 declare const WebAssembly: {
   validate(bytes: Uint8Array): boolean;
   readonly Module: new (bytes: Uint8Array) => object;
@@ -18,41 +17,40 @@ declare const WebAssembly: {
 
 interface Exports {
   readonly memory: { readonly buffer: ArrayBuffer; grow(pages: number): number };
-  /** From here on memory is free. */
+  /** Start of free memory. */
   readonly free: { readonly value: number };
-  /** Maps so many of `xs`. */
+  /** Maps the first `count` inputs in `xs`. */
   map(count: number): void;
 }
 
-/** By the names of the kernel's variables: arrays, which it gets the addresses of, and numbers. */
+/** Values for the kernel's globals, by name. An array is copied in and passed by address. */
 type Variables = Record<string, Int32Array | Float32Array | number>;
 
 export interface KernelTask {
   readonly compiled: CompiledMap;
   readonly maxDevices: number;
   readonly deviceWeights: ArrayLike<number>;
-  /** Of `simdProgram`. */
+  /** The output of `simdProgram`. */
   readonly program: Int32Array;
   readonly resultMax: number;
-  /** How many x it is given at most. */
-  readonly xCountMax: number;
+  /** Maximum inputs per call. */
+  readonly maxInputs: number;
 }
 
-/** Writes the mappings of `xs` to `results`, `resultMax` places for each. */
+/** Writes the mappings of `xs` to `results`, with `resultMax` entries for each. */
 export type Kernel = (xs: Int32Array, results: Int32Array) => void;
 
 const LANE_COUNT = 8;
 const LISTS_PER_LANE = 3;
 const PAGE_BYTES = 65536;
-/** What one load of a vector reads. */
 const VECTOR_BYTES = 16;
-/** What the kernel counts rows of equal weight with has 15 bits. */
-const EQUAL_ROWS_MAX = 0x7fff;
+/** Maximum rows for PLAN.equal in the kernel, whose row counter is a signed 16-bit integer. */
+const MAX_KERNEL_EQUAL_ROWS = 0x7fff;
 
-/** Undefined where the engine has no SIMD. */
+/** Undefined if the engine lacks SIMD support. */
 const MODULE = compileModule();
 
-/** How far each logarithm is from the greatest: costs are positive draws, the least one wins. */
+/** Negated logarithms: scores are positive, and the smallest wins. */
 const COSTS = Float32Array.from(LN, (ln) => -ln);
 
 function compileModule(): object | undefined {
@@ -60,23 +58,23 @@ function compileModule(): object | undefined {
   return WebAssembly.validate(bytes) ? new WebAssembly.Module(bytes) : undefined;
 }
 
-/** Undefined where the engine cannot run it. */
+/** Returns undefined if the engine lacks SIMD support. */
 export function loadKernel(task: KernelTask): Kernel | undefined {
   if (MODULE === undefined) return undefined;
-  const { compiled, deviceWeights, maxDevices, program, resultMax, xCountMax } = task;
+  const { compiled, deviceWeights, maxDevices, program, resultMax, maxInputs } = task;
   const { columns, hierarchy } = compiled;
   const host = { choose: hierarchy.choose.bind(hierarchy) };
   const exports = new WebAssembly.Instance(MODULE, { host }).exports as Exports;
-  const memory = place(exports, {
-    ...columnsOf(columns),
+  const memory = setGlobals(exports, {
+    ...toKernelColumns(columns),
     maxDevices,
     deviceWeight: Int32Array.from(deviceWeights),
     deviceCount: deviceWeights.length,
     program,
     resultMax,
     lists: new Int32Array(LANE_COUNT * LISTS_PER_LANE * resultMax),
-    xs: new Int32Array(xCountMax),
-    results: new Int32Array(xCountMax * resultMax),
+    xs: new Int32Array(maxInputs),
+    results: new Int32Array(maxInputs * resultMax),
   });
   return (xs, results) => {
     memory.xs.set(xs);
@@ -85,22 +83,25 @@ export function loadKernel(task: KernelTask): Kernel | undefined {
   };
 }
 
-function columnsOf({ buffer: _, endRow, weight, plan, ...columns }: Columns) {
+function toKernelColumns({ buffer: _, endRow, weight, plan, ...columns }: Columns) {
   const { firstRow, hashId, item } = columns;
-  // A row that only fills up a pair would be as good as the best, and leave that in doubt.
-  const fillsUp = (row: number) =>
+  // Drop padding rows: a padding row ties with the item it repeats, which would look like a near
+  // tie.
+  const isPadding = (row: number) =>
     item[row] === item[row - 1] &&
     hashId[row] === hashId[row - 1] &&
     weight[row] === weight[row - 1];
   const rowCount = firstRow.map((first, view) => {
     const end = endRow[view] as number;
-    return end - first > 2 && fillsUp(end - 1) ? end - first - 1 : end - first;
+    return end - first > 2 && isPadding(end - 1) ? end - first - 1 : end - first;
   });
   return {
     ...columns,
     slotCount: columns.type.length,
-    plan: plan.map((how, view) =>
-      how === PLAN.equal && (rowCount[view] as number) > EQUAL_ROWS_MAX ? PLAN.weighted : how,
+    plan: plan.map((viewPlan, view) =>
+      viewPlan === PLAN.equal && (rowCount[view] as number) > MAX_KERNEL_EQUAL_ROWS
+        ? PLAN.weighted
+        : viewPlan,
     ),
     rowCount,
     reciprocal: Float32Array.from(weight, (each) => 1 / each),
@@ -108,8 +109,10 @@ function columnsOf({ buffer: _, endRow, weight, plan, ...columns }: Columns) {
   };
 }
 
-/** Sets the variables and returns them with the copies of the arrays in the kernel's memory. */
-function place<V extends Variables>(exports: Exports, variables: V): V {
+/**
+ * Sets the kernel's globals. Returns `variables` with each array replaced by its in-kernel copy.
+ */
+function setGlobals<V extends Variables>(exports: Exports, variables: V): V {
   const { memory, free } = exports;
   const named = exports as unknown as Record<string, { value: number }>;
   const start = aligned(free.value);

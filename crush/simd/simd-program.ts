@@ -1,16 +1,17 @@
 /**
- * A rule as the SIMD kernel executes it: its steps in a row of words, each with all the settings
- * that hold for it, so that the kernel needs to know neither tunables nor `set_` steps.
+ * Compiles a rule for the SIMD kernel. Each step carries its effective settings, so the kernel does
+ * not deal with tunables or `set_` steps.
  */
-import { NO_ITEM } from "../mapper/choose.ts";
-import { type CrushMap, OPCODE, type RuleStep } from "../map/types.ts";
 
-/** The first word of a step; then come argument, replicas, tries, leafTries, varyR, stable. */
+import { type CrushMap, OPCODE, type RuleStep } from "../map/types.ts";
+import { NO_ITEM } from "../mapper/choose.ts";
+
+/** First word of a step, followed by argument, replicas, tries, leafTries, varyR and stable. */
 const KIND = { take: 0, emit: 1, firstn: 2, indep: 3, end: 4 } as const;
 
 interface Settings {
   tries: number;
-  /** 0 while the rule has not set it. */
+  /** The value of set_chooseleaf_tries, or 0 if the rule has not set it. */
   leafTries: number;
   localTries: number;
   fallbackTries: number;
@@ -18,7 +19,7 @@ interface Settings {
   stable: number;
 }
 
-/** Undefined if the rule retries within a bucket, which the kernel leaves to the scalar form. */
+/** Returns undefined if the rule uses local retries, which the kernel does not support. */
 export function simdProgram(
   map: CrushMap,
   ruleId: number,
@@ -43,9 +44,9 @@ export function simdProgram(
       words.push(KIND.emit, 0, 0, 0, 0, 0, 0);
     } else if (isChoice(op)) {
       if (settings.localTries > 0 || settings.fallbackTries > 0) return undefined;
-      words.push(...choice(step, settings, resultMax, tunables.chooseleafDescendOnce));
+      words.push(...encodeChoose(step, settings, resultMax, tunables.chooseleafDescendOnce));
     } else {
-      set(settings, step);
+      applySetting(settings, step);
     }
   }
   words.push(KIND.end, 0, 0, 0, 0, 0, 0);
@@ -61,7 +62,7 @@ function isChoice(op: number): boolean {
   );
 }
 
-function choice(
+function encodeChoose(
   { op, arg1, arg2 }: RuleStep,
   settings: Settings,
   resultMax: number,
@@ -84,7 +85,7 @@ function choice(
   ];
 }
 
-function set(settings: Settings, { op, arg1 }: RuleStep): void {
+function applySetting(settings: Settings, { op, arg1 }: RuleStep): void {
   switch (op) {
     case OPCODE.setChooseTries:
       if (arg1 > 0) settings.tries = arg1;

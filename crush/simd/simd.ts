@@ -1,62 +1,63 @@
 /**
- * Mapping many x by one rule: by the WebAssembly kernel where the engine and the rule allow that,
- * else one after the other. Both give exactly what `doRule` gives.
+ * Bulk mapping of many inputs with one rule. Uses the SIMD kernel if the engine and the rule allow
+ * it, and the scalar mapper otherwise. Both give exactly the results of `doRule`.
  */
+
+import type { ChooseArgs, CrushMap } from "../map/types.ts";
 import { type CompiledMap, compile } from "../mapper/compiled.ts";
 import { loadKernel } from "./simd-kernel.ts";
 import { simdProgram } from "./simd-program.ts";
-import type { ChooseArgs, CrushMap } from "../map/types.ts";
 
 export interface BulkRequest {
   readonly map: CrushMap;
   readonly chooseArgs?: ChooseArgs | undefined;
   readonly ruleId: number;
-  /** How many ids a mapping has at most. */
+  /** Maximum IDs per mapping. */
   readonly resultMax: number;
-  /** By device id the share of its data, 16.16, that it takes; devices beyond the end take none. */
+  /** The 16.16 reweight of each device, by ID. Devices beyond the end are out. */
   readonly deviceWeights: ArrayLike<number>;
 }
 
 /**
- * A mapping takes `resultMax` places of the result: its ids, then VACANT in those that are left.
- * NONE is an id in this sense: an indep rule gives it where it found no device.
+ * Results have `resultMax` entries per input: the mapping, padded with VACANT. The holes that an
+ * indep rule leaves are NONE, not VACANT.
  */
 export interface BulkMapper {
   mapMany(xs: ArrayLike<number>): Int32Array;
-  /** Of x from `first` up. */
+  /** Maps the inputs `first` to `first + count - 1`. */
   mapRange(first: number, count: number): Int32Array;
 }
 
 export const VACANT = 0x7ffffffe;
 
-/** What the kernel has memory for; nothing that people store has nearly as many replicas. */
-const RESULT_MAX_OF_KERNEL = 1024;
+/** Largest `resultMax` that the kernel handles, far above any real pool size. */
+const MAX_KERNEL_RESULT = 1024;
 
-/** So many x are mapped between two copies out of the kernel's memory. */
-const CHUNK_COUNT = 2048;
+/** Inputs mapped per kernel call. */
+const CHUNK_SIZE = 2048;
 
 export function bulkMapper(request: BulkRequest): BulkMapper {
   const compiled = compile(request.map, request.chooseArgs);
   return simdMapper(request, compiled) ?? scalarMapper(request, compiled);
 }
 
-/** `compiled` is the request's map with its choose_args. Undefined if the kernel cannot do it. */
+/** `compiled` must match the request. Returns undefined if the kernel cannot handle the request. */
 export function simdMapper(request: BulkRequest, compiled: CompiledMap): BulkMapper | undefined {
   const { map, ruleId, resultMax, deviceWeights } = request;
-  if (resultMax <= 0 || resultMax > RESULT_MAX_OF_KERNEL) return undefined;
+  if (resultMax <= 0 || resultMax > MAX_KERNEL_RESULT) return undefined;
   const typeOf = (item: number) => compiled.hierarchy.typeOf(item);
   const program = simdProgram(map, ruleId, resultMax, typeOf);
   if (program === undefined) return undefined;
   const { maxDevices } = map;
-  const task = { compiled, maxDevices, deviceWeights, program, resultMax, xCountMax: CHUNK_COUNT };
+  const task = { compiled, maxDevices, deviceWeights, program, resultMax, maxInputs: CHUNK_SIZE };
   const kernel = loadKernel(task);
-  return kernel && mapperOf(resultMax, kernel);
+  return kernel && createMapper(resultMax, kernel);
 }
 
 export function scalarMapper(request: BulkRequest, compiled: CompiledMap): BulkMapper {
   const { ruleId, deviceWeights } = request;
   const resultMax = Math.max(request.resultMax, 0);
-  return mapperOf(resultMax, (xs, results) => {
+  return createMapper(resultMax, (xs, results) => {
     for (let i = 0; i < xs.length; i++) {
       const at = i * resultMax;
       const x = xs[i] as number;
@@ -66,15 +67,15 @@ export function scalarMapper(request: BulkRequest, compiled: CompiledMap): BulkM
   });
 }
 
-function mapperOf(
+function createMapper(
   resultMax: number,
   mapChunk: (xs: Int32Array, results: Int32Array) => void,
 ): BulkMapper {
-  const chunk = new Int32Array(CHUNK_COUNT);
+  const chunk = new Int32Array(CHUNK_SIZE);
   const mapAll = (count: number, xAt: (index: number) => number) => {
     const results = new Int32Array(count * resultMax);
-    for (let from = 0; from < count; from += CHUNK_COUNT) {
-      const end = Math.min(from + CHUNK_COUNT, count);
+    for (let from = 0; from < count; from += CHUNK_SIZE) {
+      const end = Math.min(from + CHUNK_SIZE, count);
       for (let index = from; index < end; index++) chunk[index - from] = xAt(index);
       mapChunk(chunk.subarray(0, end - from), results.subarray(from * resultMax, end * resultMax));
     }

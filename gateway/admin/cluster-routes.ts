@@ -1,24 +1,27 @@
-/** Buckets whoever has them, the cluster's health, and the metrics of this process. */
+/** Admin API routes for buckets, cluster health and process metrics. */
 import { Type } from "typebox";
 import type { HealthReport } from "../../cluster/message/query.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
-import { type BucketCursor, type BucketListing, pageOfBuckets } from "../store/all-buckets.ts";
+import {
+  type BucketCursor,
+  type BucketScanOptions,
+  listBucketPage,
+} from "../store/bucket-record.ts";
 import type { Buckets } from "../store/buckets.ts";
-import type { AdminApp } from "./admin-app.ts";
-import { bucketPageView, bucketView, healthView } from "./schemas.ts";
+import { type AdminApp, bucketPageView, bucketView, healthView } from "./schemas.ts";
 
 export interface ClusterRoutesOptions {
   readonly buckets: Buckets;
-  readonly listing: BucketListing;
+  readonly listing: BucketScanOptions;
   readonly metrics: Metrics;
-  /** Rejects with TIMEOUT if no controller answers. */
+  /** Rejects with TIMEOUT if no controller responds. */
   readonly health: () => Promise<HealthReport>;
 }
 
 const CURSOR = /^(\d{1,9})\.((?:[0-9a-f]{2})*)$/;
 const page = Type.Object({
   after: Type.Optional(
-    Type.String({ pattern: CURSOR.source, description: "What the page before said is next." }),
+    Type.String({ pattern: CURSOR.source, description: "The `next` value of the previous page." }),
   ),
 });
 const tenantQuery = Type.Object({ tenant: Type.String({ default: "" }) });
@@ -29,22 +32,22 @@ export function addClusterRoutes(app: AdminApp, options: ClusterRoutesOptions): 
     "/v1/buckets",
     {
       schema: {
-        summary: "List buckets, in no order that means anything",
-        description: "A page can be empty although there is a next one.",
+        summary: "List all buckets, in unspecified order",
+        description: "A page can be empty even if more pages follow.",
         querystring: page,
         response: { 200: bucketPageView },
       },
     },
     async ({ query: { after } }) => {
-      const { buckets: found, cursor } = await pageOfBuckets(listing, readCursor(after));
-      return { buckets: found, next: cursor && cursorText(cursor) };
+      const { buckets: found, cursor } = await listBucketPage(listing, parseCursor(after));
+      return { buckets: found, next: cursor && formatCursor(cursor) };
     },
   );
   app.get(
     "/v1/buckets/:bucket",
     {
       schema: {
-        summary: "Show a bucket, and what all its versions hold",
+        summary: "Get a bucket and its usage",
         params: Type.Object({ bucket: Type.String() }),
         querystring: tenantQuery,
         response: { 200: bucketView },
@@ -57,14 +60,14 @@ export function addClusterRoutes(app: AdminApp, options: ClusterRoutesOptions): 
   );
   app.get(
     "/v1/health",
-    { schema: { summary: "Say what is wrong with the cluster", response: { 200: healthView } } },
+    { schema: { summary: "Get cluster health", response: { 200: healthView } } },
     health,
   );
   app.get(
     "/v1/metrics",
     {
       schema: {
-        summary: "Show metrics of the process that answers, as Prometheus reads them",
+        summary: "Get the metrics of this gateway in Prometheus format",
         response: { 200: Type.String() },
       },
     },
@@ -75,12 +78,12 @@ export function addClusterRoutes(app: AdminApp, options: ClusterRoutesOptions): 
   );
 }
 
-function cursorText({ seed, behind }: BucketCursor): string {
-  return `${seed}.${Buffer.from(behind ?? []).toString("hex")}`;
+function formatCursor({ seed, pgCursor }: BucketCursor): string {
+  return `${seed}.${Buffer.from(pgCursor ?? []).toString("hex")}`;
 }
 
-function readCursor(text = ""): BucketCursor | undefined {
-  const [, seed, behind = ""] = CURSOR.exec(text) ?? [];
+function parseCursor(text = ""): BucketCursor | undefined {
+  const [, seed, hex = ""] = CURSOR.exec(text) ?? [];
   if (seed === undefined) return undefined;
-  return { seed: Number(seed), behind: behind === "" ? undefined : Buffer.from(behind, "hex") };
+  return { seed: Number(seed), pgCursor: hex === "" ? undefined : Buffer.from(hex, "hex") };
 }

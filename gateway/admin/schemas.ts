@@ -1,5 +1,17 @@
-/** What the admin API takes and gives: requests are checked by it, answers cut to it, and the OpenAPI document is made of it. */
-import { Type } from "typebox";
+/**
+ * Schemas of the admin API. They validate requests, filter responses, type the routes and generate
+ * the OpenAPI document.
+ */
+
+import type {
+  FastifyBaseLogger,
+  FastifyInstance,
+  FastifyTypeProvider,
+  RawReplyDefaultExpression,
+  RawRequestDefaultExpression,
+  RawServerDefault,
+} from "fastify";
+import { type Static, type TSchema, Type } from "typebox";
 import { HEALTH_STATUSES } from "../../cluster/message/query.ts";
 
 const closed = { additionalProperties: false } as const;
@@ -17,14 +29,17 @@ const failure = Type.Object(
 
 const quota = Type.Object(
   { bytesMax: Type.Optional(count), objectsMax: Type.Optional(count) },
-  { ...closed, description: "Of all buckets together; what is not there is not limited." },
+  {
+    ...closed,
+    description: "Limits on the total of all the user's buckets. An omitted limit means unlimited.",
+  },
 );
 
-/** Secret keys are shown once, to whoever makes them. */
+/** Omits secret keys, which are returned only when they are created. */
 const user = Type.Object(
   {
     name: Type.String(),
-    id: Type.String({ description: "What S3 shows as an owner." }),
+    id: Type.String({ description: "The owner ID shown in S3 responses." }),
     displayName: Type.String(),
     email: Type.String(),
     tenant: Type.String(),
@@ -38,20 +53,20 @@ const user = Type.Object(
   { $id: "User" },
 );
 
-/** Those that others refer to. */
+/** Schemas that other schemas refer to with $ref. */
 export const SHARED_SCHEMAS = [failure, user];
 export const failureView = { $ref: "Failure#" };
 export const userView = { $ref: "User#" };
 
 const keyPairView = { accessKey: Type.String(), secretKey: Type.String() };
 export const keyView = Type.Object(keyPairView);
-export const madeUserView = Type.Object({ ...user.properties, ...keyPairView });
+export const createdUserView = Type.Object({ ...user.properties, ...keyPairView });
 
-const givenKey = {
-  accessKey: Type.Optional(Type.String({ description: "Made up if it is not given." })),
-  secretKey: Type.Optional(Type.String({ description: "Made up if it is not given." })),
+const optionalKeyPair = {
+  accessKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
+  secretKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
 };
-export const newKey = Type.Object(givenKey, closed);
+export const newKey = Type.Object(optionalKeyPair, closed);
 
 const settable = {
   displayName: Type.Optional(Type.String()),
@@ -66,11 +81,11 @@ export const newUserBody = Type.Object(
     name: Type.String(),
     id: Type.Optional(Type.String()),
     reuseId: Type.Optional(
-      Type.Boolean({ description: "Allow the id of a removed user, and inherit its buckets." }),
+      Type.Boolean({ description: "Allow the ID of a removed user, and inherit its buckets." }),
     ),
     tenant: Type.Optional(Type.String()),
     ...settable,
-    ...givenKey,
+    ...optionalKeyPair,
   },
   closed,
 );
@@ -81,7 +96,7 @@ export const usageView = Type.Object({ objects: count, bytes: count });
 const bucketName = { tenant: Type.String(), name: Type.String() };
 export const bucketPageView = Type.Object({
   buckets: Type.Array(Type.Object(bucketName)),
-  next: Type.Optional(Type.String({ description: "Asks for the next page, as ?after=." })),
+  next: Type.Optional(Type.String({ description: "Pass as `after` to get the next page." })),
 });
 export const bucketView = Type.Object({
   ...bucketName,
@@ -100,10 +115,23 @@ export const healthView = Type.Object({
       severity: healthStatus,
       summary: Type.String(),
       explanation: Type.String(),
-      command: Type.String({ description: "What helps, or shows what does." }),
+      command: Type.String({ description: "A command that fixes or diagnoses the problem." }),
       count: Type.Number(),
       details: Type.Array(Type.String()),
       isMuted: Type.Boolean(),
     }),
   ),
 });
+
+/** Derives the types of a route's parameters and body from its schemas. */
+interface BySchema extends FastifyTypeProvider {
+  readonly validator: this["schema"] extends TSchema ? Static<this["schema"]> : unknown;
+}
+
+export type AdminApp = FastifyInstance<
+  RawServerDefault,
+  RawRequestDefaultExpression,
+  RawReplyDefaultExpression,
+  FastifyBaseLogger,
+  BySchema
+>;

@@ -1,24 +1,23 @@
 /**
- * The port for whoever runs the cluster. Each request is signed as those of S3 are, by a user with the admin flag and with its body, so
- * nothing else has to be kept secret or configured.
+ * HTTP server of the admin API. Requests are signed with SigV4, including the payload, by a user
+ * with the admin flag, so the API needs no credentials of its own.
  */
 import type { Readable } from "node:stream";
 import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
 import fastify, { type FastifyError, type FastifyRequest } from "fastify";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { listenAt, requestOf } from "../http/listen.ts";
+import { listenAt, toHttpRequest } from "../http/listen.ts";
 import { type DocumentOptions, readDocument } from "../s3/body/read-document.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
-import { S3Error } from "../s3/protocol/s3-error.ts";
+import { S3Error, toS3Error } from "../s3/s3-error.ts";
 import { UserError, type UserErrorCode } from "../users/user.ts";
 import type { UserStore } from "../users/user-store.ts";
-import type { AdminApp } from "./admin-app.ts";
 import { addClusterRoutes, type ClusterRoutesOptions } from "./cluster-routes.ts";
-import { failureView, SHARED_SCHEMAS } from "./schemas.ts";
+import { type AdminApp, failureView, SHARED_SCHEMAS } from "./schemas.ts";
 import { addUserRoutes } from "./user-routes.ts";
 
-const BODY_MAX = 64 << 10;
+const MAX_BODY_BYTES = 64 << 10;
 const REQUEST_TIMEOUT_MS = 20_000;
 
 export interface AdminServerOptions extends Omit<ClusterRoutesOptions, "buckets"> {
@@ -29,8 +28,8 @@ export interface AdminServerOptions extends Omit<ClusterRoutesOptions, "buckets"
 export class AdminServer {
   readonly #gateway: Gateway;
   readonly #app: AdminApp;
-  /** What the body of a request that was let in is to be read by. */
-  readonly #bodies = new WeakMap<FastifyRequest, Pick<DocumentOptions, "headers" | "form">>();
+  /** How to verify the body of each authenticated request. */
+  readonly #bodies = new WeakMap<FastifyRequest, Pick<DocumentOptions, "headers" | "payload">>();
 
   private constructor(options: AdminServerOptions, app: AdminApp) {
     this.#gateway = options.gateway;
@@ -41,11 +40,11 @@ export class AdminServer {
     const app: AdminApp = fastify({
       requestTimeout: REQUEST_TIMEOUT_MS,
       forceCloseConnections: true,
-      // What is misspelt is refused, not left out, and a text is no number.
+      // Reject unknown properties instead of dropping them, and do not convert strings to numbers.
       ajv: { customOptions: { removeAdditional: false, coerceTypes: false } },
     });
     const server = new AdminServer(options, app);
-    await server.#serve(options);
+    await server.#addRoutes(options);
     return server;
   }
 
@@ -57,13 +56,19 @@ export class AdminServer {
     await this.#app.close();
   }
 
-  /** As it stands in docs/admin-api.yaml. */
+  /** Returns the contents of docs/reference/admin-api.yaml. */
   async openApiYaml(): Promise<string> {
     await this.#app.ready();
     return this.#app.swagger({ yaml: true });
   }
 
-  async #serve({ gateway, store, listing, metrics, health }: AdminServerOptions): Promise<void> {
+  async #addRoutes({
+    gateway,
+    store,
+    listing,
+    metrics,
+    health,
+  }: AdminServerOptions): Promise<void> {
     const app = this.#app;
     const { buckets, quotas, clock, log } = gateway;
     app.addHook("onRequest", async (request) => this.#authenticate(request));
@@ -72,16 +77,16 @@ export class AdminServer {
       this.#readBody(request, payload),
     );
     app.setErrorHandler(async (error: FastifyError, { method, url }, reply) => {
-      const { status, ...said } = refusalOf(error);
+      const { status, ...body } = toErrorResponse(error);
       if (status >= 500) log.error(`admin: ${method} ${url}: ${error.message}`, { error });
-      return reply.status(status).send(said);
+      return reply.status(status).send(body);
     });
     app.setNotFoundHandler(async ({ method, url }, reply) => {
-      const message = `there is no ${method} ${url}: GET /v1/openapi.json says what there is`;
+      const message = `no route for ${method} ${url}; see GET /v1/openapi.json`;
       return reply.status(404).send({ code: "NotFound", message });
     });
     await app.register(swagger, {
-      openapi: ABOUT,
+      openapi: OPENAPI_INFO,
       refResolver: { buildLocalReference: ({ $id }) => String($id) },
     });
     for (const schema of SHARED_SCHEMAS) app.addSchema(schema);
@@ -92,8 +97,10 @@ export class AdminServer {
       };
     });
     const response = { 200: { type: "object", additionalProperties: true } };
-    app.get("/v1/openapi.json", { schema: { summary: "Show this document", response } }, async () =>
-      app.swagger(),
+    app.get(
+      "/v1/openapi.json",
+      { schema: { summary: "Get this OpenAPI document", response } },
+      async () => app.swagger(),
     );
     addUserRoutes(app, { store, quotas, clock, log });
     addClusterRoutes(app, { buckets, listing, metrics, health });
@@ -101,7 +108,7 @@ export class AdminServer {
 
   #authenticate(request: FastifyRequest): void {
     const { authenticator, users, clock } = this.#gateway;
-    const sent = requestOf(request.raw, request.originalUrl);
+    const sent = toHttpRequest(request.raw, request.originalUrl);
     const { accessKey, scheme, body } = authenticator.authenticate(sent, {
       nowMs: clock.wallMs(),
       hostBucket: undefined,
@@ -109,42 +116,50 @@ export class AdminServer {
     const user = accessKey === undefined ? undefined : users.byAccessKey(accessKey)?.user;
     if (user?.isAdmin !== true) {
       const message =
-        "Requests are signed by a user with the admin flag: kelp user modify --admin.";
+        "The request must be signed by an admin user. To make a user an admin, run kelp user modify --admin.";
       throw new S3Error("AccessDenied", message);
     }
     if (scheme !== "v4" || body.type !== "sha256") {
-      const message = "Requests are signed by version 4, and with the SHA-256 of their body.";
+      const message = "The request must use Signature Version 4 with a signed payload.";
       throw new S3Error("AccessDenied", message);
     }
-    this.#bodies.set(request, { headers: sent.headers, form: body });
+    this.#bodies.set(request, { headers: sent.headers, payload: body });
   }
 
   async #readBody(request: FastifyRequest, payload: Readable): Promise<unknown> {
-    const about = present(this.#bodies.get(request), "a request that was let in");
+    const bodyOptions = assertDefined(
+      this.#bodies.get(request),
+      "the body options of an authenticated request",
+    );
     const { clock, documents } = this.#gateway;
     const budget = documents.signed;
-    const bytes = await readDocument(payload, { ...about, sizeMax: BODY_MAX, budget, clock });
+    const bytes = await readDocument(payload, {
+      ...bodyOptions,
+      maxBytes: MAX_BODY_BYTES,
+      budget,
+      clock,
+    });
     // The key or the admin flag may have been revoked while the body was arriving.
     this.#authenticate(request);
     try {
       return JSON.parse(Buffer.from(bytes).toString());
     } catch (cause) {
-      throw notJson(cause);
+      throw invalidJson(cause);
     }
   }
 }
 
-function notJson(cause: unknown): S3Error {
-  return new S3Error("InvalidRequest", "The body is no JSON.", { cause });
+function invalidJson(cause: unknown): S3Error {
+  return new S3Error("InvalidRequest", "The request body is not valid JSON.", { cause });
 }
 
-const ABOUT: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
+const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
   openapi: "3.1.0",
   info: {
     title: "Kelp admin API",
     version: "1",
     description:
-      "Users, buckets, usage, quotas, health and metrics. Each request is signed by AWS Signature Version 4 for the service s3, by a user with the admin flag.",
+      "Manage users and quotas, and query buckets, usage, health and metrics. Sign each request with AWS Signature Version 4 for the service s3, as a user with the admin flag.",
   },
   components: {
     securitySchemes: {
@@ -167,18 +182,19 @@ const USER_STATUS: Readonly<Record<UserErrorCode, number>> = {
   UNREADABLE: 500,
 };
 
-interface Refusal {
+interface ErrorResponse {
   readonly status: number;
   readonly code: string;
   readonly message: string;
   readonly details?: Readonly<Record<string, string>>;
 }
 
-function refusalOf(error: FastifyError | S3Error | UserError): Refusal {
+function toErrorResponse(error: FastifyError | UserError): ErrorResponse {
   const { message } = error;
-  if (error instanceof S3Error) {
-    const { status, code, details } = error;
-    return { status, code, message, details };
+  const s3Error = toS3Error(error);
+  if (s3Error !== undefined) {
+    const { status, code, details } = s3Error;
+    return { status, code, message: s3Error.message, details };
   }
   if (error instanceof UserError) {
     return { status: USER_STATUS[error.code], code: error.code, message };
@@ -186,6 +202,10 @@ function refusalOf(error: FastifyError | S3Error | UserError): Refusal {
   if (isClusterError(error)) return { status: 503, code: error.code, message };
   const { statusCode: status = 500, validation } = error;
   if (status >= 500)
-    return { status, code: "InternalError", message: "The gateway's log has the cause." };
+    return {
+      status,
+      code: "InternalError",
+      message: "Internal error. See the gateway log for details.",
+    };
   return { status, code: validation === undefined ? "BadRequest" : "INVALID", message };
 }

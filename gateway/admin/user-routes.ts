@@ -1,16 +1,15 @@
-/** Users, their keys, quotas and usage. */
+/** Admin API routes for users, keys, quotas and usage. */
 import { randomBytes } from "node:crypto";
 import { Type } from "typebox";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { Quotas } from "../store/quotas.ts";
-import { keyPair } from "../users/key-pair.ts";
-import { newUser, UserError, type UserKey, withoutKey } from "../users/user.ts";
+import { createKeyPair, newUser, UserError, type UserKey, withoutKey } from "../users/user.ts";
 import type { UserStore } from "../users/user-store.ts";
-import type { AdminApp } from "./admin-app.ts";
 import {
+  type AdminApp,
+  createdUserView,
   keyView,
-  madeUserView,
   newKey,
   newUserBody,
   usageView,
@@ -25,9 +24,9 @@ export interface UserRoutesOptions {
   readonly log: Log;
 }
 
-const ofUser = Type.Object({ user: Type.String({ description: "Its name or id." }) });
-const ofKey = Type.Object({ ...ofUser.properties, accessKey: Type.String() });
-const nothing = Type.Null({ description: "Done." });
+const userParams = Type.Object({ user: Type.String({ description: "User name or ID." }) });
+const keyParams = Type.Object({ ...userParams.properties, accessKey: Type.String() });
+const noContent = Type.Null({ description: "Done." });
 
 export function addUserRoutes(app: AdminApp, options: UserRoutesOptions): void {
   const { store, quotas, clock, log } = options;
@@ -41,43 +40,43 @@ export function addUserRoutes(app: AdminApp, options: UserRoutesOptions): void {
     "/v1/users",
     {
       schema: {
-        summary: "Make a user with a key",
+        summary: "Create a user with one key pair",
         body: newUserBody,
-        response: { 201: madeUserView },
+        response: { 201: createdUserView },
       },
     },
     async ({ body }, reply) => {
-      const key = keyOf(body, clock);
-      const made = newUser({ ...body, createdMs: key.createdMs, keys: [key] });
-      const user = await store.create(made, { reuseId: body.reuseId === true });
+      const key = createKey(body, clock);
+      const created = newUser({ ...body, createdMs: key.createdMs, keys: [key] });
+      const user = await store.create(created, { reuseId: body.reuseId === true });
       reply.status(201);
       return { ...user, accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
     },
   );
   app.get(
     "/v1/users/:user",
-    { schema: { summary: "Show a user", params: ofUser, response: { 200: userView } } },
+    { schema: { summary: "Get a user", params: userParams, response: { 200: userView } } },
     ({ params: { user } }) => store.get(user),
   );
   app.patch(
     "/v1/users/:user",
     {
       schema: {
-        summary: "Change a user",
-        params: ofUser,
+        summary: "Update a user",
+        params: userParams,
         body: userChange,
         response: { 200: userView },
       },
     },
-    ({ params: { user }, body }) => store.update(user, (one) => ({ ...one, ...body })),
+    ({ params: { user }, body }) => store.update(user, (current) => ({ ...current, ...body })),
   );
   app.delete(
     "/v1/users/:user",
     {
       schema: {
-        summary: "Remove a user and all its keys, and leave its buckets to nobody",
-        params: ofUser,
-        response: { 204: nothing },
+        summary: "Delete a user and its keys, but not its buckets",
+        params: userParams,
+        response: { 204: noContent },
       },
     },
     async ({ params: { user } }, reply) => {
@@ -89,12 +88,12 @@ export function addUserRoutes(app: AdminApp, options: UserRoutesOptions): void {
     "/v1/users/:user/usage",
     {
       schema: {
-        summary: "Say what all buckets of a user hold together",
-        params: ofUser,
+        summary: "Get the total usage of a user's buckets",
+        params: userParams,
         response: { 200: usageView },
       },
     },
-    async ({ params: { user } }) => await quotas.sumOf((await store.get(user)).id),
+    async ({ params: { user } }) => await quotas.totalUsage((await store.get(user)).id),
   );
 }
 
@@ -103,15 +102,15 @@ function addKeyRoutes(app: AdminApp, { store, clock }: UserRoutesOptions): void 
     "/v1/users/:user/keys",
     {
       schema: {
-        summary: "Give a user a further key",
-        params: ofUser,
+        summary: "Add a key pair to a user",
+        params: userParams,
         body: newKey,
         response: { 201: keyView },
       },
     },
     async ({ params: { user }, body }, reply) => {
-      const key = keyOf(body, clock);
-      await store.update(user, (one) => ({ ...one, keys: [...one.keys, key] }));
+      const key = createKey(body, clock);
+      await store.update(user, (current) => ({ ...current, keys: [...current.keys, key] }));
       reply.status(201);
       return { accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
     },
@@ -120,25 +119,30 @@ function addKeyRoutes(app: AdminApp, { store, clock }: UserRoutesOptions): void 
     "/v1/users/:user/keys/:accessKey",
     {
       schema: {
-        summary: "Take a key back: from now on it opens nothing",
-        params: ofKey,
-        response: { 204: nothing },
+        summary: "Revoke an access key",
+        params: keyParams,
+        response: { 204: noContent },
       },
     },
     async ({ params: { user, accessKey } }, reply) => {
-      await store.update(user, (one) => {
-        const left = withoutKey(one, accessKey);
-        if (left !== undefined) return left;
-        throw new UserError("NOT_FOUND", `${one.name} has no access key ${accessKey}`);
+      await store.update(user, (current) => {
+        const updated = withoutKey(current, accessKey);
+        if (updated !== undefined) return updated;
+        throw new UserError("NOT_FOUND", `user ${current.name} has no access key ${accessKey}`);
       });
       return reply.status(204).send();
     },
   );
 }
 
-function keyOf(
+function createKey(
   { accessKey, secretKey }: { readonly accessKey?: string; readonly secretKey?: string },
   clock: Clock,
 ): UserKey {
-  return keyPair({ accessKey, secretKey, createdMs: Math.floor(clock.wallMs()), randomBytes });
+  return createKeyPair({
+    accessKey,
+    secretKey,
+    createdMs: Math.floor(clock.wallMs()),
+    randomBytes,
+  });
 }

@@ -1,13 +1,13 @@
-/** What a gateway counts. */
+/** Prometheus metrics of the gateway. */
 import { counter, histogram, type Metrics } from "../../cluster/runtime/metrics.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 
 const GATEWAY_METRICS = {
   requests: counter<"operation" | "status">({
     name: "s3_requests_total",
-    help: "Requests of S3 that were answered.",
+    help: "S3 requests completed, by operation and HTTP status.",
     labels: ["operation", "status"],
-    seriesMax: 1_000,
+    maxSeries: 1_000,
   }),
   aborted: counter<"operation">({
     name: "s3_aborted_responses_total",
@@ -16,13 +16,13 @@ const GATEWAY_METRICS = {
   }),
   seconds: histogram<"operation">({
     name: "s3_request_seconds",
-    help: "How long requests took until their answer began.",
+    help: "Time from receiving a request to starting its response.",
     labels: ["operation"],
     buckets: [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 60],
   }),
 };
 
-/** Returns what is told of each request. */
+/** Registers the metrics and returns the function that records each request. */
 export function addGatewayMetrics(metrics: Metrics): Gateway["observe"] {
   const { requests, aborted, seconds } = metrics.add(GATEWAY_METRICS);
   return (event) => {

@@ -1,22 +1,26 @@
-/** Shell: everything that a gateway's process is made of. It keeps nothing itself, so any number of them can run and stop. */
+/**
+ * Assembles and starts a gateway process (the counterpart of radosgw). Gateways are stateless, so
+ * any number of them can start and stop at any time.
+ */
 
 import { randomBytes, randomInt } from "node:crypto";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
-import { type PoolId, peerName } from "../../cluster/base/ids.ts";
+import { peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import { openTree } from "../../cluster/coordination/identity.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
-import { waitForCluster } from "../../cluster/coordination/wait-for-cluster.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
-import { earlyMessenger } from "../../cluster/net/early-messenger.ts";
-import { tcpNetwork } from "../../cluster/net/tcp.ts";
+import type { StreamNetwork } from "../../cluster/net/stream.ts";
+import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
 import { HttpPort } from "../../cluster/runtime/http-port.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -24,45 +28,48 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { AdminServerOptions } from "../admin/server.ts";
 import { S3Server } from "../http/server.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
-import { Janitor, type Job } from "../jobs/janitor.ts";
+import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { Authenticator } from "../s3/auth/authenticator.ts";
 import { DocumentBudgets } from "../s3/body/read-document.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
-import type { PublicUrl } from "../s3/protocol/public-url.ts";
-import { XmlParseQueue } from "../s3/xml/xml-parse-queue.ts";
+import type { PublicUrl } from "../s3/protocol/request.ts";
+import { XmlParseQueue } from "../s3/xml/xml-reader.ts";
+import { UploadBudget } from "../service/object-data.ts";
+import { ObjectService } from "../service/object-service.ts";
 import { Buckets } from "../store/buckets.ts";
-import { collect } from "../store/collector.ts";
+import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
 import { withRequestTimeout } from "../store/operation.ts";
 import { openPools } from "../store/pools.ts";
 import { Quotas } from "../store/quotas.ts";
-import { Readers } from "../store/readers.ts";
-import { UploadShares } from "../store/upload-shares.ts";
+import { ReadTracker } from "../store/read-tracker.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { UserStore } from "../users/user-store.ts";
 import { addGatewayMetrics } from "./gateway-metrics.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
-const HEALTH_MS = 10_000;
-const COLLECT_EVERY_MS = 60_000;
-const LIFECYCLE_EVERY_MS = 3_600_000;
-/** Where a day is short, for tests, rules are looked at several times in it. */
-const RUNS_PER_DAY = 10;
-const NONCE_MAX = 2 ** 48 - 1;
+const HEALTH_TIMEOUT_MS = 10_000;
+const GC_INTERVAL_MS = 60_000;
+const LIFECYCLE_INTERVAL_MS = 3_600_000;
+/** Minimum number of lifecycle runs per day. It matters only when tests shorten the day. */
+const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
+const MAX_NONCE = 2 ** 48 - 1;
 
 export interface RunGatewayOptions {
+  /** The network for cluster connections. */
+  readonly network?: StreamNetwork;
   readonly coordinator: string;
   readonly key: Uint8Array;
   readonly listen: string;
-  /** Where the admin API is, if it is to be there. */
+  /** Listen address of the admin API. Undefined disables it. */
   readonly admin: string | undefined;
-  /** Where metrics and readiness are, if they are to be there. */
+  /** Listen address for metrics and readiness probes. Undefined disables them. */
   readonly http: string | undefined;
-  /** Whose buckets can be named by the host. */
+  /** Domains for virtual-hosted-style requests (`bucket.domain`). */
   readonly domains: readonly string[];
-  /** Under which clients reach it through proxies. */
+  /** URLs at which clients reach the gateway through a reverse proxy. */
   readonly publicUrls: readonly PublicUrl[];
   readonly region: string;
   readonly dayMs: number;
@@ -71,7 +78,7 @@ export interface RunGatewayOptions {
   readonly version: string;
   readonly log: Log;
   readonly shutdown: Shutdown;
-  /** Ends the process. */
+  /** Terminates the process. */
   readonly fail: (error: unknown) => void;
 }
 
@@ -82,78 +89,94 @@ export interface RunningGateway {
   readonly httpAddress: string | undefined;
 }
 
-/** Resolves when it serves. */
+/** Resolves when the gateway is accepting requests. */
 export async function runGateway(options: RunGatewayOptions): Promise<RunningGateway> {
-  const { key, log, shutdown, fail, host, version, publicUrls } = options;
-  const tree = await joinCluster(options);
-  // With it begin the ids of all that it writes, so it is of this process alone.
+  const { key, log, shutdown, fail, host, publicUrls } = options;
+  const zookeeper = await joinCluster(options);
+  // The name prefixes every ID that this process generates, so it must be unique.
   const name = toHex(randomBytes(8));
-  const place = { name: peerName(`gateway.${name}`), clusterKey: key, log, fail };
+  const machine = { clock: realClock, network: options.network ?? DEFAULT_MACHINE.network };
+  const endpoint = { machine, name: peerName(`gateway.${name}`), clusterKey: key, log, fail };
   const client = new ClusterClient({
-    client: tree,
+    client: zookeeper,
     clock: realClock,
     log,
-    attach: earlyMessenger({ ...place, registry: clientRegistry }).attach,
+    attach: createDeferredMessenger({ ...endpoint, registry: clientRegistry }).attach,
     onFailure: fail,
   });
   shutdown.register({
     name: "cluster client",
-    phase: "finish running",
+    phase: "drain",
     close: () => client.close(),
   });
   let count = 0;
-  // All are of one length, so that none is the beginning of another: the index finds the parts of an upload by that.
+  // IDs have a fixed length, because the index finds the parts of an upload by ID prefix.
   const newId = (): string => `${name}.${(count++).toString(36).padStart(8, "0")}`;
-  const pools = await askController({ place, tree }, (controller) =>
-    openPools({ tree, client, controller, newId }),
+  const pools = await withController({ endpoint, zookeeper }, (controller) =>
+    openPools({ zookeeper, client, controller, newId }),
   );
-  const users = await openUsers(options, tree);
+  const users = await openUsers(options, zookeeper);
   const requestClient = withRequestTimeout(client);
   const indexPool = { client: requestClient, pool: pools.index };
   const buckets = new Buckets({ ...indexPool, clock: realClock, newId });
   const metrics = new Metrics();
-  // They watch the whole process, which is not the gateway's where nobody asks for them.
+  // Process metrics are global. Skip them if nothing exposes them, as in an embedded gateway.
   if (options.http !== undefined || options.admin !== undefined) metrics.addProcessMetrics();
-  const gateway: Gateway = {
+  const shared = {
     buckets,
     quotas: new Quotas(buckets, realClock),
-    stripes: { client: requestClient, pool: pools.data },
-    uploads: new UploadShares(),
-    documents: new DocumentBudgets(),
-    xmlQueue: new XmlParseQueue(),
-    readers: new Readers({ client, clock: realClock, pool: pools.index, name, log }),
     users,
-    authenticator: new Authenticator({ keyOf: (id) => users.byAccessKey(id), publicUrls }),
     clock: realClock,
     log,
     newId,
+  };
+  const stripes = { client: requestClient, pool: pools.data };
+  const readers = new ReadTracker({ client, clock: realClock, pool: pools.index, name, log });
+  const gateway: Gateway = {
+    ...shared,
+    objects: new ObjectService({ ...shared, stripes, readers, uploads: new UploadBudget() }),
+    documents: new DocumentBudgets(),
+    xmlQueue: new XmlParseQueue(),
+    authenticator: new Authenticator({ findKey: (id) => users.byAccessKey(id), publicUrls }),
     region: options.region,
     domains: options.domains,
     publicUrls,
     dayMs: options.dayMs,
     observe: addGatewayMetrics(metrics),
   };
-  const health = () => askController({ place, tree }, askHealth);
-  const jobs = [...jobsOf(gateway, client, pools.index, health), clockCheck(tree, realClock, host)];
-  const janitor = new Janitor({ tree, clock: realClock, log, name, fail, jobs });
-  shutdown.register({ name: "janitor", phase: "stop accepting", close: () => janitor.stop() });
-  await respondToSurveys(shutdown, { tree, name, readers: gateway.readers, fail });
+  const health = () => withController({ endpoint, zookeeper }, requestHealth);
+  const jobs = [
+    ...createJobs(gateway, { client, pool: pools.index, stripes }, health),
+    clockCheck(zookeeper, realClock, host),
+  ];
+  const jobRunner = new JobRunner({ zookeeper, clock: realClock, log, name, fail, jobs });
+  shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
+  await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
   const server = new S3Server({ gateway, listen: options.listen });
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
-  const httpAddress = await openHttp(options, metrics, users);
-  const adminAddress = await openAdmin(options, {
+  const httpAddress = await startMetricsServer(options, metrics, users);
+  const adminAddress = await startAdminServer(options, {
     gateway,
     metrics,
-    store: new UserStore({ client: tree, seal: new UserSeal(key), randomBytes }),
+    store: new UserStore({ client: zookeeper, seal: new UserSeal(key), randomBytes }),
     listing: { client, pool: pools.index },
     health,
   });
+  register(options, zookeeper, { name, address });
+  return { name, address, adminAddress, httpAddress };
+}
+
+function register(
+  { host, version, shutdown, fail }: RunGatewayOptions,
+  zookeeper: ZooKeeperClient,
+  { name, address }: Pick<RunningGateway, "name" | "address">,
+): void {
   const registration = registerDaemon({
-    client: tree,
+    client: zookeeper,
     kind: "gateway",
     name,
-    daemon: { address, nonce: randomInt(1, NONCE_MAX), host, version, uuid: name },
+    daemon: { address, nonce: randomInt(1, MAX_NONCE), host, version, uuid: name },
     onFailure: fail,
   });
   shutdown.register({
@@ -161,61 +184,59 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     phase: "stop accepting",
     close: () => registration.stop(),
   });
-  return { name, address, adminAddress, httpAddress };
 }
 
 async function joinCluster(options: RunGatewayOptions): Promise<ZooKeeperClient> {
   const { coordinator, key, sessionTimeoutMs, log, shutdown } = options;
-  const tree = openTree({
+  const zookeeper = openCoordinator({
     coordinator,
     key,
     clock: realClock,
-    network: tcpNetwork,
+    network: options.network ?? DEFAULT_MACHINE.network,
     sessionTimeoutMs,
     log,
     onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
   });
-  shutdown.register({ name: "session", phase: "close stores", close: () => tree.close() });
-  await waitForCluster(tree, { log, shutdown, clock: realClock });
-  return tree;
+  shutdown.register({ name: "session", phase: "close stores", close: () => zookeeper.close() });
+  await waitForCluster(zookeeper, { log, shutdown, clock: realClock });
+  return zookeeper;
 }
 
 async function openUsers(
   { key, log, shutdown, fail }: RunGatewayOptions,
-  tree: ZooKeeperClient,
+  zookeeper: ZooKeeperClient,
 ): Promise<UserDirectory> {
   const seal = new UserSeal(key);
-  const users = new UserDirectory({ client: tree, seal, log, onFailure: fail });
-  shutdown.register({ name: "users", phase: "finish running", close: () => users.stop() });
+  const users = new UserDirectory({ client: zookeeper, seal, log, onFailure: fail });
+  shutdown.register({ name: "users", phase: "drain", close: () => users.stop() });
   await users.loaded();
   return users;
 }
 
 function respondToSurveys(shutdown: Shutdown, options: SurveyResponderOptions): Promise<void> {
   const responder = new SurveyResponder(options);
-  shutdown.register({ name: "surveys", phase: "finish running", close: () => responder.stop() });
+  shutdown.register({ name: "surveys", phase: "drain", close: () => responder.stop() });
   return responder.enrolled();
 }
 
-function jobsOf(
+function createJobs(
   gateway: Gateway,
-  client: ClusterClient,
-  pool: PoolId,
+  { client, pool, stripes }: Pick<CollectorOptions, "client" | "pool" | "stripes">,
   health: () => Promise<HealthReport>,
 ): readonly Job[] {
   const hasClockSkew = async () =>
     (await health()).checks.some(({ code }) => code === "CLOCK_SKEW");
-  const { clock, dayMs, stripes } = gateway;
+  const { clock, dayMs } = gateway;
   return [
     {
-      name: "the collector",
-      everyMs: COLLECT_EVERY_MS,
+      name: "garbage collection",
+      intervalMs: GC_INTERVAL_MS,
       failureCode: "GC_FAILED",
-      run: (signal, alerts) => collect({ client, clock, pool, stripes, alerts }, signal),
+      run: (signal, alerts) => collectGarbage({ client, clock, pool, stripes, alerts }, signal),
     },
     {
-      name: "the lifecycle run",
-      everyMs: Math.min(dayMs / RUNS_PER_DAY, LIFECYCLE_EVERY_MS),
+      name: "lifecycle",
+      intervalMs: Math.min(dayMs / MIN_LIFECYCLE_RUNS_PER_DAY, LIFECYCLE_INTERVAL_MS),
       failureCode: "LIFECYCLE_FAILED",
       run: (signal, alerts) =>
         runLifecycle({ gateway, client, pool, alerts, hasClockSkew }, signal),
@@ -223,25 +244,25 @@ function jobsOf(
   ];
 }
 
-async function openHttp(
+async function startMetricsServer(
   { http, shutdown }: RunGatewayOptions,
   metrics: Metrics,
   users: UserDirectory,
 ): Promise<string | undefined> {
   if (http === undefined) return undefined;
-  const whyNotReady = () => (users.isTrusted ? undefined : "it has heard of no users for too long");
+  const whyNotReady = () => (users.isFresh ? undefined : "user cache is stale");
   const port = new HttpPort({ metrics, whyNotReady });
   const address = await port.listen(http);
   shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
   return address;
 }
 
-async function openAdmin(
+async function startAdminServer(
   { admin, shutdown }: RunGatewayOptions,
   options: AdminServerOptions,
 ): Promise<string | undefined> {
   if (admin === undefined) return undefined;
-  // Half of all code that a gateway reads, which those without the API need not wait for.
+  // Loaded lazily: the admin API and its dependencies are half of the code loaded at startup.
   const { AdminServer } = await import("../admin/server.ts");
   const server = await AdminServer.create(options);
   const address = await server.listen(admin);
@@ -249,26 +270,32 @@ async function openAdmin(
   return address;
 }
 
-async function askHealth(controller: ControllerClient): Promise<HealthReport> {
-  const answer = await controller.request({ type: "askHealth" }, { timeoutMs: HEALTH_MS });
-  assert(answer.type === "health", "the controller answers what it was asked");
-  return answer.health;
+async function requestHealth(controller: ControllerClient): Promise<HealthReport> {
+  const response = await controller.request(
+    { type: "queryHealth" },
+    { timeoutMs: HEALTH_TIMEOUT_MS },
+  );
+  assert(response.type === "health", "the controller must respond with a health report");
+  return response.health;
 }
 
-interface ControllerPlace {
-  readonly place: Omit<Parameters<typeof earlyMessenger>[0], "registry">;
-  readonly tree: ZooKeeperClient;
+interface ControllerAccess {
+  readonly endpoint: Omit<Parameters<typeof createDeferredMessenger>[0], "registry">;
+  readonly zookeeper: ZooKeeperClient;
 }
 
-/** Seldom, so no connection is kept for it. */
-async function askController<T>(
-  { place, tree: client }: ControllerPlace,
-  ask: (controller: ControllerClient) => Promise<T>,
+/** Opens a connection for one use, because the gateway rarely needs the controller. */
+async function withController<T>(
+  { endpoint, zookeeper: client }: ControllerAccess,
+  use: (controller: ControllerClient) => Promise<T>,
 ): Promise<T> {
-  const { messenger: transport } = earlyMessenger({ ...place, registry: controllerRegistry });
+  const { messenger: transport } = createDeferredMessenger({
+    ...endpoint,
+    registry: controllerRegistry,
+  });
   const path = PATHS.controller;
   try {
-    return await ask(new ControllerClient({ client, transport, path, clock: realClock }));
+    return await use(new ControllerClient({ client, transport, path, clock: realClock }));
   } finally {
     await transport.close(0);
   }

@@ -1,39 +1,41 @@
-/** What every HTTP server of a gateway does alike. */
+/** Helpers shared by the S3 and admin HTTP servers. */
 import type { IncomingMessage } from "node:http";
 import type { FastifyInstance } from "fastify";
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
-import type { HttpRequest } from "../s3/protocol/http-request.ts";
+import type { HttpRequest } from "../s3/protocol/request.ts";
 
-type Listening = Pick<FastifyInstance, "server"> & {
-  listen(place: { readonly host: string; readonly port: number }): Promise<string>;
+type Listenable = Pick<FastifyInstance, "server"> & {
+  listen(options: { readonly host: string; readonly port: number }): Promise<string>;
 };
 
-/** Resolves with the address that was taken; rejects with CANNOT_LISTEN if it cannot be had. */
-export async function listenAt(app: Listening, address: string): Promise<string> {
+/** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
+export async function listenAt(app: Listenable, address: string): Promise<string> {
   const { host, port } = parseAddress(address);
   await app.listen({ host, port }).catch((cause: Error) => {
     const message = `cannot listen on ${address}: ${cause.message}`;
     throw new ClusterError("CANNOT_LISTEN", message, { cause });
   });
-  // Later errors are failed accepts, for example for lack of file descriptors. The client retries.
+  // Errors after this point come from accept(), such as EMFILE. Ignore them; the client retries.
   app.server.on("error", () => {});
   const bound = app.server.address();
-  assert(bound !== null && typeof bound === "object", "a TCP server has an address");
+  assert(bound !== null && typeof bound === "object", "the server must be bound to a TCP address");
   return formatAddress(bound.address, bound.port);
 }
 
-/** Clients may name the whole URL, as they would to a proxy. Their Host header says the same. */
+/**
+ * Matches the scheme and host of an absolute-form request target, which duplicate the Host header.
+ */
 const ORIGIN = /^https?:\/\/[^/?]*/i;
 
-/** As it was sent: what is signed is neither decoded nor put in order. */
-export function requestOf(
+/** Keeps the path and query exactly as sent, because signatures cover them. */
+export function toHttpRequest(
   { method = "", headers, socket }: IncomingMessage,
   target: string,
 ): HttpRequest {
   const url = target.startsWith("/") ? target : target.replace(ORIGIN, "") || "/";
-  const question = url.indexOf("?");
+  const queryStart = url.indexOf("?");
   const joined: Record<string, string | undefined> = {};
   for (const name in headers) {
     const value = headers[name];
@@ -41,8 +43,8 @@ export function requestOf(
   }
   return {
     method,
-    rawPath: question < 0 ? url : url.slice(0, question),
-    rawQuery: question < 0 ? "" : url.slice(question + 1),
+    rawPath: queryStart < 0 ? url : url.slice(0, queryStart),
+    rawQuery: queryStart < 0 ? "" : url.slice(queryStart + 1),
     headers: joined,
     remoteAddress: socket.remoteAddress ?? "",
   };

@@ -1,67 +1,75 @@
-/** From a request to its answer: who sent it, what it asks for, and what S3 says if something is wrong with it. */
+/**
+ * The S3 request pipeline: routing, authentication, dispatch to a handler, error responses and CORS
+ * headers. It does not depend on a socket or an HTTP framework.
+ */
+
 import type { Readable } from "node:stream";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { hasAction } from "../s3/access/actions.ts";
-import { type Answer, document, type Headers } from "../s3/handlers/answer.ts";
-import { corsOf } from "../s3/handlers/bucket-facts.ts";
-import { Call } from "../s3/handlers/call.ts";
-import { findObject } from "../s3/handlers/found-object.ts";
+import { ApiCall, type Headers, type S3Response, xmlResponse } from "../s3/handlers/call.ts";
+import { findObject } from "../s3/handlers/find-object.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { HANDLERS } from "../s3/handlers/operations.ts";
-import { writeRefusal } from "../s3/handlers/write-refusal.ts";
-import { corsHeaders, preflightHeaders } from "../s3/protocol/cors-headers.ts";
-import { errorXml, type RequestIds } from "../s3/protocol/error-xml.ts";
-import { fixedAnswer } from "../s3/protocol/fixed-answer.ts";
-import type { HttpRequest } from "../s3/protocol/http-request.ts";
-import { type Route, routeOf } from "../s3/protocol/route.ts";
-import { S3Error } from "../s3/protocol/s3-error.ts";
-import { writeXml } from "../s3/xml/xml-writer.ts";
+import { getCorsRules } from "../s3/handlers/stored-settings.ts";
+import { corsHeaders, preflightHeaders } from "../s3/protocol/cors.ts";
+import type { HttpRequest } from "../s3/protocol/request.ts";
+import { type Route, routeRequest } from "../s3/protocol/route.ts";
+import { stubResponse } from "../s3/protocol/unimplemented.ts";
+import { S3Error, toS3Error } from "../s3/s3-error.ts";
+import { writeXml, type XmlNode } from "../s3/xml/xml-writer.ts";
 import type { Bucket } from "../store/buckets.ts";
-import { isStreamed, prefetchBody } from "./streamed-body.ts";
+import { toServiceError } from "../store/operation.ts";
 
-/** How long a 503 response waits for the CORS rules of its bucket. */
+/** Maximum time to delay a 503 response while its bucket's CORS rules are looked up. */
 const CORS_AFTER_503_MS = 1_000;
 
-export interface Arrived {
+export interface IncomingRequest {
   readonly request: HttpRequest;
   readonly body: Readable;
   readonly ids: RequestIds;
-  /** The request was pipelined behind one that got a 503, and fails without another timeout. */
+  /**
+   * True if the request was pipelined after a request that got a 503 response. It then gets a 503
+   * immediately, instead of waiting for its own timeout.
+   */
   readonly isBehind503?: boolean;
 }
 
-/** Never rejects. */
-export async function respond(gateway: Gateway, arrived: Arrived): Promise<Answer> {
-  const { request } = arrived;
+/** Handles one request. Never rejects: errors become error responses. */
+export async function respond(gateway: Gateway, incoming: IncomingRequest): Promise<S3Response> {
+  const { request } = incoming;
   const startMs = gateway.clock.nowMs();
   let route: Route | undefined;
-  let answer: Answer;
+  let response: S3Response;
   try {
-    route = routeOf(request, gateway.domains);
-    if (arrived.isBehind503) throw new S3Error("SlowDown");
-    answer = await answerTo(gateway, arrived, route);
-    if (isStreamed(answer.body)) {
-      const body = await prefetchBody(answer.body, abortReporter(gateway, arrived, route));
-      answer = { ...answer, body };
+    route = routeRequest(request, gateway.domains);
+    if (incoming.isBehind503) throw new S3Error("SlowDown");
+    response = await dispatch(gateway, incoming, route);
+    if (isStreamed(response.body)) {
+      const body = await prefetchBody(response.body, createAbortReporter(gateway, incoming, route));
+      response = { ...response, body };
     }
   } catch (error) {
-    // Of any step on the way: a bucket can go while a request is under way, or be known here for a moment longer.
-    answer = refusal(gateway, arrived, writeRefusal(error, route?.key ?? ""));
+    // Any step can fail with an index error, for example if the cached bucket has been deleted.
+    response = errorResponse(gateway, incoming, toServiceError(error, route?.key ?? ""));
   }
   const { operation = "none" } = route ?? {};
-  gateway.observe({ operation, status: answer.status, ms: gateway.clock.nowMs() - startMs });
+  gateway.observe({ operation, status: response.status, ms: gateway.clock.nowMs() - startMs });
   const { origin } = request.headers;
-  if (origin === undefined || operation === "Preflight") return answer;
+  if (origin === undefined || operation === "Preflight") return response;
   const cors = await new Promise<Headers>((resolve, reject) => {
     // The bucket record may be unavailable too; do not wait for a second timeout.
-    const waitMs = arrived.isBehind503 ? 0 : CORS_AFTER_503_MS;
-    if (answer.status === 503) gateway.clock.after(waitMs, () => resolve({}));
-    crossOrigin(gateway, request, route).then(resolve, reject);
+    const waitMs = incoming.isBehind503 ? 0 : CORS_AFTER_503_MS;
+    if (response.status === 503) gateway.clock.after(waitMs, () => resolve({}));
+    lookUpCorsHeaders(gateway, request, route).then(resolve, reject);
   });
-  return { ...answer, headers: { ...cors, ...answer.headers } };
+  return { ...response, headers: { ...cors, ...response.headers } };
 }
 
-function abortReporter(gateway: Gateway, { request, ids }: Arrived, { operation }: Route) {
+function createAbortReporter(
+  gateway: Gateway,
+  { request, ids }: IncomingRequest,
+  { operation }: Route,
+) {
   return (error: unknown): void => {
     const message = `${request.method} ${request.rawPath}: response aborted after a failed read`;
     gateway.log.error(message, { error, ...ids });
@@ -69,8 +77,12 @@ function abortReporter(gateway: Gateway, { request, ids }: Arrived, { operation 
   };
 }
 
-async function answerTo(gateway: Gateway, arrived: Arrived, route: Route): Promise<Answer> {
-  const { request, body } = arrived;
+async function dispatch(
+  gateway: Gateway,
+  incoming: IncomingRequest,
+  route: Route,
+): Promise<S3Response> {
+  const { request, body } = incoming;
   const { operation } = route;
   if (operation === "Preflight") return await preflight(gateway, request, route);
   const nowMs = gateway.clock.wallMs();
@@ -78,7 +90,7 @@ async function answerTo(gateway: Gateway, arrived: Arrived, route: Route): Promi
   const identity = gateway.authenticator.authenticate(request, { nowMs, hostBucket });
   const { accessKey, headers } = identity;
   const user = accessKey === undefined ? undefined : gateway.users.byAccessKey(accessKey)?.user;
-  const call = new Call({
+  const call = new ApiCall({
     gateway,
     request: { ...request, headers },
     route,
@@ -89,54 +101,59 @@ async function answerTo(gateway: Gateway, arrived: Arrived, route: Route): Promi
   });
   const handler = HANDLERS[operation];
   if (handler !== undefined) return await handler(call);
-  if (hasAction(operation)) await checkAllowed(call, route);
-  const fixed = fixedAnswer(operation, route.query);
-  if (fixed === undefined) throw new S3Error("NotImplemented");
-  return "document" in fixed ? document(fixed.document) : fixed;
+  if (hasAction(operation)) await authorizeUnimplemented(call, route);
+  const stub = stubResponse(operation, route.query);
+  if (stub === undefined) throw new S3Error("NotImplemented");
+  return "document" in stub ? xmlResponse(stub.document) : stub;
 }
 
-/** Also what is not built is answered only to those who might do it. */
-async function checkAllowed(call: Call, { operation, key }: Route): Promise<void> {
-  const isAboutObject = key !== undefined && operation !== "AppendObject";
-  if (!isAboutObject) {
-    await call.allowedBucket();
+/** Unimplemented operations are authorized too, so that their responses disclose nothing. */
+async function authorizeUnimplemented(call: ApiCall, { operation, key }: Route): Promise<void> {
+  const isObjectOperation = key !== undefined && operation !== "AppendObject";
+  if (!isObjectOperation) {
+    await call.authorizeBucket();
     return;
   }
   const { versionId, action } = call;
   await findObject(call, { bucket: await call.bucket(), key, versionId }, action);
 }
 
-async function preflight(gateway: Gateway, request: HttpRequest, route: Route): Promise<Answer> {
-  const bucket = await bucketOf(gateway, request, route);
-  const rules = bucket && corsOf(bucket);
-  const known = rules?.length === 0 ? undefined : rules;
-  return { status: 200, headers: preflightHeaders(known, request) };
+async function preflight(
+  gateway: Gateway,
+  request: HttpRequest,
+  route: Route,
+): Promise<S3Response> {
+  const bucket = await findBucket(gateway, request, route);
+  const rules = bucket && getCorsRules(bucket);
+  const configured = rules?.length === 0 ? undefined : rules;
+  return { status: 200, headers: preflightHeaders(configured, request) };
 }
 
-async function crossOrigin(
+async function lookUpCorsHeaders(
   gateway: Gateway,
   request: HttpRequest,
   route: Route | undefined,
 ): Promise<Headers> {
-  const bucket = route && (await bucketOf(gateway, request, route).catch(() => undefined));
-  return bucket === undefined ? {} : corsHeaders(corsOf(bucket), request);
+  const bucket = route && (await findBucket(gateway, request, route).catch(() => undefined));
+  return bucket === undefined ? {} : corsHeaders(getCorsRules(bucket), request);
 }
 
-async function bucketOf(
+async function findBucket(
   { buckets, users }: Gateway,
   request: HttpRequest,
   { bucket: name, tenant, query }: Route,
 ): Promise<Bucket | undefined> {
   if (name === undefined) return undefined;
-  const user = tenant === undefined ? users.byAccessKey(claimedKey(request, query)) : undefined;
+  const user =
+    tenant === undefined ? users.byAccessKey(unverifiedAccessKey(request, query)) : undefined;
   return await buckets.get({ name, tenant: tenant ?? user?.user.tenant ?? "" });
 }
 
 /**
- * Browsers ask by the URL that a page will use, without signing that. Whoever names another's key learns no more than that the bucket
- * has rules for pages.
+ * Extracts the unverified access key, to find the tenant for a CORS lookup. Preflight requests are
+ * not signed. Naming another user's key reveals only the bucket's CORS configuration.
  */
-function claimedKey(
+function unverifiedAccessKey(
   { headers: { authorization = "" } }: HttpRequest,
   query: Route["query"],
 ): string {
@@ -145,20 +162,74 @@ function claimedKey(
   return inQuery ?? inHeader;
 }
 
-/** What the client can do something about it hears; of everything else the log has the cause. */
-function refusal({ log }: Gateway, { request, ids }: Arrived, error: unknown): Answer {
-  const known = error instanceof S3Error ? error : asS3Error(error);
-  const { status, headers } = known;
-  if (status >= 500 && known.code !== "NotImplemented") {
-    log.error(`${request.method} ${request.rawPath}: ${known.message}`, { error, ...ids });
+/** Unexpected errors become InternalError or SlowDown; only the log shows their cause. */
+function errorResponse(
+  { log }: Gateway,
+  { request, ids }: IncomingRequest,
+  cause: unknown,
+): S3Response {
+  const expected = toS3Error(cause);
+  const s3Error = expected ?? unexpectedError(cause);
+  const { status, headers } = s3Error;
+  if (status >= 500 && s3Error.code !== "NotImplemented") {
+    log.error(`${request.method} ${request.rawPath}: ${s3Error.message}`, {
+      error: expected ?? cause,
+      ...ids,
+    });
   }
   if (request.method === "HEAD" || status === 304) return { status, headers };
-  const body = writeXml(errorXml(known, ids));
+  const body = writeXml(errorXml(s3Error, ids));
   return { status, headers: { "content-type": "application/xml", ...headers }, body };
 }
 
-function asS3Error(cause: unknown): S3Error {
+function unexpectedError(cause: unknown): S3Error {
   const isBusy =
     isClusterError(cause) && ["TIMEOUT", "OVERLOADED", "INTERRUPTED"].includes(cause.code);
   return new S3Error(isBusy ? "SlowDown" : "InternalError", undefined, { cause });
+}
+
+export interface RequestIds {
+  /** Also sent as the headers x-amz-request-id and x-amz-id-2. */
+  readonly requestId: string;
+  readonly hostId: string;
+}
+
+export function errorXml(error: S3Error, { requestId, hostId }: RequestIds): XmlNode {
+  const content: readonly XmlNode[] = [
+    ["Code", error.code],
+    ["Message", error.message],
+    ...Object.entries(error.details),
+    ["RequestId", requestId],
+    ["HostId", hostId],
+  ];
+  return ["Error", content];
+}
+
+function isStreamed(body: S3Response["body"]): body is AsyncIterable<Uint8Array> {
+  return typeof body === "object" && !(body instanceof Uint8Array);
+}
+
+/**
+ * Reads the first chunk before any header is sent, so that a failure can still become an S3 error.
+ * Later failures are passed to `onError` and rethrown. The caller must exhaust or close the result.
+ */
+async function prefetchBody(
+  body: AsyncIterable<Uint8Array>,
+  onError: (error: unknown) => void,
+): Promise<AsyncIterable<Uint8Array>> {
+  const source = body[Symbol.asyncIterator]();
+  const prefetched = [await source.next()];
+  // A generator would not close the source if it were itself closed before its first chunk.
+  const iterator: AsyncIterator<Uint8Array> = {
+    async next() {
+      try {
+        return prefetched.pop() ?? (await source.next());
+      } catch (error) {
+        onError(error);
+        throw error;
+      }
+    },
+    return: async () => (await source.return?.()) ?? { done: true, value: undefined },
+  };
+  return { [Symbol.asyncIterator]: () => iterator };
 }

@@ -1,25 +1,29 @@
-/** Compares the gateway's wall clock with that of the leading monitor. */
+/** Compares the gateway's wall clock with that of the monitor leader. */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { type Clock, MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/protocol/zookeeper-error.ts";
-import type { Job } from "./janitor.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import type { Job } from "./job-runner.ts";
 
 const CHECK_INTERVAL_MS = 60_000;
 
-type Tree = Pick<ZooKeeperClient, "setData">;
+type ZnodeWriter = Pick<ZooKeeperClient, "setData">;
 
-export function clockCheck(tree: Tree, clock: Pick<Clock, "wallMs">, host: string): Job {
+export function clockCheck(
+  zookeeper: ZnodeWriter,
+  clock: Pick<Clock, "wallMs">,
+  host: string,
+): Job {
   return {
-    name: "the clock check",
-    everyMs: CHECK_INTERVAL_MS,
+    name: "clock check",
+    intervalMs: CHECK_INTERVAL_MS,
     failureCode: "GATEWAY_CLOCK_SKEW",
     runsOnEveryGateway: true,
     async run(_, alerts) {
       const sentMs = clock.wallMs();
-      const monitorMs = await readMonitorClock(tree);
+      const monitorMs = await readMonitorClock(zookeeper);
       if (monitorMs === undefined) return;
       // The monitor read its clock at some point of the round trip; latency is not skew.
       const aheadMs = sentMs - monitorMs;
@@ -31,10 +35,12 @@ export function clockCheck(tree: Tree, clock: Pick<Clock, "wallMs">, host: strin
   };
 }
 
-/** A write returns the leader's clock as the znode's mtime. Undefined if the write fails. */
-async function readMonitorClock(tree: Tree): Promise<number | undefined> {
+/**
+ * Reads the leader's clock by writing a znode and taking its mtime. Returns undefined on failure.
+ */
+async function readMonitorClock(zookeeper: ZnodeWriter): Promise<number | undefined> {
   try {
-    return (await tree.setData(JOB_REPORTS_PATH, EMPTY_BYTES)).mtime;
+    return (await zookeeper.setData(JOB_REPORTS_PATH, EMPTY_BYTES)).mtime;
   } catch (error) {
     if (!isZooKeeperError(error) && !isClusterError(error)) throw error;
     return undefined;

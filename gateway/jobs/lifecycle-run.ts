@@ -1,10 +1,11 @@
 /**
  * Applies the lifecycle rules of every bucket.
  *
- * Clients change objects and rules during a run, so each deletion names the facts it depends on,
+ * Clients change objects and rules during a run. Each deletion therefore carries its preconditions,
  * including the generation of the rules, and the index shard verifies them (invariant G6).
  */
 import { compareBytes } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import {
   indexClass,
   type VersionRole,
@@ -16,34 +17,35 @@ import type {
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
 import { decode } from "../../cluster/wire/codec.ts";
-import { lifecycleOf, storedTags } from "../s3/handlers/bucket-facts.ts";
-import type { Gateway } from "../s3/handlers/gateway.ts";
-import type { LifecycleRule } from "../s3/protocol/lifecycle.ts";
 import {
+  getLifecycleRules,
   isUploadExpired,
   isVersionExpired,
   type LifecycleClock,
-} from "../s3/protocol/lifecycle-action.ts";
-import { S3Error } from "../s3/protocol/s3-error.ts";
-import { allBuckets, type BucketListing } from "../store/all-buckets.ts";
-import type { BucketName } from "../store/bucket-record.ts";
-import type { Bucket } from "../store/buckets.ts";
-import { retryOnConflict } from "../store/conflict.ts";
+  type LifecycleRule,
+} from "../s3/protocol/lifecycle.ts";
+import { storedTags } from "../s3/protocol/tagging.ts";
+import { isServiceError, retryOnConflict } from "../service-error.ts";
+import { type BucketName, type BucketScanOptions, listAllBuckets } from "../store/bucket-record.ts";
+import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
 import type { PageQuery, ShardPage } from "../store/listing.ts";
-import { isRefused } from "../store/operation.ts";
+import { isIndexError } from "../store/operation.ts";
 
-const PAGE = 1_000;
-/** A page of long keys checked against 1,000 rules would block the event loop for seconds. */
+const PAGE_SIZE = 1_000;
+/**
+ * Rule evaluations before yielding to the event loop. Without yielding, a page of long keys checked
+ * against 1,000 rules would block it for seconds.
+ */
 const RULE_CHECKS_PER_TURN = 2_000;
 const SKEW_CHECK_INTERVAL_MS = 10_000;
 
-export interface LifecycleOptions extends BucketListing {
-  readonly gateway: Gateway;
+export interface LifecycleOptions extends BucketScanOptions {
+  readonly gateway: { readonly buckets: Buckets; readonly clock: Clock; readonly dayMs: number };
   readonly alerts: JobAlerts;
   /**
-   * Whether the cluster reports clock skew. The shard's own comparison with the gateway's clock is
-   * not enough, because both may run on the same host.
+   * Whether the cluster reports clock skew. The index shard also compares its OSD's clock with the
+   * gateway's, but that misses a wrong clock if both run on the same host.
    */
   readonly hasClockSkew: () => Promise<boolean>;
 }
@@ -80,7 +82,7 @@ class LifecycleRun {
   }
 
   async run(): Promise<void> {
-    for await (const name of allBuckets(this.#options)) {
+    for await (const name of listAllBuckets(this.#options)) {
       if (this.#isStopped) return;
       await this.#isolate(`bucket ${name.name}`, () => this.#processBucket(name));
     }
@@ -98,7 +100,7 @@ class LifecycleRun {
 
   async #processBucket(name: BucketName): Promise<void> {
     const bucket = await this.#options.gateway.buckets.get(name);
-    const rules = lifecycleOf(bucket);
+    const rules = getLifecycleRules(bucket);
     if (rules.length === 0) return;
     const abortsUploads = rules.some(({ abortDays }) => abortDays !== undefined);
     for await (const { object, header } of bucket.index.shards()) {
@@ -139,24 +141,28 @@ class LifecycleRun {
     neighbors: Neighbors,
   ): Promise<boolean> {
     const { key, version, isCurrent } = scanned;
-    const { isDeleteMarker, modifiedMs, shown, sequence } = version;
+    const { isDeleteMarker, modifiedMs, summary, sequence } = version;
     const { successor, newerCount, isOldest } = neighbors;
-    const rules = lifecycleOf(bucket).filter(({ filter }) => key.startsWith(filter.prefix ?? ""));
-    const role = roleOf(scanned, neighbors, rules);
+    const rules = getLifecycleRules(bucket).filter(({ filter }) =>
+      key.startsWith(filter.prefix ?? ""),
+    );
+    const role = classifyVersion(scanned, neighbors, rules);
     if (role === undefined) return false;
     const needsTags = !isDeleteMarker && rules.some(({ filter }) => filter.tags.length > 0);
     const tags = needsTags ? await readTags(bucket, scanned) : undefined;
-    const facts = {
+    const candidate = {
       key,
-      size: shown.size,
+      size: summary.size,
       modifiedMs,
       isDeleteMarker,
       isOnly: isCurrent && isOldest,
       tags: tags === undefined ? [] : decode(storedTags, tags),
       ...(!isCurrent && successor && { noncurrent: { sinceMs: successor.modifiedMs, newerCount } }),
     };
-    const isDue = await this.#isDue((clock) => isVersionExpired(rules, facts, clock));
-    if (!isDue) return false;
+    const isExpiredNow = await this.#evaluateExpiry((clock) =>
+      isVersionExpired(rules, candidate, clock),
+    );
+    if (!isExpiredNow) return false;
     const input = { sequence, role, tags, owner: bucket.owner };
     await this.#options.gateway.buckets.mutate(bucket, indexClass.expireVersion, key, input);
     return true;
@@ -168,16 +174,20 @@ class LifecycleRun {
       if (this.#isStopped) return;
       if (item.type !== "upload") continue;
       const { key, upload, started } = item;
-      const facts = { key, initiatedMs: started.createdMs };
+      const candidate = { key, initiatedMs: started.createdMs };
       await this.#withCurrentRules(bucket, async (current) => {
-        const rules = lifecycleOf(current);
-        if (!(await this.#isDue((clock) => isUploadExpired(rules, facts, clock)))) return;
+        const rules = getLifecycleRules(current);
+        if (!(await this.#evaluateExpiry((clock) => isUploadExpired(rules, candidate, clock))))
+          return;
         await buckets.mutate(current, indexClass.expireUpload, key, { upload });
       });
     }
   }
 
-  /** Returns undefined if a client changed the target first. The next run evaluates it again. */
+  /**
+   * Runs `expire` with the bucket's current rules. Returns undefined if a client changed the
+   * version or upload first; the next lifecycle run evaluates it again.
+   */
   async #withCurrentRules<T>(
     bucket: Bucket,
     expire: (current: Bucket) => Promise<T>,
@@ -186,11 +196,11 @@ class LifecycleRun {
     try {
       return await retryOnConflict(async () => {
         const current = await buckets.refresh(bucket);
-        await this.#yieldIfBusy(lifecycleOf(current).length);
+        await this.#yieldIfBusy(getLifecycleRules(current).length);
         return await expire(current);
       });
     } catch (error) {
-      if (!isRefused(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD")) throw error;
+      if (!isIndexError(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD")) throw error;
       return undefined;
     }
   }
@@ -202,8 +212,8 @@ class LifecycleRun {
     await new Promise<void>((resolve) => this.#options.gateway.clock.soon(resolve));
   }
 
-  /** Evaluates a rule at the current time. Nothing is due while the cluster reports clock skew. */
-  async #isDue(evaluate: (clock: LifecycleClock) => boolean): Promise<boolean> {
+  /** Evaluates a rule at the current time. Returns false while the cluster reports clock skew. */
+  async #evaluateExpiry(evaluate: (clock: LifecycleClock) => boolean): Promise<boolean> {
     const { gateway, hasClockSkew, alerts } = this.#options;
     const { clock, dayMs } = gateway;
     if (this.#isPaused || !evaluate({ nowMs: clock.wallMs(), dayMs })) return false;
@@ -212,12 +222,15 @@ class LifecycleRun {
     if (this.#isPaused) alerts.raise("LIFECYCLE_FAILED", "paused until CLOCK_SKEW is resolved");
     this.#nextSkewCheckMs = clock.nowMs() + SKEW_CHECK_INTERVAL_MS;
     // The clock may have been corrected during the check.
-    return await this.#isDue(evaluate);
+    return await this.#evaluateExpiry(evaluate);
   }
 }
 
-/** Undefined for a noncurrent version whose successor the scan did not see. */
-function roleOf(
+/**
+ * Returns the state that the version must still be in for the shard to expire it, or undefined for
+ * a noncurrent version whose successor the scan did not see.
+ */
+function classifyVersion(
   { version, isCurrent }: ScannedVersion,
   { successor, newerCount }: Neighbors,
   rules: readonly LifecycleRule[],
@@ -235,7 +248,7 @@ function roleOf(
 
 async function readTags({ index }: Bucket, { key, version }: ScannedVersion) {
   const which = { type: "sequence", sequence: version.sequence } as const;
-  return (await index.atKey(indexClass.get, key, { which })).stored?.details.tags;
+  return (await index.callByKey(indexClass.get, key, { which })).stored?.details.tags;
 }
 
 /** Lists a shard's key range, including any part that a concurrent split moves to another shard. */
@@ -246,14 +259,14 @@ async function* scan<Item>(
 ): AsyncGenerator<Item> {
   let from: IndexPosition | undefined = start;
   while (from !== undefined && (to === undefined || compareBytes(from, to) < 0)) {
-    const query: PageQuery = { bucket, from, prefix: "", delimiter: "", limit: PAGE };
-    const page: ShardPage<Item> = await index.at(method, from, query);
+    const query: PageQuery = { bucket, from, prefix: "", delimiter: "", limit: PAGE_SIZE };
+    const page: ShardPage<Item> = await index.callAt(method, from, query);
     yield* page.items;
     from = page.end ?? page.to;
   }
 }
 
 function ignoreDeletedBucket(error: unknown): void {
-  const isDeleted = error instanceof S3Error && error.code === "NoSuchBucket";
-  if (!isDeleted && !isRefused(error, "CLOSING", "GONE")) throw error;
+  const isDeleted = isServiceError(error, "BUCKET_NOT_FOUND");
+  if (!isDeleted && !isIndexError(error, "CLOSING", "GONE")) throw error;
 }

@@ -1,12 +1,14 @@
 /**
- * Asks every gateway which stripes its reads and copies are using, for `kelp gateway gc --now`.
+ * Read surveys: `kelp gateway gc --now` queries every gateway for the stripes that its reads and
+ * copies have pinned.
  *
  *   /kelp/gc/request/<id>      ephemeral: a survey in progress
  *   /kelp/gc/gateway/<name>    the gateway's latest response, rewritten at least once a minute
  *
- * The gateway nodes are persistent, because a gateway that has lost its session keeps serving
- * reads. A node is dropped after ten minutes without an update. A gateway that is alive but cannot
- * reach the monitors has recorded a long read on the OSDs by then, and is found by that record.
+ * The gateway znodes form the roster of gateways that must respond. They are persistent, because a
+ * gateway that has lost its session keeps serving reads, and are removed after ten minutes without
+ * an update. By then, a live gateway that cannot reach the monitors has written a long-read lease
+ * to the OSDs (see read-tracker.ts), and the survey counts it as unresponsive.
  */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Timer } from "../../cluster/base/clock.ts";
@@ -16,16 +18,23 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
-import { disown } from "../../cluster/zookeeper/recipe/own-node.ts";
-import { unless } from "../../cluster/zookeeper/recipe/retry.ts";
-import { Routine } from "../../cluster/zookeeper/recipe/routine.ts";
-import { Signal } from "../../cluster/zookeeper/recipe/signal.ts";
-import { longReadAges, type Read, type Readers, type ReadersPlace } from "../store/readers.ts";
+import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
+import { Reconciler, Signal } from "../../cluster/zookeeper/recipe/reconciler.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import {
+  type LongReadStore,
+  type Read,
+  type ReadTracker,
+  readLongReadAges,
+} from "../store/read-tracker.ts";
 
 const HEARTBEAT_MS = 60_000;
 const ROSTER_EXPIRY_MS = 10 * 60_000;
 const RESPONSE_TIMEOUT_MS = 10_000;
-/** Beyond these limits a gateway does not respond, which keeps the grace period in force. */
+/**
+ * Maximum survey IDs and pinned stripes in a response. A gateway that exceeds them does not
+ * respond, so the collector falls back to the grace period.
+ */
 const MAX_REQUESTS = 100;
 const MAX_PINNED = 10_000;
 
@@ -36,65 +45,68 @@ const response = versioned(
 const NO_RESPONSE = { requests: [], pinned: [] };
 
 export interface SurveyResponderOptions {
-  readonly tree: ZooKeeperClient;
+  readonly zookeeper: ZooKeeperClient;
   readonly name: string;
-  readonly readers: Readers;
+  readonly readers: ReadTracker;
   readonly fail: (error: unknown) => void;
 }
 
 export class SurveyResponder {
   readonly #options: SurveyResponderOptions;
-  readonly #routine: Routine;
+  readonly #reconciler: Reconciler;
   readonly #enrolled = new Signal();
   #timer: Timer | undefined;
   /**
-   * A dummy read, open while a heartbeat is overdue. If the monitors stay unreachable, it is
-   * recorded on the OSDs as a long read, so surveys still find this gateway.
+   * A dummy read that is open while this gateway's roster heartbeat is overdue. If the monitors
+   * stay unreachable, ReadTracker records it on the OSDs as a long read, so surveys still find this
+   * gateway.
    */
   #placeholder: Read | undefined;
 
   constructor(options: SurveyResponderOptions) {
     this.#options = options;
-    this.#routine = new Routine({
-      client: options.tree,
-      look: () => this.#respond(),
+    this.#reconciler = new Reconciler({
+      client: options.zookeeper,
+      reconcile: () => this.#respond(),
       failed: options.fail,
     });
   }
 
-  /** Resolves when surveys will wait for this gateway. It must not serve reads before that. */
+  /** Resolves when this gateway is on the roster. It must not serve reads before that. */
   enrolled(): Promise<void> {
-    return Promise.race([this.#enrolled.raised, this.#routine.ended]);
+    return Promise.race([this.#enrolled.raised, this.#reconciler.ended]);
   }
 
   /** Call after the last read has ended. */
   async stop(): Promise<void> {
-    this.#routine.stop();
-    await this.#routine.ended;
+    this.#reconciler.stop();
+    await this.#reconciler.ended;
     this.#cancelHeartbeat();
-    await disown(this.#options.tree, childPath(GC_ROSTER_PATH, this.#options.name));
+    await deleteIfExists(this.#options.zookeeper, childPath(GC_ROSTER_PATH, this.#options.name));
   }
 
   async #respond(): Promise<void> {
-    const { tree, name, readers } = this.#options;
+    const { zookeeper, name, readers } = this.#options;
     const isFirst = !this.#enrolled.isRaised;
-    if (isFirst) await createDirectories(tree);
-    const { children } = await tree.getChildren(GC_REQUESTS_PATH, { watch: this.#routine.poke });
+    if (isFirst) await createDirectories(zookeeper);
+    const { children } = await zookeeper.getChildren(GC_REQUESTS_PATH, {
+      watch: this.#reconciler.trigger,
+    });
     const requests = children.slice(0, MAX_REQUESTS);
     const pinned = requests.length === 0 ? [] : await readers.pinnedStripes();
     const data = encode(response, pinned.length > MAX_PINNED ? NO_RESPONSE : { requests, pinned });
     const path = childPath(GC_ROSTER_PATH, name);
-    const stat = await unless("NONODE", tree.setData(path, data));
+    const stat = await ignoreError("NONODE", zookeeper.setData(path, data));
     if (stat === undefined) {
-      await unless("NODEEXISTS", tree.create(path, data));
-      return this.#routine.poke();
+      await ignoreError("NODEEXISTS", zookeeper.create(path, data));
+      return this.#reconciler.trigger();
     }
-    if (isFirst) await pruneRoster(tree, stat.mtime);
+    if (isFirst) await pruneRoster(zookeeper, stat.mtime);
     this.#enrolled.raise();
     this.#cancelHeartbeat();
-    this.#timer = tree.clock.after(HEARTBEAT_MS, () => {
+    this.#timer = zookeeper.clock.after(HEARTBEAT_MS, () => {
       this.#placeholder = readers.beginPlaceholder();
-      this.#routine.poke();
+      this.#reconciler.trigger();
     });
   }
 
@@ -107,46 +119,50 @@ export class SurveyResponder {
 
 export interface SurveyResult {
   readonly pinned: ReadonlySet<string>;
-  /** Gateways that did not respond. They may be reading anything. */
-  readonly silent: readonly string[];
+  /** Gateways that did not respond. Any stripe may be in use by one of them. */
+  readonly unresponsive: readonly string[];
 }
 
-/** `id` must never have been used before, or an old response would count. */
+/**
+ * Collects the pinned stripes of all gateways. `id` must be new, or an old response would match.
+ */
 export async function surveyReads(
-  tree: ZooKeeperClient,
-  index: ReadersPlace,
+  zookeeper: ZooKeeperClient,
+  index: LongReadStore,
   id: string,
 ): Promise<SurveyResult> {
-  await createDirectories(tree);
-  const request = await tree.create(childPath(GC_REQUESTS_PATH, id), EMPTY_BYTES, {
+  await createDirectories(zookeeper);
+  const request = await zookeeper.create(childPath(GC_REQUESTS_PATH, id), EMPTY_BYTES, {
     mode: "EPHEMERAL",
   });
   const deadline = new Signal();
-  const timer = tree.clock.after(RESPONSE_TIMEOUT_MS, deadline.raise);
+  const timer = zookeeper.clock.after(RESPONSE_TIMEOUT_MS, deadline.raise);
   try {
-    const roster = await pruneRoster(tree, request.stat.mtime);
+    const roster = await pruneRoster(zookeeper, request.stat.mtime);
     const responses = await Promise.all(
-      roster.map((name) => awaitResponse(tree, { name, id, deadline })),
+      roster.map((name) => awaitResponse(zookeeper, { name, id, deadline })),
     );
-    const cutOff = [...(await longReadAges(index)).keys()].filter((name) => !roster.includes(name));
+    const partitioned = [...(await readLongReadAges(index)).keys()].filter(
+      (name) => !roster.includes(name),
+    );
     return {
       pinned: new Set(responses.flatMap((pinned) => pinned ?? [])),
-      silent: [...roster.filter((_, at) => responses[at] === undefined), ...cutOff],
+      unresponsive: [...roster.filter((_, at) => responses[at] === undefined), ...partitioned],
     };
   } finally {
     timer.cancel();
-    await disown(tree, request.path);
+    await deleteIfExists(zookeeper, request.path);
   }
 }
 
 async function awaitResponse(
-  tree: ZooKeeperClient,
+  zookeeper: ZooKeeperClient,
   { name, id, deadline }: { name: string; id: string; deadline: Signal },
 ): Promise<readonly string[] | undefined> {
   const path = childPath(GC_ROSTER_PATH, name);
   while (!deadline.isRaised) {
     const changed = new Signal();
-    const node = await unless("NONODE", tree.getData(path, { watch: changed.raise }));
+    const node = await ignoreError("NONODE", zookeeper.getData(path, { watch: changed.raise }));
     if (node === undefined) break;
     const { requests, pinned } = decode(response, node.data);
     if (requests.includes(id)) return pinned;
@@ -156,17 +172,17 @@ async function awaitResponse(
 }
 
 /** Removes expired gateways and returns the others. `nowMs` is the time on the monitors. */
-async function pruneRoster(tree: ZooKeeperClient, nowMs: number): Promise<readonly string[]> {
-  const { children } = await tree.getChildren(GC_ROSTER_PATH);
+async function pruneRoster(zookeeper: ZooKeeperClient, nowMs: number): Promise<readonly string[]> {
+  const { children } = await zookeeper.getChildren(GC_ROSTER_PATH);
   for (const path of children.map((name) => childPath(GC_ROSTER_PATH, name))) {
-    const stat = await tree.exists(path);
+    const stat = await zookeeper.exists(path);
     if (stat === undefined || nowMs - stat.mtime < ROSTER_EXPIRY_MS) continue;
-    await unless("BADVERSION", unless("NONODE", tree.delete(path, stat.version)));
+    await ignoreError("BADVERSION", ignoreError("NONODE", zookeeper.delete(path, stat.version)));
   }
-  return (await tree.getChildren(GC_ROSTER_PATH)).children;
+  return (await zookeeper.getChildren(GC_ROSTER_PATH)).children;
 }
 
-async function createDirectories(tree: ZooKeeperClient): Promise<void> {
-  await ensurePath(tree, GC_REQUESTS_PATH);
-  await ensurePath(tree, GC_ROSTER_PATH);
+async function createDirectories(zookeeper: ZooKeeperClient): Promise<void> {
+  await ensurePath(zookeeper, GC_REQUESTS_PATH);
+  await ensurePath(zookeeper, GC_ROSTER_PATH);
 }

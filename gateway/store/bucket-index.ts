@@ -1,4 +1,12 @@
-/** The index of one bucket: finds the shard that has a key, and asks again where a key is moving. */
+/**
+ * The sharded index of one bucket (RGW's bucket index): routes each call to the right shard.
+ *
+ * Each shard holds a contiguous range of keys and links to the next shard. The gateway's cache of
+ * those ranges is only a hint: a shard checks every call against its own range (invariant G3), and
+ * the gateway retries when the key has moved or is being moved by a split.
+ */
+
+import { compareBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
@@ -8,126 +16,166 @@ import {
 } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import type { ShardHeader } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
-import { S3Error } from "../s3/protocol/s3-error.ts";
-import { callIndex, isRefused, type Operating } from "./operation.ts";
-import { ShardRanges } from "./shard-ranges.ts";
-import { mendSplit, splitShard } from "./splitter.ts";
+import { ServiceError } from "../service-error.ts";
+import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
+import { recoverSplit, splitShard } from "./splitter.ts";
 
-/** A key moves within moments; a client that has waited for so long is told to come back. */
-const PATIENCE_MS = 10_000;
-const AGAIN_MS = 20;
-/** A key moves in less, unless whoever moves it is gone. */
-const MOVING_MS_MAX = 2_000;
+/** How long a call is retried while its key is moving between shards. */
+const MAX_RETRY_MS = 10_000;
+const RETRY_DELAY_MS = 20;
+/** A split that blocks a key for this long is aborted, assuming that its gateway has crashed. */
+const STALLED_SPLIT_MS = 2_000;
 
-export interface IndexPlace {
-  readonly client: Operating;
+export interface BucketIndexOptions {
+  readonly client: OsdClient;
   readonly clock: Clock;
   readonly pool: PoolId;
-  /** The bucket's id. */
+  /** The bucket ID. */
   readonly bucket: string;
   readonly newId: () => string;
 }
 
-interface ToKey {
+interface KeyInput {
   readonly bucket: string;
   readonly key: string;
 }
 
-export function firstShard(bucket: string): string {
+export function firstShardName(bucket: string): string {
   return `index.${bucket}.0`;
 }
 
 export class BucketIndex {
-  readonly #place: IndexPlace;
+  readonly #options: BucketIndexOptions;
   readonly #ranges: ShardRanges;
-  /** Those that this gateway is splitting. */
+  /** Shards that this gateway is currently splitting. */
   readonly #splitting = new Set<string>();
 
-  constructor(place: IndexPlace) {
-    this.#place = place;
-    this.#ranges = new ShardRanges(firstShard(place.bucket));
+  constructor(options: BucketIndexOptions) {
+    this.#options = options;
+    this.#ranges = new ShardRanges(firstShardName(options.bucket));
   }
 
-  atKey<Input extends ToKey, Output>(
+  callByKey<Input extends KeyInput, Output>(
     method: ClassMethod<Input, Output>,
     key: string,
-    rest: Omit<Input, keyof ToKey>,
+    rest: Omit<Input, keyof KeyInput>,
   ): Promise<Output> {
-    const { bucket } = this.#place;
-    // Nothing but these two was left out.
+    const { bucket } = this.#options;
+    // The cast is safe: `rest` lacks only these two fields.
     const input = { bucket, key, ...rest } as unknown as Input;
-    return this.at(method, positionOfKey(key), input);
+    return this.callAt(method, positionOfKey(key), input);
   }
 
-  /** Rejects with IndexRefused for whatever is not about where the key is. */
-  async at<Input, Output>(
+  /** Calls the shard that owns `position`. Retries routing errors, and throws other IndexErrors. */
+  async callAt<Input, Output>(
     method: ClassMethod<Input, Output>,
     position: IndexPosition,
     input: Input,
   ): Promise<Output> {
-    const { client, clock, pool } = this.#place;
+    const { client, clock, pool } = this.#options;
     const startMs = clock.nowMs();
     for (;;) {
       const { object } = this.#ranges.find(position);
       try {
         return await callIndex(client, { pool, object }, method, input);
       } catch (error) {
-        if (!isRefused(error, "ELSEWHERE", "BUSY")) throw error;
+        // ELSEWHERE: the key has moved to another shard. BUSY: a split is moving it.
+        if (!isIndexError(error, "ELSEWHERE", "BUSY")) throw error;
         const waitedMs = clock.nowMs() - startMs;
-        if (waitedMs > PATIENCE_MS) throw tooBusy(error);
-        if (error.code === "ELSEWHERE") this.#ranges.learn(await this.#header(object));
-        else await new Promise<void>((resolve) => clock.after(AGAIN_MS, resolve));
-        if (error.code === "BUSY" && waitedMs > MOVING_MS_MAX) await mendSplit(this.#place, object);
+        if (waitedMs > MAX_RETRY_MS) throw indexBusy(error);
+        if (error.code === "ELSEWHERE")
+          this.#ranges.recordSuccessor(await this.#readHeader(object));
+        else await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve));
+        if (error.code === "BUSY" && waitedMs > STALLED_SPLIT_MS)
+          await recoverSplit(this.#options, object);
       }
     }
   }
 
-  /** Splits the shard that a write of the key has made too large, unless it is being split. Clients go on meanwhile. */
+  /** Splits the shard that owns `key` online, unless it is already being split. */
   async split(key: string): Promise<void> {
     const { object } = this.#ranges.find(positionOfKey(key));
     if (this.#splitting.has(object)) return;
     this.#splitting.add(object);
     try {
-      await splitShard(this.#place, object, key);
+      await splitShard(this.#options, object, key);
     } finally {
       this.#splitting.delete(object);
     }
   }
 
-  /** Every shard, in order, as it is now. */
-  shards(): AsyncGenerator<FoundShard> {
-    return shardsOf(this.#place);
+  /** Yields the current shards in key order. */
+  shards(): AsyncGenerator<Shard> {
+    return listShards(this.#options);
   }
 
-  #header(object: string): Promise<ShardHeader> {
-    return headerOf(this.#place, object);
+  #readHeader(object: string): Promise<ShardHeader> {
+    return readHeader(this.#options, object);
   }
 }
 
-interface FoundShard {
+interface Shard {
   readonly object: string;
   readonly header: ShardHeader;
 }
 
-/** Those that clients are sent to. */
-export async function* shardsOf(
-  place: Pick<IndexPlace, "client" | "pool" | "bucket">,
-): AsyncGenerator<FoundShard> {
-  let object: string | undefined = firstShard(place.bucket);
+/** Follows the `next` links from the first shard. Omits the targets of unfinished splits. */
+export async function* listShards(
+  options: Pick<BucketIndexOptions, "client" | "pool" | "bucket">,
+): AsyncGenerator<Shard> {
+  let object: string | undefined = firstShardName(options.bucket);
   while (object !== undefined) {
-    const header: ShardHeader = await headerOf(place, object);
+    const header: ShardHeader = await readHeader(options, object);
     yield { object, header };
     object = header.next;
   }
 }
 
-async function headerOf(
-  { client, pool }: Pick<IndexPlace, "client" | "pool">,
+async function readHeader(
+  { client, pool }: Pick<BucketIndexOptions, "client" | "pool">,
   object: string,
 ): Promise<ShardHeader> {
   return (await callIndex(client, { pool, object }, indexClass.header, {})).header;
 }
 
-function tooBusy(cause: Error): S3Error {
-  return new S3Error("SlowDown", undefined, { cause });
+function indexBusy(cause: Error): ServiceError {
+  return new ServiceError("INDEX_BUSY", "The bucket index is busy.", { cause });
+}
+
+export interface ShardRange {
+  readonly object: string;
+  readonly from: IndexPosition;
+}
+
+/** The gateway's cache of which shard owns which keys. */
+export class ShardRanges {
+  /** Sorted by `from`. The first shard never changes, so all others can be found from it. */
+  #shards: readonly ShardRange[];
+
+  constructor(first: string) {
+    this.#shards = [{ object: first, from: new Uint8Array(0) }];
+  }
+
+  /** Returns the last known shard that starts at or before `position`. */
+  find(position: IndexPosition): ShardRange {
+    let [low, high] = [0, this.#shards.length - 1];
+    while (low < high) {
+      const middle = Math.ceil((low + high) / 2);
+      const { from } = this.#shards[middle] as ShardRange;
+      if (compareBytes(from, position) <= 0) low = middle;
+      else high = middle - 1;
+    }
+    return this.#shards[low] as ShardRange;
+  }
+
+  /** Records the successor of a shard, from its header. */
+  recordSuccessor({ to, next }: Pick<ShardHeader, "to" | "next">): void {
+    if (to === undefined || next === undefined) return;
+    const isNew = this.find(to).object !== next;
+    if (!isNew) return;
+    const others = this.#shards.filter(({ object }) => object !== next);
+    this.#shards = [...others, { object: next, from: to }].toSorted((left, right) =>
+      compareBytes(left.from, right.from),
+    );
+  }
 }

@@ -1,10 +1,14 @@
 /**
- * Buckets: made, found, changed and deleted. Each step can be the last one of a gateway that dies, so what a user has is written down
- * as unsure before it is made or deleted, and as it is behind that.
+ * Creates, looks up, configures and deletes buckets.
+ *
+ * A bucket consists of several objects (its record, its index shards and an entry in its owner's
+ * list) that cannot be updated atomically, and a gateway can crash between any two steps. The
+ * record is the source of truth and changes by compare-and-swap. Its generation is copied to the
+ * shards, which reject mutations that were authorized against older settings (invariant G1).
  */
 
-import { present } from "../../cluster/base/assert.ts";
-import { EMPTY_BYTES, equalBytes, textOf, utf8, utf8Size } from "../../cluster/base/bytes.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { decodeUtf8, EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import {
   indexClass,
@@ -17,47 +21,52 @@ import {
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { ObjectStep } from "../../cluster/message/osd-op.ts";
-import { OBJECT_NAME_SIZE_MAX, OMAP_VALUE_SIZE_MAX } from "../../cluster/message/osd-op.ts";
-import { decode, encode } from "../../cluster/wire/codec.ts";
-import { S3Error } from "../s3/protocol/s3-error.ts";
-import { BucketIndex, firstShard } from "./bucket-index.ts";
+import {
+  MAX_OBJECT_NAME_SIZE,
+  MAX_OMAP_VALUE_SIZE,
+  type ObjectStep,
+} from "../../cluster/message/osd-op.ts";
+import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
+import { isServiceError, ServiceError } from "../service-error.ts";
+import { BucketIndex, firstShardName } from "./bucket-index.ts";
 import {
   BUCKET_SETTINGS,
   type BucketName,
   type BucketRecord,
   type BucketSetting,
-  bucketObject,
+  bucketObjectName,
   bucketRecord,
   type OwnedBucket,
   RECORD_ATTRIBUTE,
+  writeTombstone,
 } from "./bucket-record.ts";
-import { ConflictError } from "./conflict.ts";
-import { markGone } from "./gone-bucket.ts";
 import {
-  attributesIn,
+  attributesOf,
   callIndex,
-  failed,
+  failureToError,
   type IndexPool,
-  type IndexRefused,
-  isRefused,
-  rowsIn,
+  isIndexError,
+  rowsOf,
 } from "./operation.ts";
 import { OwnedBuckets } from "./owned-buckets.ts";
 
-/** For how long other gateways may go by settings that were changed here. */
-const KNOWN_MS = 1_000;
-const KNOWN_MAX = 10_000;
-/** A deletion takes less, unless a shard is very busy; then it is told to try again. */
-const CLOSING_MS_MAX = 30_000;
-/** In place of the time when somebody began to delete it: it is being opened again, and whoever asks for it helps. */
-const GIVEN_UP = 0;
-/** No object mutation depends on these settings, so shards need not learn of a change. */
+/** How long a bucket record is cached, and so how stale another gateway's reads can be. */
+const CACHE_TTL_MS = 1_000;
+const MAX_CACHED_BUCKETS = 10_000;
+/** A deletion that has not finished after this long is rolled back by the next reader. */
+const DELETE_TIMEOUT_MS = 30_000;
+/**
+ * Value of `closing.sinceMs` during a rollback. Any gateway that reads it finishes the rollback.
+ */
+const REOPENING = 0;
+/**
+ * Settings whose changes are not sent to the shards, because no object mutation depends on them.
+ */
 const UNFENCED_SETTINGS: readonly BucketSetting[] = ["cors", "tags"];
 
 export interface BucketsOptions extends IndexPool {
   readonly clock: Clock;
-  /** Never the same twice, on any gateway. */
+  /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
 }
 
@@ -66,9 +75,18 @@ export interface Bucket extends BucketName, BucketRecord {
   readonly index: BucketIndex;
 }
 
+export function readSetting<T>(
+  { settings }: Pick<Bucket, "settings">,
+  name: BucketSetting,
+  codec: Codec<T>,
+): T | undefined {
+  const stored = settings.get(name);
+  return stored === undefined ? undefined : decode(codec, stored);
+}
+
 export interface NewBucket extends BucketName {
   readonly owner: string;
-  /** How many its owner may have. */
+  /** The owner's bucket limit. */
   readonly bucketsMax: number;
   readonly settings: ReadonlyMap<BucketSetting, Uint8Array>;
 }
@@ -81,12 +99,15 @@ export interface Usage {
 export class Buckets {
   readonly #options: BucketsOptions;
   readonly #owned: OwnedBuckets;
-  /** By the name of the bucket's object. */
-  readonly #known = new Map<
+  /** Keyed by the name of the bucket object. */
+  readonly #cache = new Map<
     string,
     { readonly bucket: Promise<Bucket>; readonly untilMs: number }
   >();
-  /** They know by themselves when they are wrong, so they outlive what is known of the bucket. */
+  /**
+   * Keyed by bucket ID. Stale shard ranges are corrected on use, so these entries do not expire
+   * with the cached bucket record.
+   */
   readonly #indexes = new Map<string, BucketIndex>();
 
   constructor(options: BucketsOptions) {
@@ -94,27 +115,27 @@ export class Buckets {
     this.#owned = new OwnedBuckets(options);
   }
 
-  /** Throws NoSuchBucket. What it gives may be a second old. */
+  /** Throws BUCKET_NOT_FOUND. The result may be up to CACHE_TTL_MS old. */
   async get(name: BucketName): Promise<Bucket> {
     const { clock } = this.#options;
-    const object = bucketObject(name);
-    const known = this.#known.get(object);
-    if (known !== undefined && clock.nowMs() < known.untilMs) return await known.bucket;
-    if (this.#known.size >= KNOWN_MAX) this.#known.clear();
+    const object = bucketObjectName(name);
+    const cached = this.#cache.get(object);
+    if (cached !== undefined && clock.nowMs() < cached.untilMs) return await cached.bucket;
+    if (this.#cache.size >= MAX_CACHED_BUCKETS) this.#cache.clear();
     const bucket = this.#load(name);
-    this.#known.set(object, { bucket, untilMs: clock.nowMs() + KNOWN_MS });
-    bucket.catch(() => this.#forget(name));
+    this.#cache.set(object, { bucket, untilMs: clock.nowMs() + CACHE_TTL_MS });
+    bucket.catch(() => this.#invalidate(name));
     return await bucket;
   }
 
-  /** Like `get`, but also throws NoSuchBucket if the bucket was deleted and created again. */
+  /** Like `get`, but also throws BUCKET_NOT_FOUND if the bucket was deleted and created again. */
   async refresh(bucket: Bucket): Promise<Bucket> {
     const current = await this.get(bucket);
-    if (current.id !== bucket.id) throw noSuchBucket(bucket);
+    if (current.id !== bucket.id) throw bucketNotFound(bucket);
     return current;
   }
 
-  /** Mutates a key. Throws ConflictError if the settings in `bucket` are out of date. */
+  /** Mutates a key. Throws CONFLICT if the settings in `bucket` are out of date. */
   async mutate<Input extends KeyMutation, Output>(
     bucket: Bucket,
     method: ClassMethod<Input, Output>,
@@ -125,13 +146,11 @@ export class Buckets {
     const gatewayMs = Math.floor(this.#options.clock.wallMs());
     const input = { bucket: id, key, generation, versioning, gatewayMs, ...rest };
     try {
-      return await index.at(method, positionOfKey(key), input as unknown as Input);
+      return await index.callAt(method, positionOfKey(key), input as unknown as Input);
     } catch (error) {
-      if (!isRefused(error, "CONFLICT")) throw error;
-      this.#forget(bucket);
-      throw new ConflictError("The bucket or object was modified concurrently. Try again.", {
-        cause: error,
-      });
+      if (!isIndexError(error, "CONFLICT")) throw error;
+      this.#invalidate(bucket);
+      throw conflict("The bucket or object", error);
     }
   }
 
@@ -139,33 +158,38 @@ export class Buckets {
     const { client, clock, pool, newId } = this.#options;
     const id = newId();
     const createdMs = Math.floor(clock.wallMs());
-    const about = { id, owner, createdMs, versioning: "off", generation: 0 } as const;
-    await this.#owned.doubt(owner, name, about);
-    // Counted after the row is written, so that concurrent requests see each other.
+    const record = { id, owner, createdMs, versioning: "off", generation: 0 } as const;
+    await this.#owned.markPending(owner, name, record);
+    // Count the owner's buckets after adding the entry, so that concurrent creations see each
+    // other.
     let count = 1;
-    for await (const other of this.#owned.rows(owner)) count += other.name === name ? 0 : 1;
+    for await (const other of this.#owned.list(owner)) count += other.name === name ? 0 : 1;
     if (count > bucketsMax) {
-      await this.#settleOwned(owner, { tenant, name, id });
-      throw new S3Error("TooManyBuckets");
+      await this.#reconcileOwner(owner, { tenant, name, id });
+      throw new ServiceError(
+        "TOO_MANY_BUCKETS",
+        `User ${owner} may own at most ${bucketsMax} buckets.`,
+      );
     }
     const header = { ...NEW_SHARD, bucket: id };
-    await callIndex(client, { pool, object: firstShard(id) }, indexClass.create, { header });
+    await callIndex(client, { pool, object: firstShardName(id) }, indexClass.create, { header });
     const rows = [...settings].map(([setting, value]) => ({ key: utf8(setting), value }));
-    const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, about)]]);
-    const at = { pool, object: bucketObject({ tenant, name }) };
-    const result = await client.operate(at, [
+    const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, record)]]);
+    const address = { pool, object: bucketObjectName({ tenant, name }) };
+    const result = await client.operate(address, [
       { type: "create", isExclusive: true },
       { type: "setAttributes", attributes },
       { type: "setRows", rows },
     ]);
-    this.#forget({ tenant, name });
+    this.#invalidate({ tenant, name });
     if (result.type === "failed") {
-      await client.operate({ pool, object: firstShard(id) }, [{ type: "remove" }]);
-      if (result.failure.code !== "EXISTS") throw failed(result.failure, at);
-      const isOwn = await this.#settleOwned(owner, { tenant, name, id });
-      throw new S3Error(isOwn ? "BucketAlreadyOwnedByYou" : "BucketAlreadyExists");
+      await client.operate({ pool, object: firstShardName(id) }, [{ type: "remove" }]);
+      if (result.failure.code !== "EXISTS") throw failureToError(result.failure, address);
+      const isOwner = await this.#reconcileOwner(owner, { tenant, name, id });
+      const code = isOwner ? "BUCKET_ALREADY_OWNED" : "BUCKET_EXISTS";
+      throw new ServiceError(code, `Bucket ${name} already exists.`);
     }
-    await this.#settleOwned(owner, { tenant, name, id });
+    await this.#reconcileOwner(owner, { tenant, name, id });
   }
 
   /**
@@ -173,9 +197,9 @@ export class Buckets {
    * depends on the previous value can commit (invariant G1).
    */
   async set(bucket: Bucket, setting: BucketSetting, value: Uint8Array | undefined): Promise<void> {
-    if (value !== undefined && value.byteLength > OMAP_VALUE_SIZE_MAX) {
-      const message = `The ${setting} configuration takes ${value.byteLength} bytes to store; the limit is ${OMAP_VALUE_SIZE_MAX}.`;
-      throw new S3Error("MaxMessageLengthExceeded", message);
+    if (value !== undefined && value.byteLength > MAX_OMAP_VALUE_SIZE) {
+      const message = `The ${setting} configuration takes ${value.byteLength} bytes to store; the limit is ${MAX_OMAP_VALUE_SIZE}.`;
+      throw new ServiceError("SETTING_TOO_LARGE", message);
     }
     const key = utf8(setting);
     const step: ObjectStep =
@@ -184,46 +208,47 @@ export class Buckets {
         : { type: "setRows", rows: [{ key, value }] };
     const isSame = equalBytes(bucket.settings.get(setting) ?? EMPTY_BYTES, value ?? EMPTY_BYTES);
     const next = nextGeneration(bucket, isSame);
-    await this.#change(bucket, next, [step]);
-    // Even an unchanged value goes to the shards: an earlier attempt may have failed halfway.
-    if (!UNFENCED_SETTINGS.includes(setting)) await this.#atShards(next, indexClass.configure);
+    await this.#updateRecord(bucket, next, [step]);
+    // Update the shards even if the value is unchanged: an earlier attempt may have reached only
+    // some of them.
+    if (!UNFENCED_SETTINGS.includes(setting)) await this.#callAllShards(next, indexClass.configure);
   }
 
-  /** Every shard goes by it when this returns (G1). */
+  /** Once this returns, every shard applies the new versioning state (invariant G1). */
   async setVersioning(bucket: Bucket, versioning: IndexVersioning): Promise<void> {
     const next = { ...nextGeneration(bucket, versioning === bucket.versioning), versioning };
-    await this.#change(bucket, next);
-    await this.#atShards(next, indexClass.configure);
-    this.#forget(bucket);
+    await this.#updateRecord(bucket, next);
+    await this.#callAllShards(next, indexClass.configure);
+    this.#invalidate(bucket);
   }
 
-  /** Throws BucketNotEmpty. What uploads left in parts the collector removes. */
+  /** Throws BUCKET_NOT_EMPTY. Unfinished multipart uploads are left to the garbage collector. */
   async remove(bucket: Bucket): Promise<void> {
     const { clock } = this.#options;
     const { owner, index } = bucket;
-    if (bucket.closing !== undefined) throw new S3Error("OperationAborted");
-    // Nothing has to be closed to know that, and opened again.
+    if (bucket.closing !== undefined) throw bucketBusy(bucket);
+    // Fail early, to avoid closing and reopening the shards of a bucket that is not empty.
     for await (const { header } of index.shards()) {
-      if (header.counts.keys > 0) throw new S3Error("BucketNotEmpty");
+      if (header.counts.keys > 0) throw bucketNotEmpty(bucket);
     }
     await this.#owned.markDeleting(bucket);
     const generation = bucket.generation + 1;
     const closing = { ...bucket, generation, closing: { sinceMs: Math.floor(clock.wallMs()) } };
-    await this.#change(bucket, closing);
+    await this.#updateRecord(bucket, closing);
     try {
-      await this.#atShards(closing, indexClass.close);
+      await this.#callAllShards(closing, indexClass.close);
     } catch (error) {
-      if (!isRefused(error, "NOT_EMPTY", "BUSY")) throw error;
+      if (!isIndexError(error, "NOT_EMPTY", "BUSY")) throw error;
       await this.#reopen(closing);
-      throw undeletable(error);
+      throw error.code === "BUSY" ? bucketBusy(bucket, error) : bucketNotEmpty(bucket, error);
     }
-    await markGone(this.#options, closing);
-    // Who took so long that others open it again finds another record.
-    await this.#ifSame(closing, [{ type: "remove" }]);
-    await this.#settleOwned(owner, bucket);
+    await writeTombstone(this.#options, closing);
+    // Fails if this deletion was so slow that another gateway has started to roll it back.
+    await this.#applyIfUnchanged(closing, [{ type: "remove" }]);
+    await this.#reconcileOwner(owner, bucket);
   }
 
-  /** Of all versions; the bytes also of parts of unfinished uploads. */
+  /** Counts all versions. `bytes` includes the parts of unfinished multipart uploads. */
   async usage({ index }: Pick<Bucket, "index">): Promise<Usage> {
     let [objects, bytes] = [0, 0];
     for await (const { header } of index.shards()) {
@@ -233,9 +258,9 @@ export class Buckets {
     return { objects, bytes };
   }
 
-  /** Of a user, in the order of their names. */
-  async *ownedBy(owner: string): AsyncGenerator<BucketName & OwnedBucket> {
-    for await (const owned of this.#owned.rows(owner)) {
+  /** Yields a user's buckets in name order. */
+  async *listOwnedBy(owner: string): AsyncGenerator<BucketName & OwnedBucket> {
+    for await (const owned of this.#owned.list(owner)) {
       if (owned.state === "there") yield owned;
       else {
         const bucket = await this.#find(owned);
@@ -246,104 +271,112 @@ export class Buckets {
 
   async #load(name: BucketName): Promise<Bucket> {
     const bucket = await this.#find(name);
-    if (bucket === undefined) throw noSuchBucket(name);
+    if (bucket === undefined) throw bucketNotFound(name);
     const { closing } = bucket;
-    const isLeft =
-      closing !== undefined && closing.sinceMs + CLOSING_MS_MAX < this.#options.clock.wallMs();
-    return isLeft ? await this.#reopen(bucket) : bucket;
+    const isAbandoned =
+      closing !== undefined && closing.sinceMs + DELETE_TIMEOUT_MS < this.#options.clock.wallMs();
+    return isAbandoned ? await this.#reopen(bucket) : bucket;
   }
 
   /**
-   * It is as it was, for its owner to decide again. Whoever was deleting it can be slow instead of gone, and removes it only if the record
-   * is as they left it: so that changes before any shard opens.
+   * Rolls back an unfinished deletion. The deleting gateway may be slow rather than dead, so the
+   * record is changed before any shard reopens. That gateway's conditional removal of the record
+   * then fails.
    */
   async #reopen(bucket: Bucket): Promise<Bucket> {
-    const isGivenUp = bucket.closing?.sinceMs === GIVEN_UP;
-    const generation = bucket.generation + (isGivenUp ? 0 : 1);
-    const opening = { ...bucket, generation, closing: { sinceMs: GIVEN_UP } };
+    const isReopening = bucket.closing?.sinceMs === REOPENING;
+    const generation = bucket.generation + (isReopening ? 0 : 1);
+    const opening = { ...bucket, generation, closing: { sinceMs: REOPENING } };
     const open = { ...opening, closing: undefined };
     try {
-      if (!isGivenUp) await this.#change(bucket, opening);
-      await this.#atShards(open, indexClass.configure);
-      await this.#change(opening, open);
+      if (!isReopening) await this.#updateRecord(bucket, opening);
+      await this.#callAllShards(open, indexClass.configure);
+      await this.#updateRecord(opening, open);
     } catch (error) {
-      // Another gateway has opened it, or begun to delete it anew.
-      if (error instanceof S3Error && error.code === "OperationAborted") {
+      // Another gateway has finished the rollback or started a new deletion.
+      if (isServiceError(error, "CONFLICT")) {
         return await this.#load(bucket);
       }
       throw error;
     }
-    await this.#settleOwned(bucket.owner, bucket);
+    await this.#reconcileOwner(bucket.owner, bucket);
     return open;
   }
 
   async #find({ tenant, name }: BucketName): Promise<Bucket | undefined> {
     const { client, pool } = this.#options;
-    const at = { pool, object: bucketObject({ tenant, name }) };
-    if (utf8Size(at.object) > OBJECT_NAME_SIZE_MAX) return undefined;
+    const address = { pool, object: bucketObjectName({ tenant, name }) };
+    if (utf8Size(address.object) > MAX_OBJECT_NAME_SIZE) return undefined;
     const keys = BUCKET_SETTINGS.map(utf8);
-    const result = await client.operate(at, [{ type: "getAttributes" }, { type: "getRows", keys }]);
+    const result = await client.operate(address, [
+      { type: "getAttributes" },
+      { type: "getRows", keys },
+    ]);
     if (result.type === "failed") {
       if (result.failure.code === "NOT_FOUND") return undefined;
-      throw failed(result.failure, at);
+      throw failureToError(result.failure, address);
     }
     const [attributes, rows] = result.results;
-    const stored = attributesIn(attributes).get(RECORD_ATTRIBUTE);
-    const about = decode(bucketRecord, present(stored, `the record of the bucket ${name}`));
+    const stored = attributesOf(attributes).get(RECORD_ATTRIBUTE);
+    const record = decode(bucketRecord, assertDefined(stored, `the record of bucket ${name}`));
     const settings = new Map(
-      rowsIn(rows).map(({ key, value }) => [textOf(key) as BucketSetting, value]),
+      rowsOf(rows).map(({ key, value }) => [decodeUtf8(key) as BucketSetting, value]),
     );
-    return { tenant, name, ...about, settings, index: this.#indexOf(about.id) };
+    return { tenant, name, ...record, settings, index: this.#getIndex(record.id) };
   }
 
-  #indexOf(id: string): BucketIndex {
-    const known = this.#indexes.get(id);
-    if (known !== undefined) return known;
-    if (this.#indexes.size >= KNOWN_MAX) this.#indexes.clear();
+  #getIndex(id: string): BucketIndex {
+    const cached = this.#indexes.get(id);
+    if (cached !== undefined) return cached;
+    if (this.#indexes.size >= MAX_CACHED_BUCKETS) this.#indexes.clear();
     const index = new BucketIndex({ ...this.#options, bucket: id });
     this.#indexes.set(id, index);
     return index;
   }
 
-  #forget(name: BucketName): void {
-    this.#known.delete(bucketObject(name));
+  #invalidate(name: BucketName): void {
+    this.#cache.delete(bucketObjectName(name));
   }
 
-  async #change(before: Bucket, after: Bucket, steps: readonly ObjectStep[] = []): Promise<void> {
+  async #updateRecord(
+    before: Bucket,
+    after: Bucket,
+    steps: readonly ObjectStep[] = [],
+  ): Promise<void> {
     const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, after)]]);
-    await this.#ifSame(before, [{ type: "setAttributes", attributes }, ...steps]);
+    await this.#applyIfUnchanged(before, [{ type: "setAttributes", attributes }, ...steps]);
   }
 
-  /** Only if nobody has changed it meanwhile. */
-  async #ifSame(bucket: Bucket, steps: readonly ObjectStep[]): Promise<void> {
+  /** Applies `steps` only if the stored record still equals `bucket`. Otherwise throws CONFLICT. */
+  async #applyIfUnchanged(bucket: Bucket, steps: readonly ObjectStep[]): Promise<void> {
     const { client, pool } = this.#options;
-    const at = { pool, object: bucketObject(bucket) };
+    const address = { pool, object: bucketObjectName(bucket) };
     const value = encode(bucketRecord, bucket);
     const isSame = { type: "compareAttribute", name: RECORD_ATTRIBUTE, value } as const;
-    const result = await client.operate(at, [isSame, ...steps]);
-    this.#forget(bucket);
+    const result = await client.operate(address, [isSame, ...steps]);
+    this.#invalidate(bucket);
     if (result.type === "done") return;
     if (result.failure.code === "MISMATCH") {
-      throw new ConflictError("The bucket was modified concurrently. Try again.");
+      throw conflict("The bucket");
     }
-    throw failed(result.failure, at);
+    throw failureToError(result.failure, address);
   }
 
-  /** Also at those that a split makes meanwhile: which one is next, a shard is asked when it has been told. */
-  async #atShards(
+  /** Reads each shard's `next` link after updating it, so that a concurrent split is not missed. */
+  async #callAllShards(
     bucket: Bucket,
     method: typeof indexClass.configure | typeof indexClass.close,
   ): Promise<void> {
     const { client, pool } = this.#options;
-    for (let object: string | undefined = firstShard(bucket.id); object !== undefined; ) {
-      const at: ObjectAddress = { pool, object };
-      await callIndex(client, at, method, { ...bucket, bucket: bucket.id });
-      object = (await callIndex(client, at, indexClass.header, {})).header.next;
+    for (let object: string | undefined = firstShardName(bucket.id); object !== undefined; ) {
+      const address: ObjectAddress = { pool, object };
+      await callIndex(client, address, method, { ...bucket, bucket: bucket.id });
+      object = (await callIndex(client, address, indexClass.header, {})).header.next;
     }
   }
 
-  #settleOwned(owner: string, bucket: BucketName & Pick<Bucket, "id">): Promise<boolean> {
-    return this.#owned.settle(owner, bucket, () => this.#find(bucket));
+  #reconcileOwner(owner: string, bucket: BucketName & Pick<Bucket, "id">): Promise<boolean> {
+    return this.#owned.reconcile(owner, bucket, () => this.#find(bucket));
   }
 }
 
@@ -360,15 +393,24 @@ const NEW_SHARD = {
 /** Rewriting the same value keeps the generation, so identical requests do not conflict. */
 function nextGeneration(bucket: Bucket, isSame: boolean): Bucket {
   // Sending a new generation to the shards would reopen those that DeleteBucket has closed.
-  if (bucket.closing !== undefined) throw new S3Error("OperationAborted");
+  if (bucket.closing !== undefined) throw bucketBusy(bucket);
   return isSame ? bucket : { ...bucket, generation: bucket.generation + 1 };
 }
 
-function noSuchBucket({ name: BucketName }: BucketName): S3Error {
-  return new S3Error("NoSuchBucket", undefined, { details: { BucketName } });
+function conflict(subject: string, cause?: Error): ServiceError {
+  return new ServiceError("CONFLICT", `${subject} was modified concurrently. Try again.`, {
+    cause,
+  });
 }
 
-function undeletable(cause: IndexRefused): S3Error {
-  const code = cause.code === "BUSY" ? "OperationAborted" : "BucketNotEmpty";
-  return new S3Error(code, undefined, { cause });
+function bucketNotFound({ name }: BucketName): ServiceError {
+  return new ServiceError("BUCKET_NOT_FOUND", `Bucket ${name} does not exist.`, { bucket: name });
+}
+
+function bucketNotEmpty({ name }: BucketName, cause?: Error): ServiceError {
+  return new ServiceError("BUCKET_NOT_EMPTY", `Bucket ${name} is not empty.`, { cause });
+}
+
+function bucketBusy({ name }: BucketName, cause?: Error): ServiceError {
+  return new ServiceError("BUCKET_BUSY", `Bucket ${name} is being deleted or split.`, { cause });
 }

@@ -1,42 +1,57 @@
 /**
- * Deletes what nobody needs any more: stripes of versions that were replaced or removed, and of uploads whose gateway died. Two of
- * them at once do no harm: what counts is decided by the shards (G4, G6).
+ * Garbage collection, the counterpart of RGW's GC.
+ *
+ * Deletes the stripes of overwritten and deleted versions and of abandoned uploads, cleans up after
+ * interrupted splits, and removes the shards of deleted buckets.
+ *
+ * A shard's omap has an intent for each uncommitted upload, and a deferred delete (RGW's GC queue
+ * entry) for stripes that are no longer referenced. An expired intent becomes a deferred delete.
+ * Stripes are deleted only after their deferred delete has committed, so concurrent collectors are
+ * safe (invariants G4 and G6).
  */
 
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import {
-  type IndexRefusal,
+  type IndexErrorCode,
   indexClass,
 } from "../../cluster/client/class/bucket-index/index-class.ts";
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
-import { firstShard, shardsOf } from "./bucket-index.ts";
-import { isGone } from "./gone-bucket.ts";
+import { firstShardName, listShards } from "./bucket-index.ts";
+import { isBucketDeleted } from "./bucket-record.ts";
 import type { JobAlerts } from "./job-alerts.ts";
-import { callIndex, failed, isRefused, type Operating, removeObject } from "./operation.ts";
-import { unreadAfterMs } from "./readers.ts";
-import { mendSplit } from "./splitter.ts";
+import {
+  callIndex,
+  failureToError,
+  isIndexError,
+  type OsdClient,
+  removeObject,
+} from "./operation.ts";
+import { minSafeAgeMs } from "./read-tracker.ts";
+import { recoverSplit } from "./splitter.ts";
 import { removeStripes, type StripePool } from "./stripes.ts";
 
-/** Whoever uploads says so more often (stored-body.ts). */
-const INTENT_AGE_MS = 20 * 60_000;
-/** For readers that have begun with a version that is gone, and are not slow enough for readers.ts. */
-const DELETE_AGE_MS = 10 * 60_000;
-/** By clocks that may differ. What is left to do then takes moments. */
-const FROZEN_MS_MAX = 2 * 60_000;
-const PAGE = 100;
+/** Age at which an intent expires. Active uploads renew theirs sooner (service/object-data.ts). */
+const INTENT_EXPIRY_MS = 20 * 60_000;
+/** Grace period for reads of a deleted version. Longer reads are recorded by read-tracker.ts. */
+const GRACE_PERIOD_MS = 10 * 60_000;
+/** Maximum time that a split may block writes before it is aborted. Allows for clock skew. */
+const MAX_FROZEN_MS = 2 * 60_000;
+const PAGE_SIZE = 100;
 const IMMEDIATE_CONCURRENCY = 16;
 
 export interface CollectorOptions {
   readonly client: Pick<ClusterClient, "operate" | "list">;
-  /** Of the index. */
+  /** The index pool. */
   readonly pool: PoolId;
   readonly stripes: StripePool;
   readonly clock: Clock;
+  /** Age at which an intent is abandoned; 20 minutes by default. Any value is safe (invariant G4). */
+  readonly intentExpiryMs?: number;
   /** Receives the error of each shard that fails. Without it, the first error ends the pass. */
   readonly alerts?: JobAlerts;
-  /** Called for each deferred delete that has been carried out. */
+  /** Called for each deferred delete that has been executed. */
   readonly onDeleted?: (bytes: number) => void;
 }
 
@@ -45,33 +60,39 @@ export type FindPinned = () => Promise<ReadonlySet<string> | undefined>;
 
 type DeferredDeletes = TypeOf<typeof indexClass.oldDeletes.output>["deletes"];
 
-/** Until all shards were visited, or the signal is aborted. */
-export async function collect(options: CollectorOptions, signal: AbortSignal): Promise<void> {
-  for await (const { isShard, ...shard } of indexObjects(options)) {
+/** Runs one pass over all shards. Returns early if `signal` is aborted. */
+export async function collectGarbage(
+  options: CollectorOptions,
+  signal: AbortSignal,
+): Promise<void> {
+  for await (const { isShard, ...shard } of listIndexObjects(options)) {
     if (signal.aborted) return;
-    await isolated(options, shard, () => (isShard ? collectShard : forget)(options, shard));
+    await isolateErrors(options, shard, () =>
+      (isShard ? collectShard : removeTombstone)(options, shard),
+    );
   }
 }
 
 /**
- * Carries out deferred deletes without waiting for the grace period. Each page is listed before
- * `findPinned` is called, so a read that begins too late to be reported cannot find any version on
- * that page. No clocks are compared.
+ * Executes deferred deletes without waiting for the grace period. Each page of deferred deletes is
+ * listed before `findPinned` is called. A read that starts too late for `findPinned` to report it
+ * therefore cannot use those stripes, because their versions are already deleted. This does not
+ * depend on clocks.
  */
 export async function collectUnpinned(
   options: CollectorOptions,
   findPinned: FindPinned,
 ): Promise<void> {
-  const deleteUnpinned = async (shard: ShardOf): Promise<void> => {
-    for await (const deletes of deferredPages(options, shard, async () => 0)) {
+  const deleteUnpinned = async (shard: ShardRef): Promise<void> => {
+    for await (const deletes of listDeferredDeletes(options, shard, async () => 0)) {
       const pinned = await findPinned();
       if (pinned === undefined) return;
       const unpinned = deletes.filter(({ stripes }) => !stripes.some(({ id }) => pinned.has(id)));
-      await carryOutDeletes(options, shard, unpinned, IMMEDIATE_CONCURRENCY);
+      await executeDeletes(options, shard, unpinned, IMMEDIATE_CONCURRENCY);
     }
   };
-  for await (const { isShard, ...shard } of indexObjects(options)) {
-    if (isShard) await isolated(options, shard, () => refusalOf(deleteUnpinned(shard)));
+  for await (const { isShard, ...shard } of listIndexObjects(options)) {
+    if (isShard) await isolateErrors(options, shard, () => catchShardError(deleteUnpinned(shard)));
   }
 }
 
@@ -86,9 +107,10 @@ export interface IndexUsage {
 export async function measureUsage(options: CollectorOptions): Promise<IndexUsage> {
   const { client, pool } = options;
   const usage = { storedBytes: 0, garbageBytes: 0 };
-  const add = async (shard: ShardOf): Promise<void> => {
-    // A shard that a split is still filling refuses the listing, so its rows are not counted twice.
-    for await (const deletes of deferredPages(options, shard, async () => 0)) {
+  const add = async (shard: ShardRef): Promise<void> => {
+    // The target shard of an unfinished split rejects the listing, so its entries are not counted
+    // twice.
+    for await (const deletes of listDeferredDeletes(options, shard, async () => 0)) {
       for (const { bytes } of deletes) usage.garbageBytes += bytes;
     }
     const { header } = await callIndex(
@@ -99,17 +121,17 @@ export async function measureUsage(options: CollectorOptions): Promise<IndexUsag
     );
     usage.storedBytes += header.counts.bytes;
   };
-  for await (const { isShard, ...shard } of indexObjects(options)) {
-    if (isShard) await isolated(options, shard, () => refusalOf(add(shard)));
+  for await (const { isShard, ...shard } of listIndexObjects(options)) {
+    if (isShard) await isolateErrors(options, shard, () => catchShardError(add(shard)));
   }
   return usage;
 }
 
-/** Lists the shards, and the markers of deleted buckets. */
-async function* indexObjects({ client, pool }: CollectorOptions) {
+/** Lists the shards, and the tombstones of deleted buckets. */
+async function* listIndexObjects({ client, pool }: CollectorOptions) {
   let cursor: Awaited<ReturnType<typeof client.list>>["cursor"];
   do {
-    const page = await client.list(pool, { limit: PAGE, ...(cursor && { cursor }) });
+    const page = await client.list(pool, { limit: PAGE_SIZE, ...(cursor && { cursor }) });
     for (const { name: object } of page.objects) {
       const [, kind, bucket] = /^(index|gone)\.([^.]+\.[^.]+)/.exec(object) ?? [];
       if (bucket !== undefined) yield { object, bucket, isShard: kind === "index" };
@@ -118,136 +140,159 @@ async function* indexObjects({ client, pool }: CollectorOptions) {
   } while (cursor !== undefined);
 }
 
-function isolated({ alerts }: CollectorOptions, { object }: ShardOf, work: () => Promise<unknown>) {
+function isolateErrors(
+  { alerts }: CollectorOptions,
+  { object }: ShardRef,
+  work: () => Promise<unknown>,
+) {
   return alerts?.isolate("GC_FAILED", object, work) ?? work();
 }
 
-/** That a bucket is gone nobody has to know any more when its first shard is, which goes last. */
-async function forget({ client, pool }: CollectorOptions, { object, bucket }: ShardOf) {
-  if (await exists(client, { pool, object: firstShard(bucket) })) return;
+/** Removes a bucket's tombstone once its first shard, which is removed last, is gone. */
+async function removeTombstone({ client, pool }: CollectorOptions, { object, bucket }: ShardRef) {
+  if (await exists(client, { pool, object: firstShardName(bucket) })) return;
   await removeObject(client, { pool, object });
 }
 
-interface ShardOf {
+interface ShardRef {
   readonly object: string;
   readonly bucket: string;
 }
 
-async function collectShard(options: CollectorOptions, shard: ShardOf): Promise<void> {
-  const refusal = await refusalOf(tend(options, shard));
-  if (refusal === "BUSY") await refusalOf(endSplit(options, shard));
+async function collectShard(options: CollectorOptions, shard: ShardRef): Promise<void> {
+  const code = await catchShardError(cleanShard(options, shard));
+  if (code === "BUSY") await catchShardError(recoverStalledSplit(options, shard));
 }
 
-/** It went away, is being split, or has something left: there is a next time. */
-async function refusalOf(work: Promise<void>): Promise<IndexRefusal | undefined> {
+/**
+ * Returns the error code if the shard is gone, splitting or not yet empty. The next pass retries.
+ */
+async function catchShardError(work: Promise<void>): Promise<IndexErrorCode | undefined> {
   try {
     await work;
     return undefined;
   } catch (error) {
-    if (!isRefused(error, "GONE", "BUSY", "NOT_EMPTY")) throw error;
+    if (!isIndexError(error, "GONE", "BUSY", "NOT_EMPTY")) throw error;
     return error.code;
   }
 }
 
-async function tend(options: CollectorOptions, shard: ShardOf): Promise<void> {
+async function cleanShard(options: CollectorOptions, shard: ShardRef): Promise<void> {
   await abandonIntents(options, shard);
   await deleteStripes(options, shard);
-  if (await isGone(options, shard.bucket)) await dismantle(options, shard);
+  if (await isBucketDeleted(options, shard.bucket)) await removeShard(options, shard);
 }
 
-/** Whoever was splitting it may be gone, and clients would only notice when they write to what was moving. */
-async function endSplit(options: CollectorOptions, { object, bucket }: ShardOf): Promise<void> {
+/** Recovers a split whose gateway crashed, in case no request touches the moving keys. */
+async function recoverStalledSplit(
+  options: CollectorOptions,
+  { object, bucket }: ShardRef,
+): Promise<void> {
   const { client, pool, clock } = options;
   const { header } = await callIndex(client, { pool, object }, indexClass.header, {});
   const { state, split } = header;
-  const isLeft = split?.isFrozen && split.sinceMs + FROZEN_MS_MAX < clock.wallMs();
-  if (isLeft) await mendSplit({ client, pool, bucket }, object);
-  if (state === "filling") await endFilling(options, { object, bucket });
+  const isStalled = split?.isFrozen && split.sinceMs + MAX_FROZEN_MS < clock.wallMs();
+  if (isStalled) await recoverSplit({ client, pool, bucket }, object);
+  if (state === "filling") await recoverSplitTarget(options, { object, bucket });
 }
 
 /**
- * A new shard to which another one leads has all that it needs. Else it will never take over, unless that one still names it: it
- * does before the new one is made, so once another split has begun there, or the bucket is gone, nobody comes back to it.
+ * Opens or removes the target shard of an interrupted split.
+ *
+ * A target that is linked from another shard is complete and is opened. Otherwise it is removed,
+ * unless a shard still names it as its split target. The source records the target before the
+ * target is created, so a target that no shard names can never be linked.
  */
-async function endFilling({ client, pool }: CollectorOptions, { object, bucket }: ShardOf) {
-  if (await exists(client, { pool, object: firstShard(bucket) })) {
-    // If one of them is missing, this ends with GONE, and the new shard may be all that is left.
-    for await (const other of shardsOf({ client, pool, bucket })) {
-      if (other.object === object) return await mendSplit({ client, pool, bucket }, object);
+async function recoverSplitTarget(
+  { client, pool }: CollectorOptions,
+  { object, bucket }: ShardRef,
+) {
+  if (await exists(client, { pool, object: firstShardName(bucket) })) {
+    // A missing shard throws GONE, so the target is kept: it may hold the only copy of its index
+    // entries.
+    for await (const other of listShards({ client, pool, bucket })) {
+      if (other.object === object) return await recoverSplit({ client, pool, bucket }, object);
       if (other.header.split?.target === object) return;
     }
   }
   await removeObject(client, { pool, object });
 }
 
-async function abandonIntents(options: CollectorOptions, { object, bucket }: ShardOf) {
-  const { client, pool } = options;
-  const at = { pool, object };
+async function abandonIntents(options: CollectorOptions, { object, bucket }: ShardRef) {
+  const { client, pool, intentExpiryMs = INTENT_EXPIRY_MS } = options;
+  const address = { pool, object };
   let from: Uint8Array | undefined;
   do {
-    const asked = { bucket, from, limit: PAGE, ageMs: INTENT_AGE_MS };
-    const { intents, end } = await callIndex(client, at, indexClass.oldIntents, asked);
-    if (intents.length > 0) await callIndex(client, at, indexClass.abandon, { bucket, intents });
-    from = end;
+    const query = { bucket, from, limit: PAGE_SIZE, ageMs: intentExpiryMs };
+    // Lists the expired intents.
+    const { intents, cursor } = await callIndex(client, address, indexClass.oldIntents, query);
+    if (intents.length > 0)
+      await callIndex(client, address, indexClass.abandon, { bucket, intents });
+    from = cursor;
   } while (from !== undefined);
 }
 
-async function deleteStripes(options: CollectorOptions, shard: ShardOf): Promise<void> {
-  const minAgeMs = async () => Math.max(DELETE_AGE_MS, Math.ceil(await unreadAfterMs(options)));
-  for await (const deletes of deferredPages(options, shard, minAgeMs)) {
-    await carryOutDeletes(options, shard, deletes, 1);
+async function deleteStripes(options: CollectorOptions, shard: ShardRef): Promise<void> {
+  const minAgeMs = async () => Math.max(GRACE_PERIOD_MS, Math.ceil(await minSafeAgeMs(options)));
+  for await (const deletes of listDeferredDeletes(options, shard, minAgeMs)) {
+    await executeDeletes(options, shard, deletes, 1);
   }
 }
 
-async function* deferredPages(
+async function* listDeferredDeletes(
   { client, pool }: CollectorOptions,
-  { object, bucket }: ShardOf,
+  { object, bucket }: ShardRef,
   minAgeMs: () => Promise<number>,
 ): AsyncGenerator<DeferredDeletes> {
-  const at = { pool, object };
+  const address = { pool, object };
   let from: Uint8Array | undefined;
   do {
-    const asked = { bucket, from, limit: PAGE, ageMs: await minAgeMs() };
-    const { deletes, end } = await callIndex(client, at, indexClass.oldDeletes, asked);
+    const query = { bucket, from, limit: PAGE_SIZE, ageMs: await minAgeMs() };
+    const { deletes, cursor } = await callIndex(client, address, indexClass.oldDeletes, query);
     if (deletes.length > 0) yield deletes;
-    from = end;
+    from = cursor;
   } while (from !== undefined);
 }
 
-async function carryOutDeletes(
+async function executeDeletes(
   { client, pool, stripes: data, onDeleted }: CollectorOptions,
-  { object, bucket }: ShardOf,
+  { object, bucket }: ShardRef,
   deletes: DeferredDeletes,
   concurrency: number,
 ): Promise<void> {
   const queue = deletes.values();
   const work = async (): Promise<void> => {
     for (const { stripes, bytes } of queue) {
-      for (const each of stripes) await removeStripes(data, each);
+      for (const group of stripes) await removeStripes(data, group);
       onDeleted?.(bytes);
     }
   };
   await Promise.all(Array.from({ length: concurrency }, work));
-  const at = { pool, object };
-  const rows = deletes.map(({ row }) => row);
-  if (rows.length > 0) await callIndex(client, at, indexClass.deleted, { bucket, deletes: rows });
+  const address = { pool, object };
+  // Remove the deferred deletes only after their stripes, so that a crash leaks nothing.
+  const omapKeys = deletes.map(({ row }) => row);
+  if (omapKeys.length > 0)
+    await callIndex(client, address, indexClass.deleted, { bucket, deletes: omapKeys });
 }
 
-async function exists(client: Operating, at: ObjectAddress): Promise<boolean> {
-  const result = await client.operate(at, [{ type: "assertExists" }]);
+async function exists(client: OsdClient, address: ObjectAddress): Promise<boolean> {
+  const result = await client.operate(address, [{ type: "assertExists" }]);
   if (result.type === "done") return true;
   if (result.failure.code === "NOT_FOUND") return false;
-  throw failed(result.failure, at);
+  throw failureToError(result.failure, address);
 }
 
-/** A shard of a bucket that was deleted goes when nothing in it has to be looked after any more. */
-async function dismantle({ client, pool }: CollectorOptions, { object, bucket }: ShardOf) {
-  const at = { pool, object };
+/** Removes a shard of a deleted bucket once it has no uploads, intents or deferred deletes left. */
+async function removeShard({ client, pool }: CollectorOptions, { object, bucket }: ShardRef) {
+  const address = { pool, object };
   for (let isDone = false; !isDone; ) {
-    ({ isDone } = await callIndex(client, at, indexClass.abandonUploads, { bucket, limit: 10 }));
+    ({ isDone } = await callIndex(client, address, indexClass.abandonUploads, {
+      bucket,
+      limit: 10,
+    }));
   }
-  // The last one goes first: from the others it is known what is left.
-  const { header } = await callIndex(client, at, indexClass.header, {});
+  // Shards are removed from last to first, so that the remaining ones stay reachable.
+  const { header } = await callIndex(client, address, indexClass.header, {});
   if (header.next !== undefined && (await exists(client, { pool, object: header.next }))) return;
-  await callIndex(client, at, indexClass.discard, { bucket });
+  await callIndex(client, address, indexClass.discard, { bucket });
 }

@@ -1,7 +1,7 @@
 /** Problems found by one run of a background job. Each code becomes a check in `kelp health`. */
 import { AssertionError } from "../../cluster/base/assert.ts";
 import type { JobAlert, JobHealthCode } from "../../cluster/message/job-report.ts";
-import { HEALTH_DETAILS_MAX } from "../../cluster/message/query.ts";
+import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
 
 const MAX_DETAIL_LENGTH = 300;
 
@@ -16,7 +16,7 @@ export class JobAlerts {
     const { count = 0, details = [] } = this.#byCode.get(code) ?? {};
     // Truncated by code point: the codec rejects half of a surrogate pair.
     const line = [...detail].slice(0, MAX_DETAIL_LENGTH).join("");
-    const kept = [...details, line].slice(0, HEALTH_DETAILS_MAX);
+    const kept = [...details, line].slice(0, MAX_HEALTH_DETAILS);
     this.#byCode.set(code, { code, count: count + 1, details: kept });
   }
 

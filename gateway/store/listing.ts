@@ -1,4 +1,4 @@
-/** A page of a listing, from as many shards as it takes. */
+/** Assembles one page of a listing from as many index shards as it spans. */
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import {
   type IndexPosition,
@@ -16,45 +16,53 @@ export interface PageQuery {
 
 export interface ShardPage<Item> {
   readonly items: readonly Item[];
+  /** Where to resume within this shard. Undefined if the shard has no more items. */
   readonly end?: IndexPosition | undefined;
+  /** Where the next shard starts. Undefined for the last shard. */
   readonly to?: IndexPosition | undefined;
 }
 
 export interface ListingQuery<Item> {
-  /** Undefined if nothing can be there. */
+  /** Undefined if the listing is known to be empty. */
   readonly from: IndexPosition | undefined;
   readonly prefix: string;
   readonly delimiter: string;
   readonly limit: number;
-  /** The shard that has the position. */
-  ask(position: IndexPosition, page: PageQuery): Promise<ShardPage<Item>>;
+  /** Fetches a page from the shard that owns `position`. */
+  fetchPage(position: IndexPosition, page: PageQuery): Promise<ShardPage<Item>>;
 }
 
-interface Item {
+interface ListingItem {
   readonly type: string;
-  /** Of a group. */
+  /** Set for a common prefix. */
   readonly prefix?: string;
 }
 
-export async function collectPages<Found extends Item>(
+export async function collectPages<Found extends ListingItem>(
   { id }: Pick<Bucket, "id">,
-  { from: start, prefix, delimiter, limit, ask }: ListingQuery<Found>,
+  { from: start, prefix, delimiter, limit, fetchPage }: ListingQuery<Found>,
 ): Promise<{ readonly items: readonly Found[]; readonly isComplete: boolean }> {
   const items: Found[] = [];
   let from = limit === 0 ? undefined : start;
   while (from !== undefined) {
-    // When the page is full, what is left to find out is whether there are more.
-    const wanted = limit - items.length;
-    const page = await ask(from, { bucket: id, from, prefix, delimiter, limit: wanted });
+    // With a limit of 0, the call only finds out whether more items follow.
+    const remaining = limit - items.length;
+    const page = await fetchPage(from, { bucket: id, from, prefix, delimiter, limit: remaining });
     items.push(...page.items);
-    if (page.items.length >= wanted && page.end !== undefined) return { items, isComplete: false };
-    from = page.end ?? (page.to && behind(page.to, items.at(-1)));
+    if (page.items.length >= remaining && page.end !== undefined)
+      return { items, isComplete: false };
+    from = page.end ?? (page.to && resumePosition(page.to, items.at(-1)));
   }
   return { items, isComplete: true };
 }
 
-/** Where the next shard begins, or behind a group that goes on there and was listed already. */
-function behind(to: IndexPosition, last: Item | undefined): IndexPosition | undefined {
+/**
+ * Returns the start of the next shard, or the end of a listed common prefix that extends into it.
+ */
+function resumePosition(
+  to: IndexPosition,
+  last: ListingItem | undefined,
+): IndexPosition | undefined {
   if (last?.prefix === undefined) return to;
   const end = positionAfterPrefix(last.prefix);
   return end === undefined || compareBytes(end, to) > 0 ? end : to;

@@ -1,98 +1,120 @@
-/** Operations on the cluster's objects, and what their failures mean to a client of S3. */
+/**
+ * Helpers for OSD operations and for calls of the bucket index class. A step is one sub-operation
+ * (Ceph's OSDOp), and a row is an omap entry.
+ */
+
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type {
-  INDEX_REFUSALS,
-  IndexRefusal,
+  INDEX_ERRORS,
+  IndexErrorCode,
 } from "../../cluster/client/class/bucket-index/index-class.ts";
 import {
   type ClassMethod,
   call,
-  outputOf,
-  refusalOf,
+  classErrorCode,
+  decodeOutput,
 } from "../../cluster/client/class/class-method.ts";
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { Failure, StepResult } from "../../cluster/message/osd-op.ts";
-import { S3Error } from "../s3/protocol/s3-error.ts";
+import { ServiceError, type ServiceErrorCode } from "../service-error.ts";
 
-export type Operating = Pick<ClusterClient, "operate">;
+export type OsdClient = Pick<ClusterClient, "operate">;
 
 /**
- * How long an S3 request waits for one cluster operation. This outlasts a failover. A request that
- * waits out a failover and then reaches unavailable data still gets its 503 within 30 s.
+ * How long a client request waits for one cluster operation. It is longer than a failover, and
+ * short enough that a request with two such waits still gets its 503 within 30 s.
  */
 const CLUSTER_TIMEOUT_MS = 14_000;
 
-/** An operation that times out may still commit, so callers must not undo its prerequisites. */
-export function withRequestTimeout(client: Operating): Operating {
+/**
+ * Adds the request timeout. An operation that times out may still commit, so callers must not undo
+ * the writes that it depends on.
+ */
+export function withRequestTimeout(client: OsdClient): OsdClient {
   return {
-    operate: (at, steps, options) =>
-      client.operate(at, steps, { timeoutMs: CLUSTER_TIMEOUT_MS, ...options }),
+    operate: (address, steps, options) =>
+      client.operate(address, steps, { timeoutMs: CLUSTER_TIMEOUT_MS, ...options }),
   };
 }
 
-/** Where buckets and their indexes are. */
+/** The pool that holds bucket records and index shards. */
 export interface IndexPool {
-  readonly client: Operating;
+  readonly client: OsdClient;
   readonly pool: PoolId;
 }
 
-/** A method of the index refused: an outcome that its caller expects. */
-export class IndexRefused extends Error {
-  override readonly name = "IndexRefused";
-  readonly code: IndexRefusal;
+/** An expected error returned by a method of the bucket index class. */
+export class IndexError extends Error {
+  override readonly name = "IndexError";
+  readonly code: IndexErrorCode;
 
-  constructor(code: IndexRefusal, detail: string) {
+  constructor(code: IndexErrorCode, detail: string) {
     super(detail);
     this.code = code;
   }
 }
 
-/** An OSD refused a write for lack of space. */
-export class ClusterFullError extends S3Error {
-  constructor(cause: Error) {
-    super("ServiceUnavailable", "There is no room left.", { cause });
-  }
+const SERVICE_CODES: Partial<Record<IndexErrorCode, ServiceErrorCode>> = {
+  NO_KEY: "KEY_NOT_FOUND",
+  NO_UPLOAD: "UPLOAD_NOT_FOUND",
+  NO_PART: "PART_NOT_FOUND",
+  NO_INTENT: "INTENT_EXPIRED",
+  PRECONDITION: "PRECONDITION_FAILED",
+  CLOSING: "BUCKET_NOT_FOUND",
+  GONE: "BUCKET_NOT_FOUND",
+};
+
+/** Converts an index error that a client can cause to a ServiceError. Returns others unchanged. */
+export function toServiceError(error: unknown, key: string): unknown {
+  if (!(error instanceof IndexError)) return error;
+  const code = SERVICE_CODES[error.code];
+  if (code === undefined) return error;
+  return new ServiceError(code, error.message, {
+    cause: error,
+    ...(code === "KEY_NOT_FOUND" && { key }),
+  });
 }
 
-export function isRefused(
+export function isIndexError(
   error: unknown,
-  ...codes: readonly (keyof typeof INDEX_REFUSALS)[]
-): error is IndexRefused {
-  return error instanceof IndexRefused && codes.includes(error.code);
+  ...codes: readonly (keyof typeof INDEX_ERRORS)[]
+): error is IndexError {
+  return error instanceof IndexError && codes.includes(error.code);
 }
 
 export async function callIndex<Input, Output>(
-  client: Operating,
-  at: ObjectAddress,
+  client: OsdClient,
+  address: ObjectAddress,
   method: ClassMethod<Input, Output>,
   input: Input,
 ): Promise<Output> {
-  const result = await client.operate(at, [call(method, input)]);
-  if (result.type === "done") return outputOf(method, result.results[0]);
-  const refusal = refusalOf(result.failure);
-  if (refusal === undefined) throw failed(result.failure, at);
-  throw new IndexRefused(refusal as IndexRefusal, result.failure.detail);
+  const result = await client.operate(address, [call(method, input)]);
+  if (result.type === "done") return decodeOutput(method, result.results[0]);
+  const code = classErrorCode(result.failure);
+  if (code === undefined) throw failureToError(result.failure, address);
+  throw new IndexError(code as IndexErrorCode, result.failure.detail);
 }
 
-/** It may be gone already. */
-export async function removeObject(client: Operating, at: ObjectAddress): Promise<void> {
-  const result = await client.operate(at, [{ type: "remove" }]);
+/** Succeeds if the object does not exist. */
+export async function removeObject(client: OsdClient, address: ObjectAddress): Promise<void> {
+  const result = await client.operate(address, [{ type: "remove" }]);
   if (result.type === "failed" && result.failure.code !== "NOT_FOUND") {
-    throw failed(result.failure, at);
+    throw failureToError(result.failure, address);
   }
 }
 
-/** What nobody expects who does it right: the client cannot help it, and may try again. */
-export function failed({ code, detail }: Failure, { object }: ObjectAddress): Error {
+/** Converts an OSD failure that the caller does not handle into an error to throw. */
+export function failureToError({ code, detail }: Failure, { object }: ObjectAddress): Error {
   const cause = new ClusterError("REMOTE_FAILED", `${object}: ${code}: ${detail}`);
-  return code === "FULL" ? new ClusterFullError(cause) : cause;
+  if (code !== "FULL") return cause;
+  return new ServiceError("CLUSTER_FULL", "The storage cluster is full.", { cause });
 }
 
-export function attributesIn(result: StepResult | undefined): ReadonlyMap<string, Uint8Array> {
+export function attributesOf(result: StepResult | undefined): ReadonlyMap<string, Uint8Array> {
   return result?.type === "attributes" ? result.attributes : new Map();
 }
 
-export function rowsIn(result: StepResult | undefined) {
+export function rowsOf(result: StepResult | undefined) {
   return result?.type === "rows" ? result.rows : [];
 }

@@ -1,22 +1,26 @@
 /**
- * What ListBuckets shows: an object for each user, with a row for each bucket. It cannot change together with the bucket, and who changes
- * both can die between them. So a row is unsure from before its bucket is made or deleted until it was compared with it.
+ * The list of each user's buckets, used by ListBuckets and quotas (RGW's `<user>.buckets` object).
+ *
+ * The list cannot be updated atomically with the bucket record, and a gateway can crash between the
+ * two writes. An entry is therefore marked pending (stored as "unsure") before its bucket is
+ * created or deleted. Afterwards it is checked against the record, and either confirmed (stored as
+ * "there") or removed.
  */
 
-import { EMPTY_BYTES, successorOf, textOf, utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, EMPTY_BYTES, successorOf, utf8 } from "../../cluster/base/bytes.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import type { StepResult } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import {
   type BucketName,
   type BucketRecord,
-  bucketsObject,
   type OwnedBucket,
   ownedBucket,
+  ownerObjectName,
 } from "./bucket-record.ts";
-import { callIndex, failed, type IndexPool, rowsIn } from "./operation.ts";
+import { callIndex, failureToError, type IndexPool, rowsOf } from "./operation.ts";
 
-const PAGE = 1_000;
+const PAGE_SIZE = 1_000;
 
 export class OwnedBuckets {
   readonly #options: IndexPool;
@@ -25,21 +29,21 @@ export class OwnedBuckets {
     this.#options = options;
   }
 
-  /** In the order of their names. */
-  async *rows(owner: string): AsyncGenerator<BucketName & OwnedBucket> {
+  /** Yields the entries in name order. */
+  async *list(owner: string): AsyncGenerator<BucketName & OwnedBucket> {
     const { client, pool } = this.#options;
-    const at = { pool, object: bucketsObject(owner) };
+    const address = { pool, object: ownerObjectName(owner) };
     const tenant = owner.includes("$") ? owner.slice(0, owner.indexOf("$")) : "";
     let from = EMPTY_BYTES;
     for (;;) {
-      const result = await client.operate(at, [{ type: "getRange", from, limit: PAGE }]);
+      const result = await client.operate(address, [{ type: "getRange", from, limit: PAGE_SIZE }]);
       if (result.type === "failed") {
         if (result.failure.code === "NOT_FOUND") return;
-        throw failed(result.failure, at);
+        throw failureToError(result.failure, address);
       }
-      const rows = rowsIn(result.results[0]);
+      const rows = rowsOf(result.results[0]);
       for (const { key, value } of rows) {
-        yield { tenant, name: textOf(key), ...decode(ownedBucket, value) };
+        yield { tenant, name: decodeUtf8(key), ...decode(ownedBucket, value) };
       }
       const last = rows.at(-1);
       if (last === undefined || isComplete(result.results[0])) return;
@@ -47,75 +51,79 @@ export class OwnedBuckets {
     }
   }
 
-  async doubt(owner: string, name: string, { id, createdMs }: BucketRecord): Promise<void> {
+  async markPending(owner: string, name: string, { id, createdMs }: BucketRecord): Promise<void> {
     const { client, pool } = this.#options;
-    const at = { pool, object: bucketsObject(owner) };
+    const address = { pool, object: ownerObjectName(owner) };
     const value = encode(ownedBucket, { id, createdMs, state: "unsure" });
-    const result = await client.operate(at, [
+    const result = await client.operate(address, [
       { type: "create", isExclusive: false },
       { type: "setRows", rows: [{ key: utf8(name), value }] },
     ]);
-    if (result.type === "failed") throw failed(result.failure, at);
+    if (result.type === "failed") throw failureToError(result.failure, address);
   }
 
-  /** Like `doubt`, but also works on a full cluster. */
+  /** Like `markPending`, but also works on a full cluster. */
   async markDeleting({ owner, name, id, createdMs }: BucketName & BucketRecord): Promise<void> {
     const { client, pool } = this.#options;
-    const at = { pool, object: bucketsObject(owner) };
+    const address = { pool, object: ownerObjectName(owner) };
     const value = encode(ownedBucket, { id, createdMs, state: "unsure" });
-    await callIndex(client, at, indexClass.setRowEvenIfFull, { key: utf8(name), value });
+    await callIndex(client, address, indexClass.setRowEvenIfFull, { key: utf8(name), value });
   }
 
-  /** Makes the row say what the bucket says by now, and returns whether the owner has it. `id` is of the bucket that was in doubt. */
-  async settle(
+  /**
+   * Makes the entry match the bucket record, and returns whether `owner` owns the bucket. `id` is
+   * the bucket ID that the caller marked as pending.
+   */
+  async reconcile(
     owner: string,
     { name, id }: Pick<BucketName & BucketRecord, "name" | "id">,
     find: () => Promise<BucketRecord | undefined>,
   ): Promise<boolean> {
-    for (let doubted = id; ; ) {
-      const row = await this.#row(owner, name);
+    for (let pendingId = id; ; ) {
+      const entry = await this.#readEntry(owner, name);
       const bucket = await find();
       const isOwned = bucket?.owner === owner;
-      if (isOwned && row?.id !== bucket.id) {
-        // Whoever deletes that one takes its row away in the end: so it has to be there before the bucket is found.
-        await this.doubt(owner, name, bucket);
-        doubted = bucket.id;
+      if (isOwned && entry?.id !== bucket.id) {
+        // Write the entry, then read the record again. A concurrent deletion removes the record
+        // before the entry, so either it removes this entry or the next read finds no record.
+        await this.markPending(owner, name, bucket);
+        pendingId = bucket.id;
         continue;
       }
-      // Another bucket of that name is being made, or somebody deletes this one: they look after the row.
-      if (row?.id !== doubted || bucket?.closing !== undefined) return isOwned;
-      if (await this.#replace(owner, name, row, isOwned ? "there" : undefined)) return isOwned;
+      // A concurrent creation or deletion of this name will reconcile the entry itself.
+      if (entry?.id !== pendingId || bucket?.closing !== undefined) return isOwned;
+      if (await this.#replace(owner, name, entry, isOwned ? "there" : undefined)) return isOwned;
     }
   }
 
-  async #row(owner: string, name: string): Promise<OwnedBucket | undefined> {
+  async #readEntry(owner: string, name: string): Promise<OwnedBucket | undefined> {
     const { client, pool } = this.#options;
-    const at = { pool, object: bucketsObject(owner) };
-    const result = await client.operate(at, [{ type: "getRows", keys: [utf8(name)] }]);
-    if (result.type === "failed") throw failed(result.failure, at);
-    const [found] = rowsIn(result.results[0]);
+    const address = { pool, object: ownerObjectName(owner) };
+    const result = await client.operate(address, [{ type: "getRows", keys: [utf8(name)] }]);
+    if (result.type === "failed") throw failureToError(result.failure, address);
+    const [found] = rowsOf(result.results[0]);
     return found && decode(ownedBucket, found.value);
   }
 
-  /** Returns false if it is not what it was. */
+  /** Compare-and-swap. Returns false if the stored entry differs from `entry`. */
   async #replace(
     owner: string,
     name: string,
-    row: OwnedBucket,
+    entry: OwnedBucket,
     state: "there" | undefined,
   ): Promise<boolean> {
     const { client, pool } = this.#options;
-    const at = { pool, object: bucketsObject(owner) };
+    const address = { pool, object: ownerObjectName(owner) };
     const key = utf8(name);
-    const result = await client.operate(at, [
-      { type: "compareRow", key, value: encode(ownedBucket, row) },
+    const result = await client.operate(address, [
+      { type: "compareRow", key, value: encode(ownedBucket, entry) },
       state === undefined
         ? { type: "removeRows", keys: [key] }
-        : { type: "setRows", rows: [{ key, value: encode(ownedBucket, { ...row, state }) }] },
+        : { type: "setRows", rows: [{ key, value: encode(ownedBucket, { ...entry, state }) }] },
     ]);
     if (result.type === "done") return true;
     if (result.failure.code === "MISMATCH") return false;
-    throw failed(result.failure, at);
+    throw failureToError(result.failure, address);
   }
 }
 

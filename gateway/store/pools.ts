@@ -1,8 +1,8 @@
 /**
  * Finds the gateway's index and data pools.
  *
- * The first gateway creates them, or adopts pools with the default names, and records their ids in
- * the tree. Later gateways use the ids, so a rename is harmless. A gateway never creates a
+ * The first gateway creates them, or adopts pools with the default names, and records their IDs in
+ * a znode. Later gateways use the IDs, so a rename is harmless. A gateway never creates a
  * replacement for a deleted pool: an empty index would release every bucket name to other users.
  */
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -15,7 +15,7 @@ import type { CommandOf } from "../../cluster/message/command.ts";
 import { decode, encode, record, type TypeOf } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { persistently, unless } from "../../cluster/zookeeper/recipe/retry.ts";
+import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 
 export const POOLS = { index: "gateway.index", data: "gateway.data" } as const;
 
@@ -23,7 +23,7 @@ const poolsRecord = versioned(1, record({ index: poolIdCodec, data: poolIdCodec 
 export type GatewayPools = TypeOf<typeof poolsRecord>;
 
 export interface OpenPoolsOptions {
-  readonly tree: ZooKeeperClient;
+  readonly zookeeper: ZooKeeperClient;
   readonly client: Pick<ClusterClient, "ready" | "nextMap">;
   readonly controller: Pick<ControllerClient, "request">;
   readonly newId: () => string;
@@ -31,29 +31,29 @@ export interface OpenPoolsOptions {
 
 /** Throws POOL_MISSING if a recorded pool was deleted and the operator has not replaced it. */
 export async function openPools(options: OpenPoolsOptions): Promise<GatewayPools> {
-  const { tree } = options;
+  const { zookeeper } = options;
   for (;;) {
-    const stored = await readRecordedPools(tree);
+    const stored = await readRecordedPools(zookeeper);
     const index = await resolvePool(options, POOLS.index, stored?.index);
     const data = await resolvePool(options, POOLS.data, stored?.data);
     if (index === stored?.index && data === stored.data) return { index, data };
     // If another gateway writes first, the next iteration uses its record.
     const value = encode(poolsRecord, { index, data });
-    await persistently<unknown>(tree, () =>
+    await withRetries<unknown>(zookeeper, () =>
       stored === undefined
-        ? unless("NODEEXISTS", tree.create(GATEWAY_POOLS_PATH, value))
-        : unless("BADVERSION", tree.setData(GATEWAY_POOLS_PATH, value, stored.version)),
+        ? ignoreError("NODEEXISTS", zookeeper.create(GATEWAY_POOLS_PATH, value))
+        : ignoreError("BADVERSION", zookeeper.setData(GATEWAY_POOLS_PATH, value, stored.version)),
     );
   }
 }
 
 /** Returns undefined if no gateway has started in this cluster yet. */
 export async function readRecordedPools(
-  tree: ZooKeeperClient,
+  zookeeper: ZooKeeperClient,
 ): Promise<(GatewayPools & { readonly version: number }) | undefined> {
-  const node = await persistently(tree, async () => {
-    await tree.sync(GATEWAY_POOLS_PATH);
-    return await unless("NONODE", tree.getData(GATEWAY_POOLS_PATH));
+  const node = await withRetries(zookeeper, async () => {
+    await zookeeper.sync(GATEWAY_POOLS_PATH);
+    return await ignoreError("NONODE", zookeeper.getData(GATEWAY_POOLS_PATH));
   });
   return node && { version: node.stat.version, ...decode(poolsRecord, node.data) };
 }
@@ -64,7 +64,7 @@ async function resolvePool(
   recorded: PoolId | undefined,
 ): Promise<PoolId> {
   const { client } = options;
-  // `confirm` accepts a default size of 1, which the operator has already chosen.
+  // `confirm` allows a pool size of 1 if the operator has configured that as the default.
   const settings = { name, application: GATEWAY_APPLICATION, confirm: true };
   for (;;) {
     const { poolSettings, poolIdMax } = await client.ready();
@@ -75,7 +75,8 @@ async function resolvePool(
     }
     for (const [id, pool] of poolSettings) {
       if (pool.name !== name) continue;
-      // The application makes the controller guard the pool against renaming and deletion.
+      // Tag the pool with its application, so that the controller guards it against rename and
+      // deletion.
       if (pool.application === "") await sendCommand(options, { type: "poolSet", ...settings });
       return id;
     }

@@ -1,28 +1,30 @@
 /**
  * Per-user quotas over all of a user's buckets.
  *
- * A write is admitted if the stored usage (summed from the shards and cached), the writes this
- * gateway finished since, and its writes in flight all fit. Gateways do not see each other's
- * reservations; docs/gateway.md states the resulting bound.
+ * A write is admitted if the sum of three amounts is within the quota: the stored usage (summed
+ * from the index shards and cached), the writes that this gateway has finished since that sum, and
+ * its writes in flight. Gateways do not see each other's reservations; docs/reference/gateway.md
+ * states how far a quota can be exceeded.
  */
+
 import type { Clock } from "../../cluster/base/clock.ts";
-import { S3Error } from "../s3/protocol/s3-error.ts";
+import { isServiceError, RequestError, ServiceError } from "../service-error.ts";
 import type { User } from "../users/user.ts";
 import type { BucketName } from "./bucket-record.ts";
 import type { Buckets, Usage } from "./buckets.ts";
-import { IndexRefused, isRefused } from "./operation.ts";
+import { IndexError, isIndexError } from "./operation.ts";
 
 const USAGE_CACHE_MS = 5_000;
 const MAX_IDLE_ACCOUNTS = 10_000;
 const NO_USAGE: Usage = { objects: 0, bytes: 0 };
 
-/** Sets a write's reservation to `bytes` in total and checks the quota. Throws QuotaExceeded. */
+/** Sets a write's reservation to `bytes` in total and checks the quota. Throws QUOTA_EXCEEDED. */
 export type ReserveQuota = (bytes: number) => Promise<void>;
 
 interface Account {
   /** Number of writes in flight. An account in use is never evicted. */
   writers: number;
-  /** Held by the writes in flight. */
+  /** Usage reserved by the writes in flight. */
   reserved: Usage;
   /** Running total of this gateway's finished writes. */
   written: Usage;
@@ -31,11 +33,11 @@ interface Account {
 }
 
 export class Quotas {
-  readonly #buckets: Pick<Buckets, "ownedBy" | "get" | "usage">;
+  readonly #buckets: Pick<Buckets, "listOwnedBy" | "get" | "usage">;
   readonly #clock: Clock;
   readonly #accounts = new Map<string, Account>();
 
-  constructor(buckets: Pick<Buckets, "ownedBy" | "get" | "usage">, clock: Clock) {
+  constructor(buckets: Pick<Buckets, "listOwnedBy" | "get" | "usage">, clock: Clock) {
     this.#buckets = buckets;
     this.#clock = clock;
   }
@@ -58,19 +60,19 @@ export class Quotas {
         const { bytesMax = Infinity, objectsMax = Infinity } = owner?.quota ?? {};
         if (owner === undefined || (bytesMax === Infinity && objectsMax === Infinity)) return;
         account ??= this.#acquireAccount(owner.id);
-        const baseline = await this.#baselineOf(owner.id, account);
+        const baseline = await this.#getBaseline(owner.id, account);
         const reserved = add(subtract(account.reserved, held), { objects, bytes });
         const total = add(add(baseline, account.written), reserved);
         if ((bytes > 0 && total.bytes > bytesMax) || total.objects > objectsMax) {
-          throw new S3Error("QuotaExceeded");
+          throw new ServiceError("QUOTA_EXCEEDED", `User ${owner.id} has exceeded the quota.`);
         }
         account.reserved = reserved;
         held = { objects, bytes };
       });
     } catch (error) {
-      // After any other error, such as a timeout, the write may have committed.
+      // Only a rejected write is known not to have committed; one that timed out may have.
       isRejected =
-        error instanceof IndexRefused || (error instanceof S3Error && error.status < 500);
+        error instanceof IndexError || (error instanceof RequestError && error.isClientError);
       throw error;
     } finally {
       if (account !== undefined) {
@@ -96,11 +98,11 @@ export class Quotas {
   }
 
   /** A write that commits during the summation may be counted twice, but is never missed. */
-  #baselineOf(owner: string, account: Account): Promise<Usage> {
+  #getBaseline(owner: string, account: Account): Promise<Usage> {
     const nowMs = this.#clock.nowMs();
     const { baseline, written } = account;
     if (baseline !== undefined && nowMs < baseline.untilMs) return baseline.usage;
-    const usage = this.sumOf(owner).then((stored) => subtract(stored, written));
+    const usage = this.totalUsage(owner).then((stored) => subtract(stored, written));
     account.baseline = { untilMs: nowMs + USAGE_CACHE_MS, usage };
     usage.catch(() => {
       account.baseline = undefined;
@@ -108,23 +110,23 @@ export class Quotas {
     return usage;
   }
 
-  async sumOf(owner: string): Promise<Usage> {
+  async totalUsage(owner: string): Promise<Usage> {
     let [objects, bytes] = [0, 0];
-    for await (const name of this.#buckets.ownedBy(owner)) {
-      const usage = await this.#usageIn(name);
+    for await (const name of this.#buckets.listOwnedBy(owner)) {
+      const usage = await this.#readBucketUsage(name);
       objects += usage.objects;
       bytes += usage.bytes;
     }
     return { objects, bytes };
   }
 
-  /** One that is being deleted meanwhile has nothing any more, and is no reason to refuse what goes to another. */
-  async #usageIn(name: BucketName): Promise<Usage> {
+  /** A bucket that is deleted during the summation counts as empty. */
+  async #readBucketUsage(name: BucketName): Promise<Usage> {
     try {
       return await this.#buckets.usage(await this.#buckets.get(name));
     } catch (error) {
-      const isGone = error instanceof S3Error && error.code === "NoSuchBucket";
-      if (!isGone && !isRefused(error, "GONE")) throw error;
+      const isDeleted = isServiceError(error, "BUCKET_NOT_FOUND");
+      if (!isDeleted && !isIndexError(error, "GONE")) throw error;
       return { objects: 0, bytes: 0 };
     }
   }

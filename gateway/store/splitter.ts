@@ -1,48 +1,66 @@
-/** Drives the split of a shard, whose steps are those of osd/class/bucket-index/splitting.ts, and ends one whose driver is gone. */
+/**
+ * Splits an index shard online. This replaces RGW's dynamic resharding.
+ *
+ * The gateway drives the split through the bucket index class: begin, copy the upper part of the
+ * key range to a new shard, copy the omap entries that changed meanwhile, freeze (block writes to
+ * the moving range), copy the remaining changes, close the source and open the target. Closing the
+ * source is the commit point, so exactly one shard owns each key at any time (invariant G3). If the
+ * gateway crashes, any other gateway can recover the split.
+ */
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import { NO_COUNTS } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
-import { callIndex, isRefused, type Operating } from "./operation.ts";
+import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
 
-/** When so few changes are left, clients can wait for them; for more, if there come as many as are copied. */
-const CHANGES_LEFT = 64;
-const CHANGES_LEFT_MAX = 1_000;
-/** More than there can have been versions since the last one that a shard heard of. */
-const SEQUENCES_SKIPPED = 1_000_000;
+/**
+ * Freeze once at most this many changed entries remain to be copied. If the copy cannot keep up
+ * with writes, the threshold rises to MAX_FREEZE_BACKLOG.
+ */
+const FREEZE_BACKLOG = 64;
+const MAX_FREEZE_BACKLOG = 1_000;
+/**
+ * When recovery opens a split target, it skips this many version sequence numbers, which is more
+ * than the source shard can have assigned during the split.
+ */
+const SEQUENCE_GAP = 1_000_000;
 
-export interface SplitPlace {
-  readonly client: Operating;
+export interface SplitContext {
+  readonly client: OsdClient;
   readonly pool: PoolId;
   readonly bucket: string;
 }
 
-type Ask = <Input, Output>(
+type CallShard = <Input, Output>(
   object: string,
   method: ClassMethod<Input, Output>,
   input: Omit<Input, "bucket">,
 ) => Promise<Output>;
 
-function asking({ client, pool, bucket }: SplitPlace): Ask {
+function createShardCaller({ client, pool, bucket }: SplitContext): CallShard {
   return (object, method, input) =>
     callIndex(client, { pool, object }, method, { ...input, bucket } as never);
 }
 
-/** `written`: the key whose write made it too large. */
+/** Splits the shard `object`. `written` is the key whose write made the shard too large. */
 export async function splitShard(
-  place: SplitPlace & { readonly newId: () => string },
+  context: SplitContext & { readonly newId: () => string },
   object: string,
   written: string,
 ): Promise<void> {
-  const { bucket, newId } = place;
-  const ask = asking(place);
+  const { bucket, newId } = context;
+  const callShard = createShardCaller(context);
   const token = newId();
   const target = `index.${bucket}.${token}`;
   let copied = 0;
   try {
-    const { at, isFrozen } = await ask(object, indexClass.beginSplit, { token, target, written });
-    const { header } = await ask(object, indexClass.header, {});
+    const { at, isFrozen } = await callShard(object, indexClass.beginSplit, {
+      token,
+      target,
+      written,
+    });
+    const { header } = await callShard(object, indexClass.header, {});
     const filling = {
       state: "filling",
       token,
@@ -50,98 +68,117 @@ export async function splitShard(
       counts: NO_COUNTS,
       split: undefined,
     } as const;
-    await ask(target, indexClass.create, { header: { ...header, ...filling } });
-    await copyRows(ask, { object, target, token });
+    await callShard(target, indexClass.create, { header: { ...header, ...filling } });
+    await copyMovingEntries(callShard, { object, target, token });
     if (!isFrozen) {
-      copied = await copyChanges(ask, { object, target, token }, { from: 0, leaves: CHANGES_LEFT });
-      await ask(object, indexClass.freeze, { token });
+      copied = await copyChanges(
+        callShard,
+        { object, target, token },
+        { from: 0, backlog: FREEZE_BACKLOG },
+      );
+      await callShard(object, indexClass.freeze, { token });
     }
   } catch (error) {
-    // Too small, or somebody else's: there is nothing to give up.
-    if (isRefused(error, "TOO_SMALL", "BUSY")) return;
-    await giveUp(place, { object, target, token });
+    // The shard is too small or is already being split, so there is nothing to abort.
+    if (isIndexError(error, "TOO_SMALL", "BUSY")) return;
+    await abortSplit(context, { object, target, token });
     throw error;
   }
-  await finish(place, { object, target, token }, copied);
+  await commitSplit(context, { object, target, token }, copied);
 }
 
-interface Moving {
+interface Split {
   readonly object: string;
   readonly target: string;
   readonly token: string;
 }
 
-async function copyRows(ask: Ask, { object, target, token }: Moving): Promise<void> {
+async function copyMovingEntries(
+  callShard: CallShard,
+  { object, target, token }: Split,
+): Promise<void> {
   let after: Uint8Array | undefined;
   do {
-    const page: TypeOf<typeof indexClass.readMoving.output> = await ask(
+    const page: TypeOf<typeof indexClass.readMoving.output> = await callShard(
       object,
       indexClass.readMoving,
       { token, after },
     );
-    if (page.rows.length > 0) await ask(target, indexClass.fill, { token, rows: page.rows });
+    if (page.rows.length > 0) await callShard(target, indexClass.fill, { token, rows: page.rows });
     after = page.after;
   } while (after !== undefined);
 }
 
-/** Until no more than so many are left; resolves with the number of the last that was copied. */
+/**
+ * Copies changed omap entries until at most `backlog` remain. Returns the last change number
+ * copied.
+ */
 async function copyChanges(
-  ask: Ask,
-  { object, target, token }: Moving,
-  { from, leaves }: { readonly from: number; readonly leaves: number },
+  callShard: CallShard,
+  { object, target, token }: Split,
+  { from, backlog }: { readonly from: number; readonly backlog: number },
 ): Promise<number> {
-  for (let after = from, leftBefore = Number.POSITIVE_INFINITY; ; ) {
-    const page: TypeOf<typeof indexClass.readChanged.output> = await ask(
+  for (let after = from, previousBacklog = Number.POSITIVE_INFINITY; ; ) {
+    const page: TypeOf<typeof indexClass.readChanged.output> = await callShard(
       object,
       indexClass.readChanged,
       { token, after },
     );
-    if (page.rows.length > 0) await ask(target, indexClass.fill, { token, rows: page.rows });
+    if (page.rows.length > 0) await callShard(target, indexClass.fill, { token, rows: page.rows });
     after = page.last;
-    if (page.left <= leaves) return after;
-    // Otherwise a busy client would keep it running: each of its writes would be made twice, for as long as it writes.
-    const isChasing = page.left >= leftBefore / 2;
-    if (leaves > 0 && isChasing && page.left <= CHANGES_LEFT_MAX) return after;
-    leftBefore = page.left;
+    if (page.left <= backlog) return after;
+    // Without this check, a steady stream of writes could keep the split running forever.
+    const isConvergingSlowly = page.left >= previousBacklog / 2;
+    if (backlog > 0 && isConvergingSlowly && page.left <= MAX_FREEZE_BACKLOG) return after;
+    previousBacklog = page.left;
   }
 }
 
-/** What is frozen cannot change any more: the last changes follow, and the new shard takes over. */
-async function finish(place: SplitPlace, moving: Moving, copied: number): Promise<void> {
-  const ask = asking(place);
-  const { object, target, token } = moving;
+/** Copies the last changes from the frozen source and transfers the range to the target. */
+async function commitSplit(context: SplitContext, split: Split, copied: number): Promise<void> {
+  const callShard = createShardCaller(context);
+  const { object, target, token } = split;
   try {
-    await copyChanges(ask, moving, { from: copied, leaves: 0 });
-    const { header } = await ask(target, indexClass.header, {});
-    const { sequence } = await ask(object, indexClass.closeSplit, { token, moved: header.counts });
-    await ask(target, indexClass.openFilled, { token, sequence });
+    await copyChanges(callShard, split, { from: copied, backlog: 0 });
+    const { header } = await callShard(target, indexClass.header, {});
+    const { sequence } = await callShard(object, indexClass.closeSplit, {
+      token,
+      moved: header.counts,
+    });
+    await callShard(target, indexClass.openFilled, { token, sequence });
   } catch (error) {
-    await giveUp(place, moving);
+    await abortSplit(context, split);
     throw error;
   }
-  for (let isDone = false; !isDone; ) ({ isDone } = await ask(object, indexClass.trim, {}));
+  for (let isDone = false; !isDone; ) ({ isDone } = await callShard(object, indexClass.trim, {}));
 }
 
 /**
- * If the shard was closed all the same, this changes nothing, and whoever needs the new one opens it. Only who ended the split may remove
- * what it made: the old shard can have been split again since, and says nothing of earlier ones.
+ * Aborts a split. Has no effect if the split has committed; the next request for the moved range
+ * then opens the target. The target is removed only if this call aborted the split: if the source
+ * has been split again since, it no longer records whether this split committed.
  */
-async function giveUp(place: SplitPlace, { object, target, token }: Moving): Promise<void> {
-  const { client, pool } = place;
-  const ask = asking(place);
-  const { isEnded } = await ask(object, indexClass.abortSplit, { token });
-  if (isEnded) await client.operate({ pool, object: target }, [{ type: "remove" }]);
+async function abortSplit(context: SplitContext, { object, target, token }: Split): Promise<void> {
+  const { client, pool } = context;
+  const callShard = createShardCaller(context);
+  const { isAborted } = await callShard(object, indexClass.abortSplit, { token });
+  if (isAborted) await client.operate({ pool, object: target }, [{ type: "remove" }]);
 }
 
-/** Keys have been moving for too long: whoever moved them is gone, or very slow and will find that it was given up. */
-export async function mendSplit(place: SplitPlace, object: string): Promise<void> {
-  const ask = asking(place);
-  const { header } = await ask(object, indexClass.header, {});
+/**
+ * Aborts a frozen split, or opens a committed target. If the gateway that started the split is only
+ * slow, its later calls fail.
+ */
+export async function recoverSplit(context: SplitContext, object: string): Promise<void> {
+  const callShard = createShardCaller(context);
+  const { header } = await callShard(object, indexClass.header, {});
   const { split, state, token } = header;
-  if (split?.isFrozen) await giveUp(place, { object, target: split.target, token: split.token });
-  // Nobody is sent to a new shard before it has all.
+  if (split?.isFrozen)
+    await abortSplit(context, { object, target: split.target, token: split.token });
+  // Requests are routed to a target shard only after its split has committed, so the target has all
+  // its entries.
   if (state === "filling") {
-    const sequence = header.sequence + SEQUENCES_SKIPPED;
-    await ask(object, indexClass.openFilled, { token, sequence });
+    const sequence = header.sequence + SEQUENCE_GAP;
+    await callShard(object, indexClass.openFilled, { token, sequence });
   }
 }

@@ -1,18 +1,20 @@
 /**
- * Bytes that are too many for the index: objects of the data pool that are written once, under an id that nobody else has, read by
- * who has the entry, and deleted when nobody can have it any more.
+ * Stripes: the objects in the data pool that hold data too large to store inline in the index
+ * (RGW's tail objects). Each is written once, under a unique ID, and deleted only by the garbage
+ * collector.
  */
+
 import type { PoolId } from "../../cluster/base/ids.ts";
 import {
   type Segment,
   STRIPE_BYTES,
   type Stripes,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { S3Error } from "../s3/protocol/s3-error.ts";
-import { failed, type Operating, removeObject } from "./operation.ts";
+import { ServiceError } from "../service-error.ts";
+import { failureToError, type OsdClient, removeObject } from "./operation.ts";
 
 export interface StripePool {
-  readonly client: Operating;
+  readonly client: OsdClient;
   readonly pool: PoolId;
 }
 
@@ -21,31 +23,31 @@ export interface ByteRange {
   readonly length: number;
 }
 
-/** A piece of a stripe: what one operation reads. */
-interface Piece extends ByteRange {
+/** The part of a stripe that one OSD operation reads. */
+interface StripeRange extends ByteRange {
   readonly object: string;
 }
 
-interface PartOfStripe {
+interface StripeOffset {
   readonly id: string;
   readonly index: number;
   readonly offset: number;
 }
 
-/** Whoever writes a stripe in parts writes them in their order. */
+/** The chunks of one stripe must be written in offset order. */
 export async function writeStripe(
   { client, pool }: StripePool,
-  { id, index, offset }: PartOfStripe,
+  { id, index, offset }: StripeOffset,
   data: readonly Uint8Array[],
 ): Promise<void> {
-  const at = { pool, object: stripeObject(id, index) };
+  const address = { pool, object: stripeName(id, index) };
   const length = data.reduce((sum, { byteLength }) => sum + byteLength, 0);
   const step =
     offset === 0
       ? ({ type: "writeFull", length } as const)
       : ({ type: "write", offset, length } as const);
-  const result = await client.operate(at, [step], { data });
-  if (result.type === "failed") throw failed(result.failure, at);
+  const result = await client.operate(address, [step], { data });
+  if (result.type === "failed") throw failureToError(result.failure, address);
 }
 
 export async function removeStripes(
@@ -53,35 +55,35 @@ export async function removeStripes(
   { id, count }: Stripes,
 ): Promise<void> {
   for (let index = 0; index < count; index++) {
-    await removeObject(client, { pool, object: stripeObject(id, index) });
+    await removeObject(client, { pool, object: stripeName(id, index) });
   }
 }
 
-/** The next piece is on its way while the one before is used. */
+/** Streams a byte range, reading one chunk ahead. */
 export async function* readStripes(
   pool: StripePool,
   segments: readonly Segment[],
   range: ByteRange,
 ): AsyncGenerator<Uint8Array> {
-  let coming: Promise<Uint8Array> | undefined;
+  let pending: Promise<Uint8Array> | undefined;
   try {
-    for (const piece of piecesOf(segments, range)) {
-      const before = coming;
-      coming = readPiece(pool, piece);
-      // It is awaited in the next round, unless whoever reads has gone.
-      coming.catch(() => {});
-      if (before !== undefined) yield await before;
+    for (const stripeRange of mapToStripes(segments, range)) {
+      const previous = pending;
+      pending = readStripeRange(pool, stripeRange);
+      // Avoids an unhandled rejection if the consumer stops before this read is awaited.
+      pending.catch(() => {});
+      if (previous !== undefined) yield await previous;
     }
-    if (coming !== undefined) yield await coming;
+    if (pending !== undefined) yield await pending;
   } finally {
-    coming = undefined;
+    pending = undefined;
   }
 }
 
-export function* piecesOf(
+export function* mapToStripes(
   segments: readonly Segment[],
   { offset, length }: ByteRange,
-): Generator<Piece> {
+): Generator<StripeRange> {
   const end = offset + length;
   let start = 0;
   for (const { stripes, size } of segments) {
@@ -91,7 +93,7 @@ export function* piecesOf(
       const index = Math.floor(at / STRIPE_BYTES);
       const next = Math.min(until, (index + 1) * STRIPE_BYTES);
       yield {
-        object: stripeObject(stripes, index),
+        object: stripeName(stripes, index),
         offset: at - index * STRIPE_BYTES,
         length: next - at,
       };
@@ -102,17 +104,17 @@ export function* piecesOf(
   }
 }
 
-async function readPiece(
+async function readStripeRange(
   { client, pool }: StripePool,
-  { object, offset, length }: Piece,
+  { object, offset, length }: StripeRange,
 ): Promise<Uint8Array> {
-  const at = { pool, object };
-  const result = await client.operate(at, [{ type: "read", offset, length }]);
-  if (result.type === "failed") throw failed(result.failure, at);
+  const address = { pool, object };
+  const result = await client.operate(address, [{ type: "read", offset, length }]);
+  if (result.type === "failed") throw failureToError(result.failure, address);
   if (result.data.byteLength === length) return result.data;
-  throw new S3Error("InternalError", `${object} has fewer bytes than its object`);
+  throw new ServiceError("STRIPE_TRUNCATED", `Stripe ${object} is shorter than expected.`);
 }
 
-function stripeObject(id: string, index: number): string {
+function stripeName(id: string, index: number): string {
   return `${id}.${index}`;
 }

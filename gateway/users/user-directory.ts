@@ -1,84 +1,99 @@
 /**
- * All users as a gateway has them in memory. It watches the journal alone, so who loses a key is refused a round trip later.
+ * The gateway's in-memory cache of all users.
  *
- * Without its session a gateway hears of nothing. For a while it goes on with what it knows, since monitors that are being
- * restarted should not end what needs only OSDs, and while no monitor answers anybody, no key can be revoked either. Then it
- * refuses whoever signs: it may be the only one that is cut off.
+ * One watch on the user journal keeps it current, so a revoked key stops working after one round
+ * trip. When the monitors are unreachable, the cache is trusted for a limited time, so that
+ * restarting them does not interrupt requests that need only OSDs. After that, signed requests
+ * fail: this gateway may be partitioned and have missed a revocation.
  */
+
 import type { Log } from "../../cluster/base/log.ts";
+import type { Secret } from "../../cluster/config/config-value.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
-import { Routine } from "../../cluster/zookeeper/recipe/routine.ts";
-import { S3Error } from "../s3/protocol/s3-error.ts";
-import { readUserNames, readUsers, type UserTree } from "./read-users.ts";
-import type { User } from "./user.ts";
-import { type KeyHolder, UserIndex } from "./user-index.ts";
-import { changedSince, decodeJournal } from "./user-journal.ts";
+import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
+import { ServiceError } from "../service-error.ts";
+import { emailKey, type User } from "./user.ts";
+import {
+  changedSince,
+  decodeJournal,
+  readUserNames,
+  readUsers,
+  type UserSource,
+} from "./user-journal.ts";
 
-export const TRUST_MS_DEFAULT = 5 * 60_000;
+export interface KeyHolder {
+  readonly user: User;
+  readonly secretKey: Secret;
+}
 
-export interface UserDirectoryOptions extends UserTree {
+export const DEFAULT_MAX_STALE_MS = 5 * 60_000;
+
+export interface UserDirectoryOptions extends UserSource {
   readonly log: Log;
-  /** For how long keys count after the connection was lost. A silent one counts as lost within a session's timeout. */
-  readonly trustMs?: number;
-  /** Users are not followed any more: the session is over for good, or a server refused. */
+  /**
+   * How long the cache is used after a disconnection is detected. Detection itself can take a
+   * session timeout.
+   */
+  readonly maxStaleMs?: number;
+  /** Called when updates have stopped permanently: the session ended or a request was rejected. */
   readonly onFailure: (error: unknown) => void;
 }
 
 export class UserDirectory {
   readonly #options: UserDirectoryOptions;
   readonly #index = new UserIndex();
-  readonly #routine: Routine;
+  readonly #reconciler: Reconciler;
   readonly #loaded: Promise<void>;
-  #settleLoaded: { resolve(): void; reject(error: unknown): void } | undefined;
-  /** Of the journal; undefined before the first look. */
+  #loadedResolvers: { resolve(): void; reject(error: unknown): void } | undefined;
+  /** The journal revision that the cache reflects. Undefined until the first load. */
   #revision: number | undefined;
-  #unsureSinceMs: number | undefined;
+  #staleSinceMs: number | undefined;
 
   constructor(options: UserDirectoryOptions) {
     this.#options = options;
     this.#loaded = new Promise((resolve, reject) => {
-      this.#settleLoaded = { resolve, reject };
+      this.#loadedResolvers = { resolve, reject };
     });
-    // Nobody has to ask for it.
+    // Avoids an unhandled rejection if `loaded` is never called.
     this.#loaded.catch(() => {});
-    this.#doubt();
-    this.#routine = new Routine({
+    this.#markStale();
+    this.#reconciler = new Reconciler({
       client: options.client,
-      look: () => this.#look(),
+      reconcile: () => this.#refresh(),
       statusChanged: ({ status }) => {
-        if (status !== "connected") this.#doubt();
+        if (status !== "connected") this.#markStale();
       },
       failed: (error) => {
-        this.#doubt();
-        this.#settleLoaded?.reject(error);
+        this.#markStale();
+        this.#loadedResolvers?.reject(error);
         options.onFailure(error);
       },
     });
   }
 
-  /** Resolves when all users are there; rejects if they never will be. */
+  /** Resolves when all users are loaded. Rejects if loading has failed permanently. */
   loaded(): Promise<void> {
     return this.#loaded;
   }
 
-  /** On the client's clock: since when users may have changed without this one hearing of it. Undefined if it hears. */
-  get unsureSinceMs(): number | undefined {
-    return this.#unsureSinceMs;
+  /** Monotonic time since which updates may have been missed. Undefined while up to date. */
+  get staleSinceMs(): number | undefined {
+    return this.#staleSinceMs;
   }
 
-  /** Whether what is known is new enough to let anybody in. */
-  get isTrusted(): boolean {
-    const { client, trustMs = TRUST_MS_DEFAULT } = this.#options;
-    const unsureMs = client.clock.nowMs() - (this.#unsureSinceMs ?? client.clock.nowMs());
-    return this.#revision !== undefined && unsureMs <= trustMs;
+  /** Whether the cache is fresh enough to authenticate requests. */
+  get isFresh(): boolean {
+    const { client, maxStaleMs = DEFAULT_MAX_STALE_MS } = this.#options;
+    const staleMs = client.clock.nowMs() - (this.#staleSinceMs ?? client.clock.nowMs());
+    return this.#revision !== undefined && staleMs <= maxStaleMs;
   }
 
-  /** Not of suspended users. Throws ServiceUnavailable if what is known is too old. */
+  /** Ignores the keys of suspended users. Throws USER_CACHE_STALE. */
   byAccessKey(accessKey: string): KeyHolder | undefined {
-    if (!this.isTrusted) {
-      throw new S3Error(
-        "ServiceUnavailable",
-        "Whether your key still counts cannot be found out now. Please try again.",
+    if (!this.isFresh) {
+      throw new ServiceError(
+        "USER_CACHE_STALE",
+        "Your access key cannot be verified at this time. Please try again.",
       );
     }
     return this.#index.byAccessKey(accessKey);
@@ -93,29 +108,91 @@ export class UserDirectory {
   }
 
   async stop(): Promise<void> {
-    this.#routine.stop();
-    this.#doubt();
-    await this.#routine.ended;
+    this.#reconciler.stop();
+    this.#markStale();
+    await this.#reconciler.ended;
   }
 
-  #doubt(): void {
-    this.#unsureSinceMs ??= this.#options.client.clock.nowMs();
+  #markStale(): void {
+    this.#staleSinceMs ??= this.#options.client.clock.nowMs();
   }
 
-  async #look(): Promise<void> {
+  async #refresh(): Promise<void> {
     const { client, log } = this.#options;
-    const { data } = await client.getData(PATHS.user, { watch: this.#routine.poke });
+    const { data } = await client.getData(PATHS.user, { watch: this.#reconciler.trigger });
     const journal = decodeJournal(data);
     const changed =
       this.#revision === undefined ? undefined : changedSince(journal, this.#revision);
     const names = changed ?? (await readUserNames(this.#options));
     const users = await readUsers(this.#options, names, (error) => log.error(error.message));
-    if (this.#routine.isStopped) return;
-    // Some may be newer than the journal that was read. The next one then names them.
+    if (this.#reconciler.isStopped) return;
+    // A user may be newer than this journal revision. The next refresh then reads it again.
     if (changed === undefined) this.#index.replace(users);
     else this.#index.update(users);
     this.#revision = journal.revision;
-    if (client.status === "connected") this.#unsureSinceMs = undefined;
-    this.#settleLoaded?.resolve();
+    if (client.status === "connected") this.#staleSinceMs = undefined;
+    this.#loadedResolvers?.resolve();
+  }
+}
+
+/** Indexes users by name, ID, email address and access key. */
+export class UserIndex {
+  readonly #byName = new Map<string, User>();
+  readonly #byId = new Map<string, User>();
+  readonly #byEmail = new Map<string, User>();
+  /** Excludes the keys of suspended users. */
+  readonly #byAccessKey = new Map<string, KeyHolder>();
+
+  get size(): number {
+    return this.#byName.size;
+  }
+
+  byId(id: string): User | undefined {
+    return this.#byId.get(id);
+  }
+
+  byEmail(email: string): User | undefined {
+    return this.#byEmail.get(emailKey(email));
+  }
+
+  byAccessKey(accessKey: string): KeyHolder | undefined {
+    return this.#byAccessKey.get(accessKey);
+  }
+
+  /** Replaces the entire contents. */
+  replace(users: ReadonlyMap<string, User | undefined>): void {
+    this.#byName.clear();
+    this.#byId.clear();
+    this.#byEmail.clear();
+    this.#byAccessKey.clear();
+    this.update(users);
+  }
+
+  /**
+   * Applies changes by user name; undefined removes the user. All removals come first, because an
+   * access key or email address may have moved from one changed user to another.
+   */
+  update(changed: ReadonlyMap<string, User | undefined>): void {
+    for (const name of changed.keys()) this.#remove(this.#byName.get(name));
+    for (const user of changed.values()) this.#add(user);
+  }
+
+  #remove(user: User | undefined): void {
+    if (user === undefined) return;
+    this.#byName.delete(user.name);
+    this.#byId.delete(user.id);
+    this.#byEmail.delete(emailKey(user.email));
+    for (const { accessKey } of user.keys) this.#byAccessKey.delete(accessKey);
+  }
+
+  #add(user: User | undefined): void {
+    if (user === undefined) return;
+    this.#byName.set(user.name, user);
+    this.#byId.set(user.id, user);
+    if (user.email !== "") this.#byEmail.set(emailKey(user.email), user);
+    if (user.isSuspended) return;
+    for (const { accessKey, secretKey } of user.keys) {
+      this.#byAccessKey.set(accessKey, { user, secretKey });
+    }
   }
 }

@@ -1,23 +1,28 @@
 /**
- * Where users stand in the tree, and how everybody hears of a change. The node above them holds which users changed last, and
- * every change writes it in the same transaction, if it is still as it was:
+ * The znode layout of users, and functions to read it.
  *
- *   /kelp/user                 revision │ the latest changes: name, token
- *   /kelp/user/<name>          a user, sealed
- *   /kelp/user/.claim/<hash>   the name of the user to whom a name, an e-mail address or an access key belongs
- *   /kelp/user/.claim/<hash>.removed   tombstone for the id of a removed user
+ *   /kelp/user                         journal: revision and latest changes (name, token)
+ *   /kelp/user/<name>                  the encrypted user record
+ *   /kelp/user/.claim/<hash>           owner of a unique name, email address or access key
+ *   /kelp/user/.claim/<hash>.removed   tombstone for the ID of a removed user
  *
- * So a gateway needs one watch for any number of users and reads only what changed; changes have one order; and who lost the
- * answer to one finds it by its token.
+ * Every change also updates the journal in the same transaction, conditional on its version. This
+ * orders all changes, lets a gateway follow any number of users with one watch, and lets a writer
+ * that lost the response find its change by token.
  */
 
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import { readExistingNodes } from "../../cluster/coordination/read-many.ts";
 import { decode, encode, list, record, str, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
+import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
+import { type User, UserError } from "./user.ts";
+import type { UserSeal } from "./user-seal.ts";
 
-/** Who is further behind reads all users. */
-export const CHANGES_MAX = 128;
+/** Length of the journal. A reader that is further behind reloads all users. */
+export const MAX_JOURNAL_LENGTH = 128;
 
 export const CLAIMS_PATH = childPath(PATHS.user, ".claim");
 
@@ -27,10 +32,10 @@ export type UserChange = TypeOf<typeof change>;
 const userJournal = versioned(
   1,
   record({
-    /** How many changes there have been. */
+    /** Total number of changes. */
     revision: u53,
-    /** From old to new; the last is that of the revision. */
-    latest: list(change, { max: CHANGES_MAX }),
+    /** Oldest first. The last entry is the change that produced `revision`. */
+    latest: list(change, { max: MAX_JOURNAL_LENGTH }),
   }),
 );
 export type UserJournal = TypeOf<typeof userJournal>;
@@ -39,12 +44,12 @@ export function userPath(name: string): string {
   return childPath(PATHS.user, name);
 }
 
-/** No user's name begins with a dot. */
-export function userNamesIn(children: readonly string[]): string[] {
+/** Skips the claims znode. User names cannot start with a dot. */
+export function filterUserNames(children: readonly string[]): string[] {
   return children.filter((name) => !name.startsWith(".")).toSorted();
 }
 
-/** A new cluster's node is empty. Throws CodecError. */
+/** The znode is empty in a new cluster. Throws CodecError. */
 export function decodeJournal(data: Uint8Array): UserJournal {
   return data.byteLength === 0 ? { revision: 0, latest: [] } : decode(userJournal, data);
 }
@@ -54,10 +59,10 @@ export function encodeJournal(journal: UserJournal): Uint8Array {
 }
 
 export function withChange({ revision, latest }: UserJournal, added: UserChange): UserJournal {
-  return { revision: revision + 1, latest: [...latest, added].slice(-CHANGES_MAX) };
+  return { revision: revision + 1, latest: [...latest, added].slice(-MAX_JOURNAL_LENGTH) };
 }
 
-/** Who changed after that revision, each once; undefined if the journal does not go back so far. */
+/** Returns the users changed after revision `known`, or undefined if the journal is too short. */
 export function changedSince(
   { revision, latest }: UserJournal,
   known: number,
@@ -65,4 +70,35 @@ export function changedSince(
   const count = revision - known;
   if (count < 0 || count > latest.length) return undefined;
   return [...new Set(latest.slice(latest.length - count).map(({ name }) => name))];
+}
+
+export interface UserSource {
+  readonly client: ZooKeeperClient;
+  readonly seal: UserSeal;
+}
+
+export async function readUserNames({ client }: Pick<UserSource, "client">): Promise<string[]> {
+  return filterUserNames((await client.getChildren(PATHS.user)).children);
+}
+
+/** Maps a missing or unreadable user to undefined, so that the others still load. */
+export async function readUsers(
+  { client, seal }: UserSource,
+  names: readonly string[],
+  onUnreadable: (error: UserError) => void,
+): Promise<Map<string, User | undefined>> {
+  const records = await readExistingNodes(client, names.map(userPath));
+  return new Map(names.map((name, index) => [name, decrypt(name, records[index])]));
+
+  function decrypt(name: string, data: Uint8Array | undefined): User | undefined {
+    if (data === undefined) return undefined;
+    try {
+      return seal.open(userPath(name), data);
+    } catch (cause) {
+      if (!(cause instanceof CodecError)) throw cause;
+      const message = `the record of user ${name} is unreadable: ${cause.message}`;
+      onUnreadable(new UserError("UNREADABLE", message, { cause }));
+      return undefined;
+    }
+  }
 }

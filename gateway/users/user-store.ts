@@ -1,30 +1,42 @@
 /**
- * Who changes users. A change is one transaction: the journal as it was read, what the user claims for itself alone, and its
- * record. So none is lost to another, and after a lost answer the journal tells by the change's token whether it was made.
+ * Creates, updates and removes users.
+ *
+ * Each change is one ZooKeeper transaction that updates the journal (conditional on the version
+ * that was read), the user's uniqueness claims and the user record. Concurrent updates are
+ * therefore never lost. If the response is lost, the change's token in the journal shows whether it
+ * committed.
  */
-import { assert, present } from "../../cluster/base/assert.ts";
-import { textOf, utf8 } from "../../cluster/base/bytes.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
+import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { Transaction } from "../../cluster/zookeeper/client/transaction.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/protocol/zookeeper-error.ts";
 import {
-  isPassing,
-  pauseAfter,
-  persistently,
-  unless,
+  delayRetry,
+  ignoreError,
+  isTransient,
+  withRetries,
 } from "../../cluster/zookeeper/recipe/retry.ts";
-import type { RandomBytes } from "./key-pair.ts";
-import { readUserNames, readUsers } from "./read-users.ts";
-import { type User, UserError, userProblem } from "./user.ts";
-import { type Claim, claimOf, claimsWithout, describeClaim } from "./user-claims.ts";
+import {
+  type Claim,
+  claimOf,
+  claimsWithout,
+  describeClaim,
+  type RandomBytes,
+  type User,
+  UserError,
+  validateUser,
+} from "./user.ts";
 import {
   CLAIMS_PATH,
   changedSince,
   decodeJournal,
   encodeJournal,
+  readUserNames,
+  readUsers,
   type UserJournal,
   userPath,
   withChange,
@@ -43,7 +55,7 @@ interface Change {
   readonly before: User | undefined;
   /** Undefined if the user is removed. */
   readonly after: User | undefined;
-  /** The new user takes the id of a removed one. */
+  /** The new user reuses the ID of a removed user. */
   readonly hasTombstone?: boolean;
 }
 
@@ -58,27 +70,27 @@ export class UserStore {
     this.#options = options;
   }
 
-  /** In the order of their names. */
+  /** Returns all users in name order. */
   async list(onUnreadable: (error: UserError) => void): Promise<User[]> {
     const { client } = this.#options;
-    const users = await persistently(client, async () => {
+    const users = await withRetries(client, async () => {
       await client.sync(PATHS.user);
       return await readUsers(this.#options, await readUserNames(this.#options), onUnreadable);
     });
     return [...users.values()].filter((user) => user !== undefined);
   }
 
-  /** By name or id. Throws NOT_FOUND. */
+  /** Looks up a user by name or ID. Throws NOT_FOUND. */
   async get(nameOrId: string): Promise<User> {
     const { client } = this.#options;
-    return await persistently(client, async () => {
+    return await withRetries(client, async () => {
       await client.sync(PATHS.user);
       return await this.#read(nameOrId);
     });
   }
 
   /**
-   * Buckets, grants and policies refer to users by id and outlive them. Throws ID_RETIRED if the id
+   * Buckets, grants and policies refer to users by ID and outlive them. Throws ID_RETIRED if the ID
    * belonged to a removed user, unless `reuseId` is set.
    */
   async create(user: User, { reuseId }: { readonly reuseId?: boolean } = {}): Promise<User> {
@@ -97,16 +109,16 @@ export class UserStore {
     return user;
   }
 
-  /** `edit` is called again if somebody else was faster, and may refuse by throwing. Returns what came of it. */
+  /** Returns the updated user. `edit` is called again after a conflict, and may throw to abort. */
   async update(nameOrId: string, edit: (user: User) => User): Promise<User> {
     const { after } = await this.#commit(async () => {
       const found = await this.#read(nameOrId);
       const edited = edit(found);
-      assert(edited.name === found.name, "a user keeps its name");
-      assert(edited.id === found.id, "a user keeps its id");
+      assert(edited.name === found.name, "an update must not change the user name");
+      assert(edited.id === found.id, "an update must not change the user ID");
       return { before: found, after: edited };
     });
-    return present(after, "a user who was changed");
+    return assertDefined(after, "the updated user");
   }
 
   async remove(nameOrId: string): Promise<void> {
@@ -114,48 +126,54 @@ export class UserStore {
   }
 
   async #read(nameOrId: string): Promise<User> {
-    const name = await this.#holderOf(claimOf("name", nameOrId));
+    const name = await this.#readHolder(claimOf("name", nameOrId));
     const users = await readUsers(this.#options, name === undefined ? [] : [name], (error) => {
       throw error;
     });
     const user = name === undefined ? undefined : users.get(name);
-    if (user === undefined) throw new UserError("NOT_FOUND", `there is no user ${nameOrId}`);
+    if (user === undefined) throw new UserError("NOT_FOUND", `user ${nameOrId} not found`);
     return user;
   }
 
-  /** Until it is made or refused. What the plan is made of is read behind the journal, so it counts if that stays as it is. */
+  /**
+   * Retries until the change commits or is rejected. `plan` runs after the journal is read, so its
+   * reads are still valid if the journal version is unchanged at commit.
+   */
   async #commit(plan: () => Promise<Change>): Promise<Change> {
     const { client, randomBytes } = this.#options;
     const token = Buffer.from(randomBytes(TOKEN_SIZE)).readUIntBE(0, TOKEN_SIZE);
     for (;;) {
-      const journal = await persistently(client, () => this.#readJournal());
-      const change = await persistently(client, plan);
-      const problem = change.after === undefined ? undefined : userProblem(change.after);
+      const journal = await withRetries(client, () => this.#readJournal());
+      const change = await withRetries(client, plan);
+      const problem = change.after === undefined ? undefined : validateUser(change.after);
       if (problem !== undefined) throw new UserError("INVALID", problem);
       try {
         if (await this.#attempt(journal, change, token)) return change;
       } catch (error) {
-        if (!isPassing(error)) throw error;
-        await pauseAfter(client, error);
-        if (await this.#wasMade(journal, token).catch(throwUncertain)) return change;
+        if (!isTransient(error)) throw error;
+        await delayRetry(client, error);
+        if (await this.#hasCommitted(journal, token).catch(throwUncertain)) return change;
       }
     }
   }
 
-  /** Whether a change without an answer was made. If not, it never will be. */
-  async #wasMade(tried: JournalNode, token: number): Promise<boolean> {
+  /**
+   * Returns whether a change whose response was lost has committed. If the result is false, the
+   * change can no longer commit.
+   */
+  async #hasCommitted(tried: JournalNode, token: number): Promise<boolean> {
     const { client } = this.#options;
     for (;;) {
-      const journal = await persistently(client, () => this.#readJournal());
+      const journal = await withRetries(client, () => this.#readJournal());
       if (journal.latest.some((change) => change.token === token)) return true;
       if (changedSince(journal, tried.revision) === undefined) {
-        throw new Error("the journal has forgotten it, so many others followed");
+        throw new Error("the journal no longer reaches back to this change");
       }
       if (journal.version !== tried.version) return false;
-      // It may still be on its way, and comes too late once the journal has another version.
+      // The request may still be in flight. Incrementing the journal version fences it off.
       const same = encodeJournal(journal);
-      await persistently(client, () =>
-        unless("BADVERSION", client.setData(PATHS.user, same, journal.version)),
+      await withRetries(client, () =>
+        ignoreError("BADVERSION", client.setData(PATHS.user, same, journal.version)),
       );
     }
   }
@@ -167,66 +185,67 @@ export class UserStore {
     return { ...decodeJournal(data), version: stat.version };
   }
 
-  /** False if something has changed since the journal was read. */
+  /** Returns false if the journal has changed since it was read. */
   async #attempt(journal: JournalNode, change: Change, token: number): Promise<boolean> {
     const { before, after } = change;
     try {
-      await this.#transactionOf(journal, change, token).commit();
+      await this.#buildTransaction(journal, change, token).commit();
       return true;
     } catch (error) {
       if (isZooKeeperError(error, "BADVERSION")) return false;
       if (!isZooKeeperError(error, "NODEEXISTS")) throw error;
       const claimed = claimsWithout(after, before);
-      const taken = claimed.find((claim) => this.#pathOf(claim) === error.path);
+      const taken = claimed.find((claim) => this.#claimPath(claim) === error.path);
       if (taken === undefined) throw error;
-      const holder = await this.#holderOf(taken);
+      const holder = await this.#readHolder(taken);
       if (holder === undefined) return false;
-      throw takenBy(holder, taken);
+      throw claimTakenError(holder, taken);
     }
   }
 
-  #transactionOf(journal: JournalNode, change: Change, token: number): Transaction {
+  #buildTransaction(journal: JournalNode, change: Change, token: number): Transaction {
     const { before, after, hasTombstone } = change;
     const { client, seal, randomBytes } = this.#options;
-    const user = present(after ?? before, "who is changed");
+    const user = assertDefined(after ?? before, "the changed user");
     const { name } = user;
     const path = userPath(name);
-    const made = client
+    const transaction = client
       .transaction()
       .setData(PATHS.user, encodeJournal(withChange(journal, { name, token })), journal.version);
-    if (journal.revision === 0) made.create(CLAIMS_PATH);
-    for (const claim of claimsWithout(before, after)) made.delete(this.#pathOf(claim));
-    for (const claim of claimsWithout(after, before)) made.create(this.#pathOf(claim), utf8(name));
-    if (after === undefined) return made.delete(path).create(this.#tombstonePath(user));
-    if (hasTombstone === true) made.delete(this.#tombstonePath(user));
+    if (journal.revision === 0) transaction.create(CLAIMS_PATH);
+    for (const claim of claimsWithout(before, after)) transaction.delete(this.#claimPath(claim));
+    for (const claim of claimsWithout(after, before))
+      transaction.create(this.#claimPath(claim), utf8(name));
+    if (after === undefined) return transaction.delete(path).create(this.#tombstonePath(user));
+    if (hasTombstone === true) transaction.delete(this.#tombstonePath(user));
     const data = seal.seal(after, { path, nonce: randomBytes(NONCE_SIZE) });
-    return before === undefined ? made.create(path, data) : made.setData(path, data);
+    return before === undefined ? transaction.create(path, data) : transaction.setData(path, data);
   }
 
-  /** The name of the user who has it. */
-  async #holderOf(claim: Claim): Promise<string | undefined> {
-    const read = await unless("NONODE", this.#options.client.getData(this.#pathOf(claim)));
-    return read === undefined ? undefined : textOf(read.data);
+  /** Returns the name of the user that holds the claim. */
+  async #readHolder(claim: Claim): Promise<string | undefined> {
+    const read = await ignoreError("NONODE", this.#options.client.getData(this.#claimPath(claim)));
+    return read === undefined ? undefined : decodeUtf8(read.data);
   }
 
   #tombstonePath({ id }: User): string {
-    return `${this.#pathOf(claimOf("name", id))}.removed`;
+    return `${this.#claimPath(claimOf("name", id))}.removed`;
   }
 
-  #pathOf(claim: Claim): string {
+  #claimPath(claim: Claim): string {
     return childPath(CLAIMS_PATH, this.#options.seal.claimName(claim));
   }
 }
 
-function takenBy(holder: string, claim: Claim): UserError {
+function claimTakenError(holder: string, claim: Claim): UserError {
   const isOwnName = claim.kind === "name" && claim.text === holder;
   const text = isOwnName
-    ? `there is a user ${holder} already`
-    : `${describeClaim(claim)} belongs to the user ${holder}`;
+    ? `user ${holder} already exists`
+    : `${describeClaim(claim)} is already used by user ${holder}`;
   return new UserError("TAKEN", text);
 }
 
 function throwUncertain(cause: unknown): never {
-  const message = "whether the user was changed is not known; look before you repeat it";
+  const message = "the change may or may not have been applied; check the user before retrying";
   throw new ClusterError("CONNECTION_LOST", message, { cause });
 }

@@ -1,7 +1,9 @@
 /**
- * Who may use the S3 API. Operators call a user by its name; its id is what S3 shows as an owner and what policies and grants
- * speak of. Both are the same unless somebody wants another id, such as one that buckets of an earlier system have. The id of
- * a user of a tenant is `tenant$id`.
+ * Gateway users: the stored record, validation, key generation and uniqueness claims.
+ *
+ * Operators refer to a user by name. S3 owners, grants and policies refer to the ID, which defaults
+ * to the name but can be set, for example to match a system being migrated. The ID of a tenant's
+ * user is `tenant$id`, as in RGW.
  */
 import { Secret } from "../../cluster/config/config-value.ts";
 import {
@@ -16,13 +18,13 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 
-export const KEYS_MAX = 16;
-export const BUCKETS_MAX_DEFAULT = 1000;
+export const MAX_KEYS_PER_USER = 16;
+export const DEFAULT_MAX_BUCKETS = 1000;
 
 const secret: Codec<Secret> = {
   encode: (out, value) => out.str(value.reveal()),
   decode: (input) => new Secret(input.str()),
-  sizeMin: str.sizeMin ?? 0,
+  minEntrySize: str.minEntrySize ?? 0,
 };
 
 const userKey = record({ accessKey: str, secretKey: secret, createdMs: u53 });
@@ -34,16 +36,16 @@ export const userRecord = versioned(
     name: str,
     id: str,
     displayName: str,
-    /** Empty if there is none, as is the tenant. */
+    /** `email` and `tenant` are empty if not set. */
     email: str,
     tenant: str,
     /** May use the admin API. */
     isAdmin: bool,
-    /** None of the keys counts. */
+    /** All keys of a suspended user are rejected. */
     isSuspended: bool,
-    keys: list(userKey, { max: KEYS_MAX }),
+    keys: list(userKey, { max: MAX_KEYS_PER_USER }),
     bucketsMax: u53,
-    /** Of all buckets together. */
+    /** Limits on the total of all the user's buckets. */
     quota: record({ bytesMax: optional(u53), objectsMax: optional(u53) }),
     createdMs: u53,
   }),
@@ -51,17 +53,17 @@ export const userRecord = versioned(
 export type User = TypeOf<typeof userRecord>;
 
 export type UserErrorCode =
-  /** The user would not be a legal one. */
+  /** A field fails validation. */
   | "INVALID"
-  /** Somebody else has what belongs to one user only. */
+  /** Another user has this name, ID, email address or access key. */
   | "TAKEN"
-  /** The id belonged to a removed user. */
+  /** The ID belonged to a removed user. */
   | "ID_RETIRED"
   | "NOT_FOUND"
-  /** The record is damaged, or of a newer program. */
+  /** The record is corrupt or was written by a newer version. */
   | "UNREADABLE";
 
-/** Why something is not done with a user, for whoever asked for it. */
+/** A failed user operation. The message is meant for the operator. */
 export class UserError extends Error {
   override readonly name = "UserError";
   readonly code: UserErrorCode;
@@ -76,25 +78,25 @@ export type NewUser = Pick<User, "name" | "createdMs"> & {
   readonly [Field in keyof User]?: User[Field] | undefined;
 };
 
-/** With whatever is not said. What comes out may still be illegal. */
-export function newUser(given: NewUser): User {
-  const { name, id = name, tenant = "" } = given;
+/** Fills in defaults. The result is not validated; see `validateUser`. */
+export function newUser(fields: NewUser): User {
+  const { name, id = name, tenant = "" } = fields;
   return {
     name,
     id: tenant === "" || id.includes("$") ? id : `${tenant}$${id}`,
-    displayName: given.displayName ?? name,
-    email: given.email ?? "",
+    displayName: fields.displayName ?? name,
+    email: fields.email ?? "",
     tenant: tenant === "" ? tenantOf(id) : tenant,
-    isAdmin: given.isAdmin ?? false,
-    isSuspended: given.isSuspended ?? false,
-    keys: given.keys ?? [],
-    bucketsMax: given.bucketsMax ?? BUCKETS_MAX_DEFAULT,
-    quota: given.quota ?? {},
-    createdMs: given.createdMs,
+    isAdmin: fields.isAdmin ?? false,
+    isSuspended: fields.isSuspended ?? false,
+    keys: fields.keys ?? [],
+    bucketsMax: fields.bucketsMax ?? DEFAULT_MAX_BUCKETS,
+    quota: fields.quota ?? {},
+    createdMs: fields.createdMs,
   };
 }
 
-/** Undefined if the user has no such key. */
+/** Returns undefined if the user has no such key. */
 export function withoutKey(user: User, accessKey: string): User | undefined {
   const keys = user.keys.filter((key) => key.accessKey !== accessKey);
   return keys.length < user.keys.length ? { ...user, keys } : undefined;
@@ -106,61 +108,146 @@ function tenantOf(id: string): string {
 
 interface Rule {
   readonly pattern: RegExp;
-  /** Completes "... must be". */
-  readonly says: string;
+  /** Completes the message "<field> must be ...". */
+  readonly description: string;
 }
 
-/** It is the name of a node, a part of ARNs, and typed in shells. */
+/** Names must be safe in znode paths, ARNs and shell commands. */
 const NAME: Rule = {
   pattern: /^(?=.{1,128}$)(?:\w+\$)?\w[\w.@+=,-]*$/,
-  says: "at most 128 letters, digits and _.@+=,- and begin with one of the first three; a tenant may stand before it, as in tenant$name",
+  description:
+    "at most 128 letters, digits or _.@+=,- characters, starting with a letter, digit or underscore, with an optional tenant$ prefix",
 };
 const DISPLAY_NAME: Rule = {
   pattern: /^[^\p{Cc}\p{Cs}]{1,256}$/u,
-  says: "1 to 256 characters on one line",
+  description: "1 to 256 characters on one line",
 };
 const EMAIL: Rule = {
   pattern: /^(?:(?=.{3,254}$)[^\s\p{C}@]+@[^\s\p{C}@]+)?$/u,
-  says: "an e-mail address, as alice@example.com",
+  description: "of the form alice@example.com",
 };
-const TENANT: Rule = { pattern: /^\w{0,64}$/, says: "at most 64 letters, digits and _" };
-/** It stands between slashes, colons and commas in what clients sign. */
+const TENANT: Rule = {
+  pattern: /^\w{0,64}$/,
+  description: "at most 64 letters, digits or underscores",
+};
+/** Excludes slashes, colons and commas, which are separators in the Authorization header. */
 const ACCESS_KEY: Rule = {
   pattern: /^\w[\w.@$-]{0,127}$/,
-  says: "at most 128 letters, digits and _.@$- and begin with one of the first three",
+  description:
+    "at most 128 letters, digits or _.@$- characters, starting with a letter, digit or underscore",
 };
 const SECRET_KEY: Rule = {
   pattern: /^[!-~]{8,128}$/,
-  says: "8 to 128 characters of ASCII without spaces",
+  description: "8 to 128 printable ASCII characters without spaces",
 };
 
-/** What is illegal about a user, as a sentence without its full stop; undefined if nothing is. */
-export function userProblem(user: User): string | undefined {
+/** Returns a message that describes the first invalid field, or undefined if the user is valid. */
+export function validateUser(user: User): string | undefined {
   const { name, id, displayName, email, tenant, keys } = user;
   const accessKeys = keys.map(({ accessKey }) => accessKey);
   if (tenantOf(id) !== tenant) {
-    return `the id ${id} is not of the tenant "${tenant}"; give one of the two, or an id without $`;
+    return `user ID ${id} does not belong to tenant "${tenant}"; omit the tenant or use an ID without $`;
   }
-  if (keys.length > KEYS_MAX) return `a user has at most ${KEYS_MAX} keys; remove one first`;
-  const twice = accessKeys.find((key, index) => accessKeys.indexOf(key) !== index);
-  if (twice !== undefined) return `the user has the access key ${twice} already`;
+  if (keys.length > MAX_KEYS_PER_USER)
+    return `a user can have at most ${MAX_KEYS_PER_USER} keys; remove one first`;
+  const duplicate = accessKeys.find((key, index) => accessKeys.indexOf(key) !== index);
+  if (duplicate !== undefined) return `the user already has access key ${duplicate}`;
   return (
-    broken("a tenant", TENANT, tenant) ??
-    broken("a user's name", NAME, name) ??
-    broken("a user's id", NAME, id) ??
-    broken("a display name", DISPLAY_NAME, displayName) ??
-    broken("the e-mail address", EMAIL, email) ??
-    broken("an access key", ACCESS_KEY, ...accessKeys) ??
-    // The secret itself is not repeated.
-    broken("a secret key", SECRET_KEY, ...keys.map(({ secretKey }) => secretKey.reveal()))
+    validateField("tenant", TENANT, tenant) ??
+    validateField("user name", NAME, name) ??
+    validateField("user ID", NAME, id) ??
+    validateField("display name", DISPLAY_NAME, displayName) ??
+    validateField("email address", EMAIL, email) ??
+    validateField("access key", ACCESS_KEY, ...accessKeys) ??
+    // The message must not contain the secret.
+    validateField("secret key", SECRET_KEY, ...keys.map(({ secretKey }) => secretKey.reveal()))
   );
 }
 
-function broken(what: string, { pattern, says }: Rule, ...texts: string[]): string | undefined {
-  return texts.every((text) => pattern.test(text)) ? undefined : `${what} must be ${says}`;
+function validateField(
+  field: string,
+  { pattern, description }: Rule,
+  ...texts: string[]
+): string | undefined {
+  return texts.every((text) => pattern.test(text)) ? undefined : `${field} must be ${description}`;
 }
 
-/** As e-mail addresses are compared: nobody has two that differ in capitals alone. */
+/** Email addresses are compared case-insensitively. */
 export function emailKey(email: string): string {
   return email.toLowerCase();
+}
+
+/** Returns `size` random bytes. */
+export type RandomBytes = (size: number) => Uint8Array;
+
+/** The base32 alphabet: it needs no quoting and has no look-alike characters. */
+const ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+const ACCESS_KEY_LENGTH = 20;
+/** 40 base32 characters carry 200 bits. */
+const SECRET_KEY_LENGTH = 40;
+
+export interface KeyPairOptions {
+  /** Keys that are omitted are generated. */
+  readonly accessKey?: string | undefined;
+  readonly secretKey?: string | undefined;
+  readonly createdMs: number;
+  readonly randomBytes: RandomBytes;
+}
+
+export function createKeyPair({ createdMs, randomBytes, ...fields }: KeyPairOptions): UserKey {
+  return {
+    accessKey: fields.accessKey ?? randomText(randomBytes, ACCESS_KEY_LENGTH),
+    // Lowercase, to make the secret key easy to tell from the access key.
+    secretKey: new Secret(
+      fields.secretKey ?? randomText(randomBytes, SECRET_KEY_LENGTH).toLowerCase(),
+    ),
+    createdMs,
+  };
+}
+
+function randomText(randomBytes: RandomBytes, length: number): string {
+  const letters = Array.from(randomBytes(length), (byte) => ALPHABET[byte % ALPHABET.length]);
+  return letters.join("");
+}
+
+/**
+ * Kinds of values that must be unique. Names and IDs share one namespace, so that either identifies
+ * a user on the command line.
+ */
+const CLAIM_KINDS = ["name", "accessKey", "email"] as const;
+
+/** A value that only one user may hold. Each claim has a znode; see user-journal.ts. */
+export interface Claim {
+  readonly kind: (typeof CLAIM_KINDS)[number];
+  readonly text: string;
+}
+
+export function claimOf(kind: Claim["kind"], text: string): Claim {
+  return { kind, text: kind === "email" ? emailKey(text) : text };
+}
+
+export function claimsOf(user: User | undefined): Claim[] {
+  if (user === undefined) return [];
+  const { name, id, email, keys } = user;
+  return [
+    claimOf("name", name),
+    ...(id === name ? [] : [claimOf("name", id)]),
+    ...(email === "" ? [] : [claimOf("email", email)]),
+    ...keys.map(({ accessKey }) => claimOf("accessKey", accessKey)),
+  ];
+}
+
+function hasClaim(user: User | undefined, { kind, text }: Claim): boolean {
+  return claimsOf(user).some((claim) => claim.kind === kind && claim.text === text);
+}
+
+/** Returns the claims of `user` that `other` does not have. */
+export function claimsWithout(user: User | undefined, other: User | undefined): Claim[] {
+  return claimsOf(user).filter((claim) => !hasClaim(other, claim));
+}
+
+/** Formats a claim for an error message. */
+export function describeClaim({ kind, text }: Claim): string {
+  const noun = { name: "name", accessKey: "access key", email: "email address" }[kind];
+  return `${noun} ${text}`;
 }

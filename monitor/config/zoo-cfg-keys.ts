@@ -1,29 +1,31 @@
 /**
- * The settings of a zoo.cfg that Kelp uses, and why it does not use the others. ZooKeeper passes a
- * key that it does not know on as the Java property `zookeeper.<key>`; so a key means the same here
- * with and without that prefix.
+ * The zoo.cfg settings that Kelp supports, rejects or ignores. ZooKeeper turns an unknown key into
+ * the Java property `zookeeper.<key>`, so keys are accepted with or without that prefix.
  */
-import { REQUEST_BYTES_MAX } from "../message/limits.ts";
+import { MAX_REQUEST_BYTES } from "../message/limits.ts";
 import { parsePort } from "./zoo-cfg-server.ts";
 
 export interface Setting<T> {
   readonly default: T;
-  /** What a value must be, as in "expected a number from 1 to 65535". */
+  /** Describes valid values, completing "expected ...". */
   readonly expects: string;
   parse(text: string): T | undefined;
 }
 
-const INT_MAX = 2 ** 31 - 1;
-/** ZooKeeper's znode.container.checkIntervalMs. */
+const MAX_INT = 2 ** 31 - 1;
+/**
+ * Default interval between scans for empty containers and expired TTL znodes (ZooKeeper's
+ * znode.container.checkIntervalMs).
+ */
 export const REAP_INTERVAL_MS = 60_000;
-const REAP_INTERVAL_MS_MIN = 1_000;
+const MIN_REAP_INTERVAL_MS = 1_000;
 
-function whole(options: {
+function integer(options: {
   readonly min: number;
   readonly max?: number;
   readonly default: number;
 }): Setting<number> {
-  const max = options.max ?? INT_MAX;
+  const max = options.max ?? MAX_INT;
   const parse = (text: string): number | undefined => {
     const value = /^[+-]?\d{1,10}$/.test(text) ? Number(text) : Number.NaN;
     return value >= options.min && value <= max ? value : undefined;
@@ -44,7 +46,10 @@ function flag(fallback: boolean): Setting<boolean> {
   return { default: fallback, expects: "true or false", parse };
 }
 
-/** ZooKeeper skips checks for "yes" alone; "true" would leave them on there, so it is refused. */
+/**
+ * ZooKeeper skips ACL checks only for "yes". "true" would leave them enabled there, so it is
+ * rejected here.
+ */
 const skipAcl: Setting<boolean> = {
   default: false,
   expects: "yes or no",
@@ -57,24 +62,24 @@ const port: Setting<number | undefined> = {
   parse: parsePort,
 };
 
-const requestBytes = whole({ min: 1024, max: REQUEST_BYTES_MAX, default: 0xfffff });
-/** ZooKeeper takes more, and then has trouble with it in its own ways. */
+const requestBytes = integer({ min: 1024, max: MAX_REQUEST_BYTES, default: 0xfffff });
+/** Maximum request size. Unlike ZooKeeper, Kelp puts an upper limit on this setting. */
 const juteMaxBuffer: Setting<number> = {
   ...requestBytes,
   expects: `${requestBytes.expects}, because a request has to fit into one message between monitors`,
 };
 
-/** -1 is ZooKeeper's way to say that the default counts. */
-const timeoutMs = whole({ min: -1, default: -1 });
-const words: Setting<ReadonlySet<string>> = {
+/** A session timeout. As in ZooKeeper, -1 selects the default. */
+const timeoutMs = integer({ min: -1, default: -1 });
+const commandList: Setting<ReadonlySet<string>> = {
   default: new Set(["srvr"]),
-  expects: "four-letter words between commas, or *",
+  expects: "a comma-separated list of four-letter commands, or *",
   parse: (value) =>
     new Set(
       value
         .split(",")
-        .map((word) => word.trim())
-        .filter((word) => word),
+        .map((command) => command.trim())
+        .filter((command) => command),
     ),
 };
 const digest: Setting<string | undefined> = {
@@ -88,89 +93,92 @@ export const ZOO_SETTINGS = {
   dataLogDir: text(undefined, "a directory"),
   dynamicConfigFile: text(undefined, "a file"),
   clientPort: port,
-  clientPortAddress: text(undefined, "an address of this machine"),
-  clientPortListenBacklog: whole({ min: -1, default: -1 }),
-  tickTime: whole({ min: 1, default: 3000 }),
-  initLimit: whole({ min: 1, default: 10 }),
-  syncLimit: whole({ min: 1, default: 5 }),
+  clientPortAddress: text(undefined, "a local address"),
+  clientPortListenBacklog: integer({ min: -1, default: -1 }),
+  tickTime: integer({ min: 1, default: 3000 }),
+  initLimit: integer({ min: 1, default: 10 }),
+  syncLimit: integer({ min: 1, default: 5 }),
   minSessionTimeout: timeoutMs,
   maxSessionTimeout: timeoutMs,
-  maxClientCnxns: whole({ min: 0, default: 60 }),
-  maxCnxns: whole({ min: 0, default: 0 }),
-  globalOutstandingLimit: whole({ min: 1, default: 10_000 }),
+  maxClientCnxns: integer({ min: 0, default: 60 }),
+  maxCnxns: integer({ min: 0, default: 0 }),
+  globalOutstandingLimit: integer({ min: 1, default: 10_000 }),
   quorumListenOnAllIPs: flag(false),
-  "4lw.commands.whitelist": words,
+  "4lw.commands.whitelist": commandList,
   "DigestAuthenticationProvider.superDigest": digest,
   skipACL: skipAcl,
   extendedTypesEnabled: flag(false),
   "jute.maxbuffer": juteMaxBuffer,
-  "metricsProvider.httpHost": text("0.0.0.0", "an address of this machine"),
+  "metricsProvider.httpHost": text("0.0.0.0", "a local address"),
   "metricsProvider.httpPort": port,
   "kelp.allowUnauthenticatedPeers": flag(false),
-  "kelp.clusterKeyFile": text(undefined, "the file with the cluster key"),
-  "kelp.controllerAddress": text(undefined, "an address of this machine"),
+  "kelp.clusterKeyFile": text(undefined, "the path of the cluster key file"),
+  "kelp.controllerAddress": text(undefined, "a local address"),
   "kelp.controllerPort": port,
-  "kelp.dataDir": text(undefined, "the directory for Kelp's own files"),
-  "kelp.httpAddress": text(undefined, "an address of this machine"),
+  "kelp.dataDir": text(undefined, "a directory"),
+  "kelp.httpAddress": text(undefined, "a local address"),
   "kelp.httpPort": port,
-  "kelp.maxTreeMiB": whole({ min: 0, default: 0 }),
-  "kelp.reapIntervalMs": whole({ min: REAP_INTERVAL_MS_MIN, default: REAP_INTERVAL_MS }),
+  "kelp.maxTreeMiB": integer({ min: 0, default: 0 }),
+  "kelp.reapIntervalMs": integer({ min: MIN_REAP_INTERVAL_MS, default: REAP_INTERVAL_MS }),
 } as const satisfies Readonly<Record<string, Setting<unknown>>>;
 
 export type ZooKey = keyof typeof ZOO_SETTINGS;
 
 /**
- * Settings that promise protection or semantics which Kelp does not have. Going on without them
- * would serve less than the file says, so a value that turns one on is refused.
+ * Security settings that Kelp does not implement. Ignoring them would give less protection than the
+ * file asks for, so enabling one is an error.
  */
-export const REFUSED: ReadonlyMap<string, string> = new Map([
-  ["enforce.auth.enabled", "clients cannot be made to authenticate yet"],
-  ["sessionRequireClientSASLAuth", "SASL is not served yet"],
-  ["sslQuorum", "peers are not encrypted yet; authenticate them with kelp.clusterKeyFile"],
+export const UNSUPPORTED_SECURITY_SETTINGS: ReadonlyMap<string, string> = new Map([
+  ["enforce.auth.enabled", "enforcing client authentication is not supported"],
+  ["sessionRequireClientSASLAuth", "SASL is not supported"],
+  ["sslQuorum", "peer encryption is not supported; authenticate peers with kelp.clusterKeyFile"],
   ["quorum.auth.serverRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],
   ["quorum.auth.learnerRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],
 ]);
 
-/** What is ignored for a reason worth telling; the longest matching beginning counts. */
-const IGNORED: readonly (readonly [start: string, reason: string])[] = [
-  ["autopurge.", "Kelp keeps no snapshots or logs to purge"],
-  ["snapCount", "Kelp takes no snapshots"],
-  ["snapSizeLimitInKb", "Kelp takes no snapshots"],
-  ["snapshot.", "Kelp takes no snapshots"],
-  ["preAllocSize", "LevelDB sizes the log"],
-  ["forceSync", "Kelp always makes a write durable before it answers"],
-  ["fsync.", "Kelp always makes a write durable before it answers"],
-  ["admin.", "the admin server is not there yet; metrics and health are on kelp.httpPort"],
-  ["secureClientPort", "TLS is not served yet; no secure port is opened"],
-  ["ssl.", "TLS is not served yet"],
-  ["authProvider.", "only world, auth, digest, ip and super are there yet"],
-  ["kerberos.", "SASL is not served yet"],
-  ["sasl", "SASL is not served yet"],
+/** Ignored key prefixes, with the reason to log. The first match applies. */
+const IGNORED_PREFIXES: readonly (readonly [start: string, reason: string])[] = [
+  ["autopurge.", "Kelp has no snapshot or log files to purge"],
+  ["snapCount", "Kelp writes no snapshot files"],
+  ["snapSizeLimitInKb", "Kelp writes no snapshot files"],
+  ["snapshot.", "Kelp writes no snapshot files"],
+  ["preAllocSize", "LevelDB manages the log files"],
+  ["forceSync", "Kelp always syncs a write before acknowledging it"],
+  ["fsync.", "Kelp always syncs a write before acknowledging it"],
+  ["admin.", "there is no AdminServer; metrics and health checks are on kelp.httpPort"],
+  ["secureClientPort", "TLS is not supported; no secure port is opened"],
+  ["ssl.", "TLS is not supported"],
+  ["authProvider.", "only the world, auth, digest, ip and super schemes are supported"],
+  ["kerberos.", "SASL is not supported"],
+  ["sasl", "SASL is not supported"],
   ["quorum.auth.", "peers do not use SASL; use kelp.clusterKeyFile"],
-  ["quorum.cnxn", "Kelp's consensus has no such threads"],
-  ["reconfigEnabled", "reconfig answers as where it is not enabled"],
-  ["readonlymode.enabled", "there is no read-only mode: a member without a quorum serves nobody"],
+  ["quorum.cnxn", "Kelp has no quorum connection threads"],
+  ["reconfigEnabled", "dynamic reconfiguration is not supported"],
+  [
+    "readonlymode.enabled",
+    "read-only mode is not supported; a member without a quorum serves no clients",
+  ],
   ["localSessions", "all sessions are global"],
   ["standaloneEnabled", "a single server is an ensemble of one"],
-  ["electionAlg", "Kelp elects its leaders by Paxos"],
-  ["leaderServes", "the leader serves clients too"],
+  ["electionAlg", "Kelp uses Paxos for leader election"],
+  ["leaderServes", "the leader always serves clients"],
   ["cnxTimeout", "Kelp's transport has its own timeouts"],
-  ["multiAddress.", "several addresses of a server are accepted as they are"],
-  ["observerMasterPort", "there are no observers yet"],
-  ["syncEnabled", "there are no observers yet"],
-  ["peerType", "the role stands in the server line"],
-  ["metricsProvider.", "metrics are served in Prometheus' format on kelp.httpPort"],
-  ["serverCnxnFactory", "Kelp has one kind of connection"],
+  ["multiAddress.", "multiple addresses per server are always accepted"],
+  ["observerMasterPort", "observers are not supported"],
+  ["syncEnabled", "observers are not supported"],
+  ["peerType", "the role is taken from the server line"],
+  ["metricsProvider.", "Prometheus metrics are served on kelp.httpPort"],
+  ["serverCnxnFactory", "Kelp has a single connection implementation"],
   ["jvm.", "there is no JVM"],
-  ["version", "Kelp keeps the membership itself"],
+  ["version", "Kelp does not version the membership"],
 ];
 
-export function reasonIgnored(key: string): string | undefined {
-  return IGNORED.find(([start]) => key.startsWith(start))?.[1];
+export function findIgnoreReason(key: string): string | undefined {
+  return IGNORED_PREFIXES.find(([start]) => key.startsWith(start))?.[1];
 }
 
-/** The key without the prefix of a Java property. */
-export function plainKey(key: string): string {
+/** Removes the `zookeeper.` prefix. */
+export function stripKeyPrefix(key: string): string {
   return key.startsWith("zookeeper.") ? key.slice("zookeeper.".length) : key;
 }
 

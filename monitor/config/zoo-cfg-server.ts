@@ -1,7 +1,7 @@
 /**
- * A line `server.N=host:peer:election[:role][;[host:]client]`, with several `host:peer:election`
- * separated by "|". IPv6 addresses stand in brackets. Kelp's consensus uses the peer port; the
- * election port is kept, because operators and tools compare the lines, and is not listened on.
+ * Parses `server.N=host:peer:election[:role][;[host:]client]`. Multiple `host:peer:election`
+ * addresses are separated by "|", and IPv6 addresses are bracketed. Kelp listens only on the peer
+ * port; the election port is kept because operators and tools compare these lines.
  */
 
 export interface ServerAddress {
@@ -16,29 +16,29 @@ export interface ServerLine {
   readonly id: number;
   readonly addresses: readonly ServerAddress[];
   readonly role: ServerRole;
-  /** What the line says about clients: `;[host:]port`. */
+  /** The optional client address, `;[host:]port`. */
   readonly client: { readonly host: string; readonly port: number } | undefined;
-  /** The value as it was written. */
+  /** The original value. */
   readonly text: string;
 }
 
-/** Why a line cannot be taken, and how far into the value the reason stands. */
+/** A parse error and its offset within the value. */
 export interface ServerProblem {
   readonly problem: string;
   readonly offset: number;
 }
 
-export const SERVER_ID_MAX = 2 ** 31 - 1;
-const FORM = "write host:peer-port:election-port[:participant][;[host:]client-port]";
+const MAX_SERVER_ID = 2 ** 31 - 1;
+const SYNTAX_HINT = "expected host:peer-port:election-port[:participant][;[host:]client-port]";
 
 export function parseServerId(text: string): number | undefined {
   const id = /^\d{1,10}$/.test(text) ? Number(text) : -1;
-  return id >= 0 && id <= SERVER_ID_MAX ? id : undefined;
+  return id >= 0 && id <= MAX_SERVER_ID ? id : undefined;
 }
 
 export function parseServer(id: number, text: string): ServerLine | ServerProblem {
   const [servers = "", client, ...more] = text.split(";");
-  if (more.length > 0) return { problem: `has more than one ";"; ${FORM}`, offset: 0 };
+  if (more.length > 0) return { problem: `has more than one ";"; ${SYNTAX_HINT}`, offset: 0 };
   const addresses: ServerAddress[] = [];
   let role: ServerRole | undefined;
   let offset = 0;
@@ -46,7 +46,7 @@ export function parseServer(id: number, text: string): ServerLine | ServerProble
     const parsed = parseAddressPart(part);
     if ("problem" in parsed) return { problem: parsed.problem, offset: offset + parsed.offset };
     if (role !== undefined && parsed.role !== undefined && parsed.role !== role) {
-      return { problem: "gives one server two roles; write the same one everywhere", offset };
+      return { problem: "has two roles; use the same role for every address", offset };
     }
     role ??= parsed.role;
     addresses.push(parsed.address);
@@ -60,7 +60,10 @@ export function parseServer(id: number, text: string): ServerLine | ServerProble
   return { id, addresses, role: role ?? "participant", client: clientAddress, text };
 }
 
-/** As ZooKeeper writes it, in `conf` and in /zookeeper/config: with the role, and a host for clients. */
+/**
+ * Formats a server as ZooKeeper does in `conf` and /zookeeper/config, with explicit role and client
+ * host.
+ */
 export function formatServer({
   addresses,
   role,
@@ -78,11 +81,11 @@ function parseAddressPart(
   text: string,
 ): { address: ServerAddress; role: ServerRole | undefined } | ServerProblem {
   const split = splitHost(text.trim());
-  if (split === undefined) return { problem: `has "[" without "]"; ${FORM}`, offset: 0 };
+  if (split === undefined) return { problem: `has "[" without "]"; ${SYNTAX_HINT}`, offset: 0 };
   const [peer, election, role, ...more] = split.rest;
-  if (split.host === "") return { problem: `names no host; ${FORM}`, offset: 0 };
+  if (split.host === "") return { problem: `has no host; ${SYNTAX_HINT}`, offset: 0 };
   if (peer === undefined || election === undefined || more.length > 0) {
-    return { problem: `does not have two ports; ${FORM}`, offset: 0 };
+    return { problem: `does not have two ports; ${SYNTAX_HINT}`, offset: 0 };
   }
   const peerPort = parsePort(peer);
   const electionPort = parsePort(election);
@@ -91,27 +94,31 @@ function parseAddressPart(
   if (peerPort === electionPort) {
     return { problem: "uses one port twice; peer and election port must differ", offset: 0 };
   }
-  const meant = role?.trim().toLowerCase();
-  if (meant !== undefined && meant !== "participant" && meant !== "observer") {
+  const normalizedRole = role?.trim().toLowerCase();
+  if (
+    normalizedRole !== undefined &&
+    normalizedRole !== "participant" &&
+    normalizedRole !== "observer"
+  ) {
     const offset = text.length - (role?.length ?? 0);
-    return { problem: `has the role "${role}"; write participant or observer`, offset };
+    return { problem: `has an invalid role "${role}"; expected participant or observer`, offset };
   }
-  return { address: { host: split.host, peerPort, electionPort }, role: meant };
+  return { address: { host: split.host, peerPort, electionPort }, role: normalizedRole };
 }
 
 function parseClient(text: string): { host: string; port: number } | { problem: string } {
   const split = splitHost(text.trim());
-  if (split === undefined) return { problem: `has "[" without "]"; write ;[host:]port` };
+  if (split === undefined) return { problem: `has "[" without "]"; expected ;[host:]port` };
   const [host, portText, ...more] =
     split.rest.length === 0 ? ["0.0.0.0", split.host] : [split.host, ...split.rest];
   const port = parsePort(portText ?? "");
   if (port === undefined || host === "" || host === undefined || more.length > 0) {
-    return { problem: `has the client address "${text}"; write ;[host:]port` };
+    return { problem: `has an invalid client address "${text}"; expected ;[host:]port` };
   }
   return { host, port };
 }
 
-/** The host, without its brackets, and what follows between colons. */
+/** Splits off the host, removing any brackets, from the colon-separated fields after it. */
 function splitHost(text: string): { host: string; rest: string[] } | undefined {
   if (!text.startsWith("[")) {
     const [host = "", ...rest] = text.split(":");
@@ -129,6 +136,6 @@ export function parsePort(text: string): number | undefined {
 }
 
 function portProblem(port: string, text: string): ServerProblem {
-  const problem = `has the port "${port}"; write a number from 1 to 65535`;
+  const problem = `has an invalid port "${port}"; expected a number from 1 to 65535`;
   return { problem, offset: Math.max(0, text.indexOf(port)) };
 }

@@ -1,36 +1,34 @@
 /**
- * An ordinary zoo.cfg as the configuration of a monitor. What is wrong is told all at once, with
- * line and column and what to write instead. A key that nobody knows is a remark and no error, as
- * in ZooKeeper, where it would become a Java property that nobody reads; only `kelp.` keys are ours
- * alone, and a misspelt one is an error.
+ * Reads a standard zoo.cfg as a monitor's configuration. All errors are reported together, with
+ * line and column. An unknown key is only a warning, since ZooKeeper accepts it too; an unknown
+ * `kelp.` key is an error.
  *
- * Observers: their lines are left out with a remark, because an observer has no vote and the others
- * form the same quorums without it. The observer itself is refused (`memberOf`): serving as a
- * participant would change which majorities there are. Groups and weights would change them too and
- * are refused.
+ * Observer lines are ignored with a warning, because observers do not affect quorums. Starting as
+ * an observer is an error (see `identifyMember`), since running it as a participant would change
+ * the quorums. Groups and weights are rejected for the same reason.
  */
 import { assert } from "../../cluster/base/assert.ts";
+import { trimTrailing } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { trimTrailing } from "../../cluster/base/trim.ts";
-import { closestName } from "../../cluster/config/config-names.ts";
+import { closestName } from "../../cluster/config/config-reader.ts";
+import { type ConfigText, formatPosition, readEntries, type ZooCfgEntry } from "./properties.ts";
 import {
+  findIgnoreReason,
   isZooKey,
-  plainKey,
-  REFUSED,
-  reasonIgnored,
   type Setting,
+  stripKeyPrefix,
+  UNSUPPORTED_SECURITY_SETTINGS,
   ZOO_SETTINGS,
   type ZooKey,
 } from "./zoo-cfg-keys.ts";
 import { parseServer, parseServerId, type ServerLine } from "./zoo-cfg-server.ts";
-import { type ConfigText, formatPlace, readEntries, type ZooCfgEntry } from "./zoo-cfg-text.ts";
 
 type SettingValue<Key extends ZooKey> =
   (typeof ZOO_SETTINGS)[Key] extends Setting<infer T> ? T : never;
 
 export interface ZooCfg {
   readonly dataDir: string;
-  /** Where Kelp's own files are: `kelp.dataDir`, else a folder of its own in `dataDir`. */
+  /** `kelp.dataDir`, or the `kelp` subdirectory of `dataDir`. */
   readonly storeDir: string;
   readonly dataLogDir: string;
   readonly tickTimeMs: number;
@@ -43,25 +41,27 @@ export interface ZooCfg {
   readonly globalOutstandingLimit: number;
   readonly juteMaxBuffer: number;
   readonly reapIntervalMs: number;
-  readonly wordsWhitelist: ReadonlySet<string>;
+  readonly commandWhitelist: ReadonlySet<string>;
   readonly superDigest: string | undefined;
   readonly skipAcl: boolean;
   readonly extendedTypes: boolean;
   readonly quorumListenOnAllIps: boolean;
   readonly clusterKeyFile: string | undefined;
   readonly allowUnauthenticatedPeers: boolean;
-  /** 0: derived from the heap limit. */
+  /** Size limit of the znode tree. 0 derives it from the heap size. */
   readonly maxTreeBytes: number;
   readonly http: HostPort | undefined;
-  /** Where a controller in this monitor's process is asked; without it there is none. */
+  /** Listen address of the embedded controller. If unset, none is started. */
   readonly controller: HostPort | undefined;
-  /** What clientPort and clientPortAddress say; a server line may say it for its own member. */
+  /**
+   * The client address from clientPort and clientPortAddress. A server line can specify it instead.
+   */
   readonly client: HostPort | undefined;
-  /** The participants, by rising id. None: a single monitor. */
+  /** The participants in ascending id order. Empty for a standalone monitor. */
   readonly servers: readonly ServerLine[];
   readonly observers: readonly ServerLine[];
-  /** What an operator should know about the file, as `path:line:column: text`. */
-  readonly remarks: readonly string[];
+  /** Warnings, formatted as `path:line:column: text`. */
+  readonly warnings: readonly string[];
 }
 
 export interface HostPort {
@@ -69,248 +69,265 @@ export interface HostPort {
   readonly port: number;
 }
 
-export interface Member {
-  /** 0 for a single monitor without a myid. */
+export interface LocalMember {
+  /** The server id, or 0 for a standalone monitor without a myid file. */
   readonly id: number;
   readonly client: HostPort;
 }
 
 const ANY_HOST = "0.0.0.0";
 
-interface Draft {
+interface ParseState {
   readonly entries: Map<ZooKey, ZooCfgEntry>;
   readonly values: Map<ZooKey, unknown>;
   readonly servers: Map<number, ServerLine>;
   readonly problems: string[];
-  readonly remarks: string[];
+  readonly warnings: string[];
 }
 
-/** The file that `dynamicConfigFile` names, which the shell reads and hands to `parseZooCfg`. */
-export function dynamicConfigFileOf(main: ConfigText): string | undefined {
+/** Returns the `dynamicConfigFile` path, which the caller reads and passes to `parseZooCfg`. */
+export function findDynamicConfigFile(main: ConfigText): string | undefined {
   return readEntries(main).findLast(({ key }) => key === "dynamicConfigFile")?.value;
 }
 
-/** Throws CONFIG_INVALID with everything that is wrong, a line each. */
+/** Throws CONFIG_INVALID with one line per problem. */
 export function parseZooCfg(main: ConfigText, dynamic?: ConfigText): ZooCfg {
-  const draft: Draft = {
+  const state: ParseState = {
     entries: new Map(),
     values: new Map(),
     servers: new Map(),
     problems: [],
-    remarks: [],
+    warnings: [],
   };
-  for (const entry of readEntries(main)) readEntry(draft, entry);
-  for (const entry of dynamic === undefined ? [] : readEntries(dynamic)) readEntry(draft, entry);
-  const cfg = complete(draft, main.path);
-  refuseAny(draft.problems);
-  assert(cfg !== undefined, "a file without problems gives a configuration");
+  for (const entry of readEntries(main)) readEntry(state, entry);
+  for (const entry of dynamic === undefined ? [] : readEntries(dynamic)) readEntry(state, entry);
+  const cfg = buildConfig(state, main.path);
+  throwIfProblems(state.problems);
+  assert(cfg !== undefined, "parsing must produce a configuration if it reports no problems");
   return cfg;
 }
 
-/** The servers' client ports as a client of the ensemble names them, this member's first. */
-export function coordinatorOf({ servers, client }: ZooCfg, self: Member): string {
-  const own = {
+/** Returns a ZooKeeper connect string for the ensemble, with this member first. */
+export function buildConnectString({ servers, client }: ZooCfg, self: LocalMember): string {
+  const ownAddress = {
     host: self.client.host === ANY_HOST ? "127.0.0.1" : self.client.host,
     port: self.client.port,
   };
   const others = servers
     .filter(({ id }) => id !== self.id)
     .flatMap((server) => {
-      const said = server.client ?? client;
+      const configured = server.client ?? client;
       const [address] = server.addresses;
-      if (said === undefined || address === undefined) return [];
-      // A line without a host listens everywhere, so also where its peers reach it.
-      const isHostSaid = server.client !== undefined && server.client.host !== ANY_HOST;
-      return [{ host: isHostSaid ? said.host : address.host, port: said.port }];
+      if (configured === undefined || address === undefined) return [];
+      // A server with a wildcard client address is reachable at its peer host.
+      const hasExplicitHost = server.client !== undefined && server.client.host !== ANY_HOST;
+      return [{ host: hasExplicitHost ? configured.host : address.host, port: configured.port }];
     });
-  return [own, ...others]
+  return [ownAddress, ...others]
     .map(({ host, port }) => (host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`))
     .join(",");
 }
 
-/** Which server this is. `myid` is the text of `dataDir/myid`, undefined if there is no such file. */
-export function memberOf(
+/**
+ * Determines which server this process is. `myid.text` is undefined if `dataDir/myid` does not
+ * exist.
+ */
+export function identifyMember(
   cfg: ZooCfg,
   myid: { readonly path: string; readonly text: string | undefined },
-): Member {
+): LocalMember {
   const text = myid.text?.split(/\r?\n/)[0]?.trim();
   const id = text === undefined ? undefined : parseServerId(text);
   if (text !== undefined && id === undefined) {
-    throw invalid(`${myid.path}:1:1: "${text}" is no server id; write the N of a server.N line`);
+    throw configError(
+      `${myid.path}:1:1: invalid server id "${text}"; expected the N of a server.N line`,
+    );
   }
-  if (cfg.servers.length === 0) return { id: id ?? 0, client: clientOf(cfg, undefined) };
+  if (cfg.servers.length === 0)
+    return { id: id ?? 0, client: resolveClientAddress(cfg, undefined) };
   if (id === undefined) {
     const ids = cfg.servers.map((server) => server.id).join(", ");
-    throw invalid(`${myid.path} is missing; write this server's N into it (one of ${ids})`);
+    throw configError(`${myid.path} is missing; create it with this server's id (one of ${ids})`);
   }
   const line = cfg.servers.find((server) => server.id === id);
-  if (line !== undefined) return { id, client: clientOf(cfg, line) };
+  if (line !== undefined) return { id, client: resolveClientAddress(cfg, line) };
   if (cfg.observers.some((server) => server.id === id)) {
-    throw invalid(
-      `server.${id} is an observer, which Kelp does not have yet: as a participant it would change ` +
-        "the majorities. Run it without this line elsewhere, or make it a participant everywhere",
+    throw configError(
+      `server.${id} is an observer, which Kelp does not support; ` +
+        "remove its line or make it a participant in every member's zoo.cfg",
     );
   }
-  throw invalid(`${myid.path}:1:1: there is no line server.${id}; add it or correct the id`);
+  throw configError(`${myid.path}:1:1: zoo.cfg has no server.${id} line; add it or correct the id`);
 }
 
-function clientOf(cfg: ZooCfg, line: ServerLine | undefined): HostPort {
-  const said = cfg.client;
-  const own = line?.client;
-  if (own === undefined && said === undefined) {
-    throw invalid("no client port: write clientPort=2181, or ;2181 at the end of the server line");
+function resolveClientAddress(cfg: ZooCfg, line: ServerLine | undefined): HostPort {
+  const configured = cfg.client;
+  const fromServerLine = line?.client;
+  if (fromServerLine === undefined && configured === undefined) {
+    throw configError(
+      "no client port is configured; set clientPort=2181 or append ;2181 to the server line",
+    );
   }
   const differs =
-    own !== undefined &&
-    said !== undefined &&
-    (own.port !== said.port || (said.host !== ANY_HOST && said.host !== own.host));
+    fromServerLine !== undefined &&
+    configured !== undefined &&
+    (fromServerLine.port !== configured.port ||
+      (configured.host !== ANY_HOST && configured.host !== fromServerLine.host));
   if (differs) {
-    throw invalid(
-      `clientPort says ${said.host}:${said.port} and server.${line?.id} ${own.host}:${own.port}; ` +
-        "make them equal or leave one out",
+    throw configError(
+      `clientPort (${configured.host}:${configured.port}) conflicts with server.${line?.id} (${fromServerLine.host}:${fromServerLine.port}); ` +
+        "make them equal or remove one",
     );
   }
-  return own ?? (said as HostPort);
+  return fromServerLine ?? (configured as HostPort);
 }
 
-function readEntry(draft: Draft, entry: ZooCfgEntry): void {
-  const key = plainKey(entry.key);
+function readEntry(state: ParseState, entry: ZooCfgEntry): void {
+  const key = stripKeyPrefix(entry.key);
   const server = /^server\.(.*)$/.exec(key)?.[1];
-  if (server !== undefined) readServer(draft, entry, server);
+  if (server !== undefined) readServer(state, entry, server);
   else if (/^(?:group|weight)\b/.test(key)) {
-    const why = "groups and weights change the majorities, and Kelp counts every server once";
-    draft.problems.push(`${formatPlace(entry.place)}: ${entry.key}: ${why}; remove the line`);
-  } else if (isZooKey(key)) readSetting(draft, entry, key);
-  else readOther(draft, entry, key);
+    const reason = "quorum groups and weights are not supported";
+    state.problems.push(
+      `${formatPosition(entry.position)}: ${entry.key}: ${reason}; remove the line`,
+    );
+  } else if (isZooKey(key)) readSetting(state, entry, key);
+  else readUnknownKey(state, entry, key);
 }
 
-function readServer(draft: Draft, entry: ZooCfgEntry, idText: string): void {
+function readServer(state: ParseState, entry: ZooCfgEntry, idText: string): void {
   const id = parseServerId(idText);
   if (id === undefined) {
-    draft.problems.push(
-      `${formatPlace(entry.place)}: ${entry.key}: "${idText}" is no server id; write a number`,
+    state.problems.push(
+      `${formatPosition(entry.position)}: ${entry.key}: invalid server id "${idText}"; expected a number`,
     );
     return;
   }
-  if (draft.servers.has(id)) {
-    draft.problems.push(`${formatPlace(entry.place)}: server.${id} is given twice; keep one line`);
+  if (state.servers.has(id)) {
+    state.problems.push(
+      `${formatPosition(entry.position)}: server.${id} is defined twice; remove one line`,
+    );
     return;
   }
-  const parsed = parseServer(id, entry.value);
-  if ("problem" in parsed) {
-    const { path, line, column } = entry.valuePlace;
-    const place = formatPlace({ path, line, column: column + parsed.offset });
-    draft.problems.push(`${place}: ${entry.key} ${parsed.problem}`);
+  const server = parseServer(id, entry.value);
+  if ("problem" in server) {
+    const { path, line, column } = entry.valuePosition;
+    const position = formatPosition({ path, line, column: column + server.offset });
+    state.problems.push(`${position}: ${entry.key} ${server.problem}`);
     return;
   }
-  draft.servers.set(id, parsed);
+  state.servers.set(id, server);
 }
 
-function readSetting(draft: Draft, entry: ZooCfgEntry, key: ZooKey): void {
-  const earlier = draft.entries.get(key);
+function readSetting(state: ParseState, entry: ZooCfgEntry, key: ZooKey): void {
+  const earlier = state.entries.get(key);
   if (earlier !== undefined) {
-    const where = `${earlier.place.line}:${earlier.place.column}`;
-    draft.remarks.push(`${formatPlace(entry.place)}: ${entry.key} replaces the value at ${where}`);
+    const where = `${earlier.position.line}:${earlier.position.column}`;
+    state.warnings.push(
+      `${formatPosition(entry.position)}: ${entry.key} replaces the value at ${where}`,
+    );
   }
   const setting: Setting<unknown> = ZOO_SETTINGS[key];
-  draft.entries.set(key, entry);
+  state.entries.set(key, entry);
   const value = setting.parse(entry.value);
   if (value === undefined) {
     const shown = key.endsWith("superDigest") ? "" : ` is "${entry.value.slice(0, 100)}",`;
-    draft.problems.push(
-      `${formatPlace(entry.valuePlace)}: ${entry.key}${shown} expected ${setting.expects}`,
+    state.problems.push(
+      `${formatPosition(entry.valuePosition)}: ${entry.key}${shown} expected ${setting.expects}`,
     );
     return;
   }
-  draft.values.set(key, value);
+  state.values.set(key, value);
 }
 
-function readOther(draft: Draft, entry: ZooCfgEntry, key: string): void {
-  const place = formatPlace(entry.place);
-  const refused = REFUSED.get(key);
-  if (refused !== undefined && entry.value.toLowerCase() !== "false") {
-    draft.problems.push(`${place}: ${entry.key}: ${refused}; write ${entry.key}=false`);
+function readUnknownKey(state: ParseState, entry: ZooCfgEntry, key: string): void {
+  const position = formatPosition(entry.position);
+  const unsupported = UNSUPPORTED_SECURITY_SETTINGS.get(key);
+  if (unsupported !== undefined && entry.value.toLowerCase() !== "false") {
+    state.problems.push(`${position}: ${entry.key}: ${unsupported}; set ${entry.key}=false`);
     return;
   }
-  const meant = closestName(key, Object.keys(ZOO_SETTINGS));
-  const hint = meant === undefined ? "" : `; did you mean ${meant}?`;
+  const suggestion = closestName(key, Object.keys(ZOO_SETTINGS));
+  const hint = suggestion === undefined ? "" : `; did you mean ${suggestion}?`;
   if (key.startsWith("kelp.")) {
-    draft.problems.push(`${place}: there is no setting ${entry.key}${hint}`);
+    state.problems.push(`${position}: unknown setting ${entry.key}${hint}`);
     return;
   }
-  const reason = refused ?? reasonIgnored(key) ?? `Kelp knows no such setting${hint}`;
-  draft.remarks.push(`${place}: ${entry.key} is ignored: ${reason}`);
+  const reason = unsupported ?? findIgnoreReason(key) ?? `unknown setting${hint}`;
+  state.warnings.push(`${position}: ${entry.key} is ignored: ${reason}`);
 }
 
-function settingOf<Key extends ZooKey>(draft: Draft, key: Key): SettingValue<Key> {
-  const value = draft.values.has(key) ? draft.values.get(key) : ZOO_SETTINGS[key].default;
+function getSetting<Key extends ZooKey>(state: ParseState, key: Key): SettingValue<Key> {
+  const value = state.values.has(key) ? state.values.get(key) : ZOO_SETTINGS[key].default;
   return value as SettingValue<Key>;
 }
 
-/** Undefined if something is missing without which there is nothing to return. */
-function complete(draft: Draft, path: string): ZooCfg | undefined {
-  const dataDir = settingOf(draft, "dataDir");
-  if (!draft.entries.has("dataDir")) {
-    draft.problems.push(`${path}: dataDir is missing; write dataDir=/var/lib/zookeeper`);
-  }
-  const tickTimeMs = settingOf(draft, "tickTime");
-  const least = settingOf(draft, "minSessionTimeout");
-  const most = settingOf(draft, "maxSessionTimeout");
-  const minSessionTimeoutMs = least < 0 ? 2 * tickTimeMs : least;
-  const maxSessionTimeoutMs = most < 0 ? 20 * tickTimeMs : most;
-  if (minSessionTimeoutMs > maxSessionTimeoutMs) {
-    draft.problems.push(
-      `${path}: minSessionTimeout (${minSessionTimeoutMs}) is more than maxSessionTimeout ` +
-        `(${maxSessionTimeoutMs}); raise the second`,
+/** Applies defaults and cross-checks. Returns undefined if dataDir is missing. */
+function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
+  const dataDir = getSetting(state, "dataDir");
+  if (!state.entries.has("dataDir")) {
+    state.problems.push(
+      `${path}: dataDir is missing; set it, for example dataDir=/var/lib/zookeeper`,
     );
   }
-  const client = listening(draft, { path, host: "clientPortAddress", port: "clientPort" });
-  const { servers, observers } = members(draft, path);
+  const tickTimeMs = getSetting(state, "tickTime");
+  const minTimeout = getSetting(state, "minSessionTimeout");
+  const maxTimeout = getSetting(state, "maxSessionTimeout");
+  const minSessionTimeoutMs = minTimeout < 0 ? 2 * tickTimeMs : minTimeout;
+  const maxSessionTimeoutMs = maxTimeout < 0 ? 20 * tickTimeMs : maxTimeout;
+  if (minSessionTimeoutMs > maxSessionTimeoutMs) {
+    state.problems.push(
+      `${path}: minSessionTimeout (${minSessionTimeoutMs}) is greater than maxSessionTimeout ` +
+        `(${maxSessionTimeoutMs}); raise maxSessionTimeout`,
+    );
+  }
+  const client = readListenAddress(state, { path, host: "clientPortAddress", port: "clientPort" });
+  const { servers, observers } = splitServersByRole(state, path);
   if (dataDir === undefined) return undefined;
-  const logDir = draft.entries.get("dataLogDir");
+  const logDir = state.entries.get("dataLogDir");
   if (logDir !== undefined && logDir.value !== dataDir) {
-    const why = "everything is in one store; kelp.dataDir says where";
-    draft.remarks.push(`${formatPlace(logDir.place)}: dataLogDir is not used: ${why}`);
+    const reason = "the log is kept in the store, which kelp.dataDir can relocate";
+    state.warnings.push(`${formatPosition(logDir.position)}: dataLogDir is not used: ${reason}`);
   }
   return {
     dataDir,
-    storeDir: settingOf(draft, "kelp.dataDir") ?? `${trimTrailing(dataDir, "/")}/kelp`,
-    dataLogDir: settingOf(draft, "dataLogDir") ?? dataDir,
+    storeDir: getSetting(state, "kelp.dataDir") ?? `${trimTrailing(dataDir, "/")}/kelp`,
+    dataLogDir: getSetting(state, "dataLogDir") ?? dataDir,
     tickTimeMs,
-    initLimit: settingOf(draft, "initLimit"),
-    syncLimit: settingOf(draft, "syncLimit"),
+    initLimit: getSetting(state, "initLimit"),
+    syncLimit: getSetting(state, "syncLimit"),
     minSessionTimeoutMs,
     maxSessionTimeoutMs,
-    maxClientCnxns: settingOf(draft, "maxClientCnxns"),
-    maxCnxns: settingOf(draft, "maxCnxns"),
-    globalOutstandingLimit: settingOf(draft, "globalOutstandingLimit"),
-    juteMaxBuffer: settingOf(draft, "jute.maxbuffer"),
-    reapIntervalMs: settingOf(draft, "kelp.reapIntervalMs"),
-    wordsWhitelist: settingOf(draft, "4lw.commands.whitelist"),
-    superDigest: settingOf(draft, "DigestAuthenticationProvider.superDigest"),
-    skipAcl: settingOf(draft, "skipACL"),
-    extendedTypes: settingOf(draft, "extendedTypesEnabled"),
-    quorumListenOnAllIps: settingOf(draft, "quorumListenOnAllIPs"),
-    clusterKeyFile: settingOf(draft, "kelp.clusterKeyFile"),
-    allowUnauthenticatedPeers: settingOf(draft, "kelp.allowUnauthenticatedPeers"),
-    maxTreeBytes: settingOf(draft, "kelp.maxTreeMiB") * 2 ** 20,
+    maxClientCnxns: getSetting(state, "maxClientCnxns"),
+    maxCnxns: getSetting(state, "maxCnxns"),
+    globalOutstandingLimit: getSetting(state, "globalOutstandingLimit"),
+    juteMaxBuffer: getSetting(state, "jute.maxbuffer"),
+    reapIntervalMs: getSetting(state, "kelp.reapIntervalMs"),
+    commandWhitelist: getSetting(state, "4lw.commands.whitelist"),
+    superDigest: getSetting(state, "DigestAuthenticationProvider.superDigest"),
+    skipAcl: getSetting(state, "skipACL"),
+    extendedTypes: getSetting(state, "extendedTypesEnabled"),
+    quorumListenOnAllIps: getSetting(state, "quorumListenOnAllIPs"),
+    clusterKeyFile: getSetting(state, "kelp.clusterKeyFile"),
+    allowUnauthenticatedPeers: getSetting(state, "kelp.allowUnauthenticatedPeers"),
+    maxTreeBytes: getSetting(state, "kelp.maxTreeMiB") * 2 ** 20,
     http:
-      listening(draft, { path, host: "kelp.httpAddress", port: "kelp.httpPort" }) ??
-      listening(draft, {
+      readListenAddress(state, { path, host: "kelp.httpAddress", port: "kelp.httpPort" }) ??
+      readListenAddress(state, {
         path,
         host: "metricsProvider.httpHost",
         port: "metricsProvider.httpPort",
       }),
-    controller: controllerOf(draft, path),
+    controller: readControllerAddress(state, path),
     client,
     servers,
     observers,
-    remarks: draft.remarks,
+    warnings: state.warnings,
   };
 }
 
-function listening(
-  draft: Draft,
+function readListenAddress(
+  state: ParseState,
   keys: {
     path: string;
     host:
@@ -321,59 +338,65 @@ function listening(
     port: "clientPort" | "kelp.controllerPort" | "kelp.httpPort" | "metricsProvider.httpPort";
   },
 ): HostPort | undefined {
-  const port = settingOf(draft, keys.port);
-  const host = settingOf(draft, keys.host) ?? ANY_HOST;
+  const port = getSetting(state, keys.port);
+  const host = getSetting(state, keys.host) ?? ANY_HOST;
   if (port !== undefined) return { host, port };
-  if (draft.entries.has(keys.port)) return undefined; // What is wrong with it has been said.
-  const entry = draft.entries.get(keys.host);
+  if (state.entries.has(keys.port)) return undefined; // The invalid port is already reported.
+  const entry = state.entries.get(keys.host);
   if (entry !== undefined) {
     const problem = `${keys.host} is set but ${keys.port} is not; set both or neither`;
-    draft.problems.push(`${formatPlace(entry.place)}: ${problem}`);
+    state.problems.push(`${formatPosition(entry.position)}: ${problem}`);
   }
   return undefined;
 }
 
-/** It proves itself to OSDs and operators, so it needs the key that they have. */
-function controllerOf(draft: Draft, path: string): HostPort | undefined {
+/** The controller authenticates to OSDs and operators, so it requires the cluster key. */
+function readControllerAddress(state: ParseState, path: string): HostPort | undefined {
   const host = "kelp.controllerAddress";
-  const controller = listening(draft, { path, host, port: "kelp.controllerPort" });
-  const entry = draft.entries.get("kelp.controllerPort");
-  if (entry !== undefined && !draft.entries.has("kelp.clusterKeyFile")) {
+  const controller = readListenAddress(state, { path, host, port: "kelp.controllerPort" });
+  const entry = state.entries.get("kelp.controllerPort");
+  if (entry !== undefined && !state.entries.has("kelp.clusterKeyFile")) {
     const problem =
-      "kelp.controllerPort needs kelp.clusterKeyFile, the key that OSDs and operators have";
-    draft.problems.push(`${formatPlace(entry.place)}: ${problem}`);
+      "kelp.controllerPort requires kelp.clusterKeyFile, the key shared with OSDs and operators";
+    state.problems.push(`${formatPosition(entry.position)}: ${problem}`);
   }
   if (controller?.host === ANY_HOST) {
-    const problem = `others have to find the controller; write ${host}=, an address of this machine`;
-    draft.problems.push(`${entry === undefined ? path : formatPlace(entry.place)}: ${problem}`);
+    const problem = `the controller needs an address that other daemons can reach; set ${host}=<local address>`;
+    state.problems.push(
+      `${entry === undefined ? path : formatPosition(entry.position)}: ${problem}`,
+    );
   }
   return controller;
 }
 
-function members(
-  draft: Draft,
+function splitServersByRole(
+  state: ParseState,
   path: string,
 ): { servers: readonly ServerLine[]; observers: readonly ServerLine[] } {
-  const all = [...draft.servers.values()].sort((left, right) => left.id - right.id);
+  const all = [...state.servers.values()].sort((left, right) => left.id - right.id);
   const servers = all.filter(({ role }) => role === "participant");
   const observers = all.filter(({ role }) => role === "observer");
   if (servers.length === 0 && observers.length > 0) {
-    draft.problems.push(`${path}: all servers are observers; make them participants`);
+    state.problems.push(`${path}: all servers are observers; make them participants`);
   }
   for (const { id } of observers) {
-    draft.remarks.push(`${path}: server.${id} is an observer and is left out: it has no vote`);
+    state.warnings.push(
+      `${path}: server.${id} is an observer and is ignored: observers are not supported`,
+    );
   }
   if (servers.length > 0 && servers.length % 2 === 0) {
     const fewer = servers.length - 1;
-    draft.remarks.push(`${path}: ${servers.length} servers survive no more losses than ${fewer}`);
+    state.warnings.push(
+      `${path}: ${servers.length} servers tolerate no more failures than ${fewer}; use an odd number`,
+    );
   }
   return { servers, observers };
 }
 
-function refuseAny(problems: readonly string[]): void {
-  if (problems.length > 0) throw invalid(problems.join("\n"));
+function throwIfProblems(problems: readonly string[]): void {
+  if (problems.length > 0) throw configError(problems.join("\n"));
 }
 
-function invalid(message: string): ClusterError {
+function configError(message: string): ClusterError {
   return new ClusterError("CONFIG_INVALID", message);
 }

@@ -1,26 +1,27 @@
-/** Entries on their way from the member whose clients asked for them to the leader: one list, as a message's payload. */
+/** Client writes forwarded to the leader: encoding, size limits and deduplication. */
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import { decode, encode, list } from "../../cluster/wire/codec.ts";
-import { ENTRY_BYTES_MAX } from "../message/limits.ts";
-import { BATCH_ENTRY_COUNT_MAX, type Entry, entry, identityBytes } from "../tree/batch.ts";
+import { MAX_ENTRY_BYTES } from "../message/limits.ts";
+import { type Entry, entry, identityBytes, MAX_ENCODED_ENTRIES } from "../tree/batch.ts";
+import type { SessionId } from "../tree/session-table.ts";
 import { treeSettings } from "../tree/settings.ts";
 
-const entriesCodec = list(entry, { max: BATCH_ENTRY_COUNT_MAX });
-/** Near what the fields other than these take in a batch. */
+const entriesCodec = list(entry, { max: MAX_ENCODED_ENTRIES });
+/** Upper bound on the encoded size of an entry's fixed fields. */
 const ENTRY_OVERHEAD = 96;
-/** A message that is longer would be refused by the transport. */
-export const FORWARD_BYTES_MAX = 8 << 20;
+/** Maximum payload of a forward message, within the transport's limit. */
+export const MAX_FORWARD_BYTES = 8 << 20;
 
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   return encode(entriesCodec, entries);
 }
 
-/** Throws a CodecError. */
+/** Throws CodecError if the payload is malformed. */
 export function decodeEntries(payload: Uint8Array): readonly Entry[] {
   return decode(entriesCodec, payload);
 }
 
-/** What it takes in a batch, at most. */
+/** Upper bound on the entry's encoded size. */
 export function entryBytes(entry: Entry): number {
   switch (entry.type) {
     case "request":
@@ -34,19 +35,17 @@ export function entryBytes(entry: Entry): number {
   }
 }
 
-/** Those that a batch can have. */
-export function isFit(entry: Entry): boolean {
-  return entryBytes(entry) <= ENTRY_BYTES_MAX;
+export function fitsInBatch(entry: Entry): boolean {
+  return entryBytes(entry) <= MAX_ENTRY_BYTES;
 }
 
-/** In order, in parts that each fit into a message. */
+/** Splits entries, in order, into groups that each fit into one message. */
 export function splitEntries(entries: readonly Entry[]): (readonly Entry[])[] {
   const parts: Entry[][] = [];
-  let bytes = FORWARD_BYTES_MAX;
+  let bytes = MAX_FORWARD_BYTES;
   for (const item of entries) {
     const size = entryBytes(item);
-    const isFull =
-      bytes + size > FORWARD_BYTES_MAX || parts.at(-1)?.length === BATCH_ENTRY_COUNT_MAX;
+    const isFull = bytes + size > MAX_FORWARD_BYTES || parts.at(-1)?.length === MAX_ENCODED_ENTRIES;
     if (isFull) {
       parts.push([]);
       bytes = 0;
@@ -55,4 +54,56 @@ export function splitEntries(entries: readonly Entry[]): (readonly Entry[])[] {
     bytes += size;
   }
   return parts;
+}
+
+// Deduplication on the leader. Followers resend unacknowledged entries, often while the original is
+// still waiting for its batch. A duplicate would be harmless when applied, but replicating it would
+// only add to the delay.
+//
+// An entry leaves the set when it is applied, even if it is skipped. The set is cleared when the
+// leader's Paxos round ends.
+
+/**
+ * Keys of submitted but unapplied entries. The value is the session id for a reattach, otherwise 0.
+ */
+export type SubmittedEntries = Map<string, SessionId>;
+
+/** Returns undefined for entry types that are never resent. */
+function dedupKey(entry: Entry): string | undefined {
+  switch (entry.type) {
+    case "request":
+      return `${entry.server}:${entry.connection}:${entry.sequence}`;
+    case "createSession":
+      return `${entry.server}:${entry.connection}`;
+    case "attachSession": {
+      // `from` is the session's previous connection. A retry with a different one is a distinct
+      // entry, and may be the one that succeeds.
+      const { from } = entry;
+      return `${entry.server}:${entry.connection}:from:${from.server}:${from.connection}`;
+    }
+    default:
+      return undefined;
+  }
+}
+
+export function isSubmitted(submitted: SubmittedEntries, entry: Entry): boolean {
+  const key = dedupKey(entry);
+  return key !== undefined && submitted.has(key);
+}
+
+export function markSubmitted(submitted: SubmittedEntries, entry: Entry): void {
+  const key = dedupKey(entry);
+  if (key === undefined) return;
+  submitted.set(key, entry.type === "attachSession" ? entry.session : 0);
+}
+
+export function unmarkSubmitted(submitted: SubmittedEntries, entry: Entry): void {
+  if (submitted.size === 0) return;
+  const key = dedupKey(entry);
+  if (key !== undefined) submitted.delete(key);
+}
+
+/** Sessions with a reattach that is submitted but not yet applied. */
+export function reattachingSessions(submitted: SubmittedEntries): ReadonlySet<SessionId> {
+  return new Set(submitted.values());
 }

@@ -1,20 +1,21 @@
 /**
- * A monitor as one core: its replica of the tree, its server for clients, and what ties the two together: writes go to
- * the leader, what is applied comes back to clients, signs of life of sessions reach whoever may end them.
+ * The monitor's logic, as a step function without I/O. It connects the ZooKeeper server to the
+ * Paxos replica of the znode tree: writes go to the leader, applied entries come back to clients,
+ * and session activity reaches the leader, which expires sessions.
  *
  *   client packet -> server -> forward -> leader: batch -> log -> chosen -> tree -> server -> reply
  *
- * Cut off means silent (M7): a member serves clients only while it knows that a majority stood behind its leader a
- * short time ago, by its own clock and however long messages were on their way.
+ * A partitioned member stops serving (invariant M7). It serves clients only while it knows, by its
+ * own clock and regardless of message delay, that its leader recently had a quorum.
  */
 import { unreachable } from "../../cluster/base/assert.ts";
 import type { Persist, Tick } from "../../cluster/runtime/core.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
-import { ENTRY_BYTES_MAX } from "../message/limits.ts";
+import { MAX_ENTRY_BYTES } from "../message/limits.ts";
 import { renewRound } from "../paxos/election.ts";
 import { resign } from "../paxos/leader.ts";
 import type { NodeId } from "../paxos/state.ts";
-import { complain } from "../paxos/validation.ts";
+import { logInvalidMessage } from "../paxos/validation.ts";
 import {
   isLeader,
   type ReplicaEvent,
@@ -23,77 +24,99 @@ import {
   submitEntry,
 } from "../replica/replica.ts";
 import type { Entry } from "../tree/batch.ts";
-import { reapable } from "../tree/delete.ts";
 import { isSameSettings, type TreeSettings } from "../tree/settings.ts";
 import { zxidsLeft } from "../tree/state.ts";
-import { noteApplied } from "../zookeeper/applied.ts";
-import { type ServerEvent, stepServer, takeTouched } from "../zookeeper/server-core.ts";
+import { findReapable } from "../tree/write.ts";
+import { onEntryApplied } from "../zookeeper/applied.ts";
+import { type ServerEvent, stepServer, takeTouchedSessions } from "../zookeeper/server-core.ts";
 import type { ServerState } from "../zookeeper/server-state.ts";
 import type { SessionTracker } from "../zookeeper/session-tracker.ts";
-import { decodeEntries, encodeEntries, entryBytes, isFit, splitEntries } from "./forwarding.ts";
+import {
+  decodeEntries,
+  encodeEntries,
+  entryBytes,
+  fitsInBatch,
+  isSubmitted,
+  markSubmitted,
+  splitEntries,
+  unmarkSubmitted,
+} from "./forwarding.ts";
 import type { MonitorEffect, MonitorEvent, MonitorState } from "./monitor-state.ts";
-import { followsNotice, servingNotice } from "./notice.ts";
-import { tellTouched } from "./session-activity.ts";
-import { dueSessions, startTracking, trackSession } from "./session-expiry.ts";
-import { forgetSubmitted, isSubmitted, noteSubmitted } from "./submitted.ts";
-import { advanceSyncs, askSync, syncAsked, syncTold } from "./sync-rounds.ts";
-import { createSyncs, forgetSyncs } from "./syncs.ts";
-import type { TreeMachine } from "./tree-machine.ts";
+import {
+  reportTouchedSessions,
+  startTracking,
+  takeExpiredSessions,
+  trackSession,
+} from "./sessions.ts";
+import { buildFollowingLog, buildServingLog } from "./status.ts";
+import {
+  advanceSyncs,
+  createSyncQueue,
+  dropUnconfirmedSyncs,
+  onSyncRequest,
+  onSyncResponse,
+  requestSync,
+} from "./syncs.ts";
+import type { TreeStateMachine } from "./tree-state-machine.ts";
 
-/** Removals proposed at a time, as ZooKeeper bounds them per interval. */
-const REAPED_MAX = 10_000;
-/** After a refusal, what was forwarded is sent again. */
-const REFUSED_RETRY_MS = 100;
-/** A member that does not serve says why: soon after its start, and then now and then. */
-const WAITING_LOG_FIRST_MS = 2_000;
-const WAITING_LOG_MS = 10_000;
-/** A new round starts the zxids over; well before they run out. */
-const ZXIDS_LEFT_MIN = 2 ** 24;
+/** Maximum container and TTL znode removals proposed per interval. */
+const MAX_REAP_COUNT = 10_000;
+/** Delay before resending entries that the leader rejected. */
+const REJECTED_RETRY_MS = 100;
+/** When to log why this member is not serving: first after startup, then periodically. */
+const FIRST_STATUS_LOG_MS = 2_000;
+const STATUS_LOG_INTERVAL_MS = 10_000;
+/**
+ * When fewer zxids than this remain in the epoch, the leader starts a new Paxos round, and with it
+ * a new epoch.
+ */
+const MIN_ZXIDS_LEFT = 2 ** 24;
 
 export function createMonitor(options: {
   readonly replica: ReplicaState<Entry>;
-  readonly machine: TreeMachine;
+  readonly stateMachine: TreeStateMachine;
   readonly server: ServerState;
   readonly tracker: SessionTracker;
   readonly settings: TreeSettings;
-  readonly quietMs: number;
+  readonly quorumLeaseMs: number;
   readonly reapIntervalMs: number;
   readonly nowMs: number;
-  /** Random, in [1, 2^53). */
+  /** Random seed for `syncBase`, in [1, 2^53). */
   readonly syncSeed: number;
 }): MonitorState {
-  const { machine, nowMs, syncSeed, ...parts } = options;
+  const { stateMachine, nowMs, syncSeed, ...parts } = options;
   const state: MonitorState = {
     ...parts,
-    machine,
+    stateMachine,
     nowMs,
-    // What comes on top stays an exact number.
+    // Halved so that adding a tag still gives a safe integer.
     syncBase: Math.floor(syncSeed / 2),
     isServing: false,
-    waitingLogDueMs: nowMs + WAITING_LOG_FIRST_MS,
-    backedMs: Number.NEGATIVE_INFINITY,
+    statusLogDueMs: nowMs + FIRST_STATUS_LOG_MS,
+    quorumConfirmedMs: Number.NEGATIVE_INFINITY,
     leadership: { leader: undefined, round: 0 },
-    ledEpoch: 0,
+    leaderEpoch: 0,
     submittedRound: 0,
     submitted: new Map(),
-    toldTouched: new Map(),
-    syncs: createSyncs(),
+    unconfirmedTouches: new Map(),
+    syncs: createSyncQueue(),
     resendDueMs: Number.POSITIVE_INFINITY,
     reapDueMs: nowMs + parts.reapIntervalMs,
     isResigning: false,
     appliedCount: 0,
     out: [],
   };
-  machine.observer = {
+  stateMachine.observer = {
     entryApplied: (entry, outcome) => {
       state.appliedCount += 1;
-      forgetSubmitted(state.submitted, entry);
-      noteApplied(state.server, entry, outcome, state.nowMs);
+      unmarkSubmitted(state.submitted, entry);
+      onEntryApplied(state.server, entry, outcome, state.nowMs);
       trackSession(state, entry, outcome);
     },
     treeReplaced: (tree) => {
-      // Clients here would miss what their watches waited for.
-      if (state.isServing) serve(state, { type: "servingChanged", isServing: false });
+      // Disconnect all clients: their watches did not fire for the changes that the snapshot
+      // skipped.
+      if (state.isServing) runServer(state, { type: "servingChanged", isServing: false });
       state.isServing = false;
       state.server.tree = tree;
     },
@@ -108,128 +131,145 @@ export function stepMonitor(
 ): (MonitorEffect | Persist<MonitorEffect>)[] {
   state.nowMs = nowMs;
   switch (event.type) {
-    case "asked":
-      asked(state, event);
+    case "sessionMessage":
+      onSessionMessage(state, event);
       break;
     case "resign":
       state.isResigning = true;
       break;
     case "clientOpened":
     case "clientPackets":
-    case "clientWord":
+    case "fourLetterCommand":
     case "clientClosed":
     case "clientDrained":
     case "applied":
     case "syncDone":
     case "leaderChanged":
     case "servingChanged":
-      serve(state, event);
+      runServer(state, event);
       break;
     case "tick":
       state.tracker.delay(event.lateMs);
-      replicate(state, event);
-      serve(state, event);
+      runReplica(state, event);
+      runServer(state, event);
       tick(state);
       break;
     default:
-      if (event.type === "received") tellTouched(state, event);
-      replicate(state, event);
-      if (event.type === "linkChanged") linkChanged(state, event);
+      if (event.type === "received") reportTouchedSessions(state, event);
+      runReplica(state, event);
+      if (event.type === "linkChanged") onLinkChanged(state, event);
       break;
   }
-  followLeadership(state);
-  for (const tag of advanceSyncs(state)) serve(state, { type: "syncDone", tag });
-  if (state.isResigning) leave(state);
+  updateLeadership(state);
+  for (const tag of advanceSyncs(state)) runServer(state, { type: "syncDone", tag });
+  if (state.isResigning) tryResign(state);
   const { out } = state;
   state.out = [];
   return out;
 }
 
-function replicate(state: MonitorState, event: ReplicaEvent | Tick): void {
+function runReplica(state: MonitorState, event: ReplicaEvent | Tick): void {
   state.appliedCount = 0;
   state.out.push(...stepReplica(state.replica, event, state.nowMs));
-  if (state.appliedCount > 0) serve(state, { type: "applied" });
+  if (state.appliedCount > 0) runServer(state, { type: "applied" });
 }
 
-/** A step of the server; what it wants of the log is done here. */
-function serve(state: MonitorState, event: ServerEvent | Tick): void {
+/** Steps the ZooKeeper server and handles its forward and sync effects. */
+function runServer(state: MonitorState, event: ServerEvent | Tick): void {
   for (const effect of stepServer(state.server, event, state.nowMs)) {
     if (effect.type === "forward") forward(state, effect.entries);
-    else if (effect.type === "sync") askSync(state, effect.tag);
+    else if (effect.type === "sync") requestSync(state, effect.tag);
     else state.out.push(effect);
   }
 }
 
-/** Never one of ours: what comes in is bounded. One that no batch can have would be sent again for ever. */
-function fitting(state: MonitorState, entries: readonly Entry[], from: NodeId): readonly Entry[] {
-  if (entries.every(isFit)) return entries;
-  const sizes = entries.map(entryBytes).filter((bytes) => bytes > ENTRY_BYTES_MAX);
-  const what = `a request of ${Math.max(...sizes)} bytes, where ${ENTRY_BYTES_MAX} fit`;
-  complain(state.replica.consensus, { node: from, what }, state.nowMs, state.out);
-  return entries.filter(isFit);
+/**
+ * Drops entries too large for any batch, which would otherwise be resent forever. The client port's
+ * limits should make this unreachable.
+ */
+function dropOversized(
+  state: MonitorState,
+  entries: readonly Entry[],
+  from: NodeId,
+): readonly Entry[] {
+  if (entries.every(fitsInBatch)) return entries;
+  const sizes = entries.map(entryBytes).filter((bytes) => bytes > MAX_ENTRY_BYTES);
+  const problem = `a request of ${Math.max(...sizes)} bytes exceeds the limit of ${MAX_ENTRY_BYTES}`;
+  logInvalidMessage(state.replica.consensus, { node: from, problem }, state.nowMs, state.out);
+  return entries.filter(fitsInBatch);
 }
 
-/** To the leader. What gets lost is sent again when there is another one, or when its successor was skipped. */
-function forward(state: MonitorState, asked: readonly Entry[]): void {
+/**
+ * Sends entries to the leader. The server resends lost ones after a leader change, a sequence gap
+ * or a timeout.
+ */
+function forward(state: MonitorState, requested: readonly Entry[]): void {
   const { leader } = state.leadership;
-  const entries = fitting(state, asked, state.replica.consensus.self);
+  const entries = dropOversized(state, requested, state.replica.consensus.self);
   if (isLeader(state.replica)) {
-    if (!submitAll(state, entries)) state.resendDueMs = state.nowMs + REFUSED_RETRY_MS;
+    if (!submitAll(state, entries)) state.resendDueMs = state.nowMs + REJECTED_RETRY_MS;
     return;
   }
   if (leader === undefined) return;
   for (const part of splitEntries(entries)) {
     const payload = encodeEntries(part);
-    state.out.push({ type: "tell", to: leader, message: { type: "forward" }, payload });
+    state.out.push({
+      type: "sendSessionMessage",
+      to: leader,
+      message: { type: "forward" },
+      payload,
+    });
   }
 }
 
-/** False if not all were taken; those after the first that was not would only be skipped. */
+/**
+ * Stops and returns false at the first rejected entry, since later ones would be out of sequence.
+ */
 function submitAll(state: MonitorState, entries: readonly Entry[]): boolean {
   if (state.isResigning) return false;
   return entries.every((entry) => {
     if (isSubmitted(state.submitted, entry)) return true;
-    const isTaken = submitEntry(state.replica, { entry, bytes: entryBytes(entry) }, state.out);
-    if (isTaken) noteSubmitted(state.submitted, entry);
-    return isTaken;
+    const isAccepted = submitEntry(state.replica, { entry, bytes: entryBytes(entry) }, state.out);
+    if (isAccepted) markSubmitted(state.submitted, entry);
+    return isAccepted;
   });
 }
 
-function asked(
+function onSessionMessage(
   state: MonitorState,
-  { from, message, payload }: MonitorEvent & { type: "asked" },
+  { from, message, payload }: MonitorEvent & { type: "sessionMessage" },
 ): void {
-  // Whoever else has the key and a name like ours has no say.
+  // Ignore senders that are not configured members, even if they have the cluster key.
   if (!state.replica.consensus.others.includes(from)) return;
   switch (message.type) {
     case "forward":
-      forwarded(state, from, payload);
+      onForward(state, from, payload);
       return;
     case "forwardRefused":
-      state.resendDueMs = Math.min(state.resendDueMs, state.nowMs + REFUSED_RETRY_MS);
+      state.resendDueMs = Math.min(state.resendDueMs, state.nowMs + REJECTED_RETRY_MS);
       return;
     case "touched":
       state.tracker.touchAll(message.sessions, state.nowMs);
       return;
-    case "syncAsk":
-      syncAsked(state, from, message.tag);
+    case "syncRequest":
+      onSyncRequest(state, from, message.tag);
       return;
-    case "syncTell":
-      syncTold(state, message);
+    case "syncResponse":
+      onSyncResponse(state, message);
       return;
     default:
       unreachable(message, "a message between monitors");
   }
 }
 
-function forwarded(state: MonitorState, from: NodeId, payload: Uint8Array): void {
+function onForward(state: MonitorState, from: NodeId, payload: Uint8Array): void {
   try {
-    if (submitAll(state, fitting(state, decodeEntries(payload), from))) return;
-    state.out.push({ type: "tell", to: from, message: { type: "forwardRefused" } });
+    if (submitAll(state, dropOversized(state, decodeEntries(payload), from))) return;
+    state.out.push({ type: "sendSessionMessage", to: from, message: { type: "forwardRefused" } });
   } catch (error) {
     if (!(error instanceof CodecError)) throw error;
-    const what = `forward: ${error.message}`;
-    complain(state.replica.consensus, { node: from, what }, state.nowMs, state.out);
+    const problem = `forward: ${error.message}`;
+    logInvalidMessage(state.replica.consensus, { node: from, problem }, state.nowMs, state.out);
   }
 }
 
@@ -237,100 +277,108 @@ function tick(state: MonitorState): void {
   const { nowMs, replica, server, tracker } = state;
   if (nowMs >= state.resendDueMs) {
     state.resendDueMs = Number.POSITIVE_INFINITY;
-    serve(state, { type: "leaderChanged" });
+    runServer(state, { type: "leaderChanged" });
   }
-  if (state.ledEpoch === 0) return;
+  if (state.leaderEpoch === 0) return;
   const { role } = replica.consensus;
   if (role.type !== "leader") return;
-  tracker.touchAll(takeTouched(server), nowMs);
-  for (const session of dueSessions(state, role)) {
-    if (!submitAll(state, [{ type: "expireSession", session }])) tracker.notProposed(session);
+  tracker.touchAll(takeTouchedSessions(server), nowMs);
+  for (const session of takeExpiredSessions(state, role)) {
+    if (!submitAll(state, [{ type: "expireSession", session }])) tracker.cancelExpiry(session);
   }
   if (nowMs >= state.reapDueMs) reap(state);
-  if (zxidsLeft(state.machine.tree) < ZXIDS_LEFT_MIN)
+  if (zxidsLeft(state.stateMachine.tree) < MIN_ZXIDS_LEFT)
     renewRound(replica.consensus, nowMs, state.out);
 }
 
-/** Proposes what could go; applying checks again. */
+/**
+ * Proposes the removal of empty containers and expired TTL znodes. Applying checks the conditions
+ * again.
+ */
 function reap(state: MonitorState): void {
-  const { machine, replica, nowMs } = state;
+  const { stateMachine, replica, nowMs } = state;
   state.reapDueMs = nowMs + state.reapIntervalMs;
   const wallMs = nowMs + replica.wallOffsetMs;
-  const found = reapable(machine.tree, { wallMs, countMax: REAPED_MAX });
+  const found = findReapable(stateMachine.tree, { wallMs, maxCount: MAX_REAP_COUNT });
   submitAll(
     state,
     found.map((reaped) => ({ type: "reap", ...reaped })),
   );
 }
 
-function linkChanged(state: MonitorState, { node, isUp }: { node: NodeId; isUp: boolean }): void {
-  // What went down with the old connection is not known to have arrived.
-  if (isUp && node === state.leadership.leader) serve(state, { type: "leaderChanged" });
+function onLinkChanged(state: MonitorState, { node, isUp }: { node: NodeId; isUp: boolean }): void {
+  // Entries sent on the old connection may have been lost.
+  if (isUp && node === state.leadership.leader) runServer(state, { type: "leaderChanged" });
 }
 
-/** Who leads, whether we speak for the ensemble, and whether we may serve. */
-function followLeadership(state: MonitorState): void {
-  const { replica, machine } = state;
+/** Reacts to changes of leader, role and serving status. Runs after every event. */
+function updateLeadership(state: MonitorState): void {
+  const { replica, stateMachine } = state;
   const { consensus } = replica;
   const { leader, promise, role } = consensus;
   const isNew = leader !== state.leadership.leader || promise.round !== state.leadership.round;
   if (isNew) {
     state.leadership = { leader, round: promise.round };
-    const follows = leader !== undefined && leader !== consensus.self;
-    if (follows) state.out.push(followsNotice(consensus, leader));
+    const isFollower = leader !== undefined && leader !== consensus.self;
+    if (isFollower) state.out.push(buildFollowingLog(consensus, leader));
   }
   if (role.type !== "leader" || role.round !== state.submittedRound) {
     state.submitted.clear();
     state.submittedRound = role.type === "leader" ? role.round : 0;
   }
-  if (role.type !== "leader" && state.ledEpoch !== 0) loseLeadership(state);
-  const begins = role.type === "leader" && machine.tree.epoch === role.round;
-  if (begins && state.ledEpoch !== role.round) {
-    state.ledEpoch = role.round;
+  if (role.type !== "leader" && state.leaderEpoch !== 0) loseLeadership(state);
+  const isEpochApplied = role.type === "leader" && stateMachine.tree.epoch === role.round;
+  if (isEpochApplied && state.leaderEpoch !== role.round) {
+    state.leaderEpoch = role.round;
     startTracking(state);
     proposeSettings(state);
   }
-  const serves = mayServe(state);
-  const changes = serves !== state.isServing;
-  if (changes) {
-    state.isServing = serves;
-    serve(state, { type: "servingChanged", isServing: serves });
+  const shouldServe = mayServe(state);
+  const hasChanged = shouldServe !== state.isServing;
+  if (hasChanged) {
+    state.isServing = shouldServe;
+    runServer(state, { type: "servingChanged", isServing: shouldServe });
   }
-  if (changes || (!serves && state.nowMs >= state.waitingLogDueMs)) {
-    state.waitingLogDueMs = state.nowMs + WAITING_LOG_MS;
-    state.out.push(servingNotice(replica, serves));
+  if (hasChanged || (!shouldServe && state.nowMs >= state.statusLogDueMs)) {
+    state.statusLogDueMs = state.nowMs + STATUS_LOG_INTERVAL_MS;
+    state.out.push(buildServingLog(replica, shouldServe));
   }
-  if (isNew && leader !== undefined) serve(state, { type: "leaderChanged" });
+  if (isNew && leader !== undefined) runServer(state, { type: "leaderChanged" });
 }
 
 /**
- * Whoever serves goes on through an election: what its clients ask for waits for the next leader, and what they read is
- * as old as a majority's last word allows. Only who begins to serve has to know a leader and to stand where it stood.
+ * A member that is already serving continues through a short election: writes wait for the next
+ * leader, and reads are at most `quorumLeaseMs` stale. To start serving, a member must know the
+ * leader and have caught up with it.
  */
 function mayServe(state: MonitorState): boolean {
   const { consensus, applied } = state.replica;
-  const { role, leader, standing } = consensus;
-  const isOwn = role.type === "leader";
-  state.backedMs = Math.max(state.backedMs, isOwn ? role.backedAtMs : consensus.backedAtMs);
-  if (standing !== "acceptor" || state.nowMs - state.backedMs > state.quietMs) return false;
+  const { role, leader, memberState } = consensus;
+  const isLeading = role.type === "leader";
+  state.quorumConfirmedMs = Math.max(
+    state.quorumConfirmedMs,
+    isLeading ? role.quorumConfirmedMs : consensus.quorumConfirmedMs,
+  );
+  if (memberState !== "acceptor" || state.nowMs - state.quorumConfirmedMs > state.quorumLeaseMs)
+    return false;
   if (state.isServing) return true;
   if (leader === undefined) return false;
-  return isOwn ? state.ledEpoch === role.round : applied >= consensus.catchUpSlot;
+  return isLeading ? state.leaderEpoch === role.round : applied >= consensus.catchUpSlot;
 }
 
 function loseLeadership(state: MonitorState): void {
-  state.ledEpoch = 0;
+  state.leaderEpoch = 0;
   state.tracker.clear();
-  forgetSyncs(state.syncs);
+  dropUnconfirmedSyncs(state.syncs);
 }
 
 function proposeSettings(state: MonitorState): void {
   const { settings } = state;
-  if (isSameSettings(state.machine.tree.settings, settings)) return;
+  if (isSameSettings(state.stateMachine.tree.settings, settings)) return;
   submitAll(state, [{ type: "settings", settings }]);
 }
 
-function leave(state: MonitorState): void {
+function tryResign(state: MonitorState): void {
   const { consensus } = state.replica;
   if (consensus.role.type === "leader" && consensus.others.length > 0) {
     if (!resign(consensus, state.nowMs, state.out)) return;

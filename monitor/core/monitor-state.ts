@@ -1,19 +1,17 @@
-/** What a monitor's core knows, what happens to it, and what it wants done. */
+/** State, events and effects of `stepMonitor`. */
 import type { Persist } from "../../cluster/runtime/core.ts";
 import type { VariantOf } from "../../cluster/wire/codec.ts";
-import type { SESSION_MESSAGES } from "../message/session.ts";
+import type { SESSION_MESSAGES } from "../message/registry.ts";
 import type { NodeId } from "../paxos/state.ts";
 import type { ReplicaEffect, ReplicaEvent, ReplicaState } from "../replica/replica.ts";
 import type { Entry } from "../tree/batch.ts";
 import type { SessionId } from "../tree/session-table.ts";
 import type { TreeSettings } from "../tree/settings.ts";
 import type { ServerEvent } from "../zookeeper/server-core.ts";
-import type { ServerEffect } from "../zookeeper/server-effects.ts";
-import type { ServerState } from "../zookeeper/server-state.ts";
+import type { ServerEffect, ServerState } from "../zookeeper/server-state.ts";
 import type { SessionTracker } from "../zookeeper/session-tracker.ts";
-import type { Submitted } from "./submitted.ts";
-import type { Syncs } from "./syncs.ts";
-import type { TreeMachine } from "./tree-machine.ts";
+import type { SubmittedEntries } from "./forwarding.ts";
+import type { TreeStateMachine } from "./tree-state-machine.ts";
 
 export type SessionMessage = VariantOf<typeof SESSION_MESSAGES>;
 
@@ -21,62 +19,84 @@ export type MonitorEvent =
   | ReplicaEvent
   | ServerEvent
   | {
-      readonly type: "asked";
+      readonly type: "sessionMessage";
       readonly from: NodeId;
       readonly message: SessionMessage;
       readonly payload: Uint8Array;
     }
-  /** The process is about to end: somebody else should lead. */
+  /** The process is shutting down and should transfer leadership. */
   | { readonly type: "resign" };
 
 export type MonitorEffect =
   | ReplicaEffect
   | Exclude<ServerEffect, { readonly type: "forward" | "sync" }>
   | {
-      readonly type: "tell";
+      readonly type: "sendSessionMessage";
       readonly to: NodeId;
       readonly message: SessionMessage;
       readonly payload?: Uint8Array;
     }
-  /** We do not lead, or cannot give it up. */
+  /** This member no longer leads, or has no peer to transfer leadership to. */
   | { readonly type: "resigned" };
 
 export interface MonitorState {
   readonly replica: ReplicaState<Entry>;
-  readonly machine: TreeMachine;
+  readonly stateMachine: TreeStateMachine;
   readonly server: ServerState;
   readonly tracker: SessionTracker;
-  /** What a leader makes the tree's settings. */
+  /** The znode tree settings that this member proposes when it becomes leader. */
   readonly settings: TreeSettings;
-  /** How long ago a majority may have stood behind the leader for us to serve clients (M7). */
-  readonly quietMs: number;
-  /** How often a leader looks for containers and nodes with a time to live that can go. */
+  /** How long this member keeps serving after the leader's last confirmed quorum (invariant M7). */
+  readonly quorumLeaseMs: number;
+  /** How often the leader scans for empty containers and expired TTL znodes. */
   readonly reapIntervalMs: number;
-  /** What our numbers for syncs begin at on their way: an answer to an earlier process here must not be taken for one to us. */
+  /**
+   * Random offset added to the tags (request ids) of syncs, so that responses meant for an earlier
+   * run of this process are not mistaken for current ones.
+   */
   readonly syncBase: number;
   isServing: boolean;
-  /** When it is next told that no clients are served, and why. */
-  waitingLogDueMs: number;
-  /** When, by our clock, a majority was last known to stand behind a leader. */
-  backedMs: number;
-  /** Of whom we follow or are, and in which round. */
+  /** When the reason for not serving is next logged. */
+  statusLogDueMs: number;
+  /** The latest local time at which any leader is known to have had a quorum. */
+  quorumConfirmedMs: number;
+  /** The current leader, which may be this member, and its Paxos round. */
   leadership: { readonly leader: NodeId | undefined; readonly round: number };
-  /** The epoch whose first batch we applied as its leader: from then on we speak for the ensemble. */
-  ledEpoch: number;
-  /** The round in which we took what is in `submitted`. */
+  /** The epoch that this member leads, once its first batch is applied. Otherwise 0. */
+  leaderEpoch: number;
+  /** The Paxos round to which `submitted` belongs. */
   submittedRound: number;
-  readonly submitted: Submitted;
+  readonly submitted: SubmittedEntries;
   /**
-   * Sessions of whose latest sign of life the leader may not have heard, and when it was first told of that. No more than speak
-   * within `quietMs`: after that without a word of the leader's no client is served.
+   * Active sessions whose report to the leader is not yet confirmed, with the report time. The map
+   * stays small: without confirmations, the member stops serving after `quorumLeaseMs`.
    */
-  readonly toldTouched: Map<SessionId, number>;
-  readonly syncs: Syncs;
+  readonly unconfirmedTouches: Map<SessionId, number>;
+  readonly syncs: SyncQueue;
   resendDueMs: number;
   reapDueMs: number;
   isResigning: boolean;
-  /** Of the step under way. */
+  /** Scratch state of the current step. */
   nowMs: number;
   appliedCount: number;
   out: (MonitorEffect | Persist<MonitorEffect>)[];
+}
+
+export interface SyncWaiter {
+  /** The requesting member, or undefined for the local server. */
+  readonly from: NodeId | undefined;
+  readonly tag: number;
+}
+
+export interface ConfirmedSync {
+  readonly slot: number;
+  readonly tag: number;
+}
+
+export interface SyncQueue {
+  /** Syncs waiting for the next heartbeat. */
+  waiting: SyncWaiter[];
+  confirming: { readonly sequence: number; readonly waiters: readonly SyncWaiter[] } | undefined;
+  /** Local syncs that are confirmed and wait for their slot to be applied. */
+  confirmed: ConfirmedSync[];
 }

@@ -1,73 +1,120 @@
 /**
- * Syncs (M9): the leader confirms itself by a heartbeat round that begins after it was asked; then whoever asked applies
- * what is chosen by then. Those that come while a round is under way share the next one.
+ * ZooKeeper's sync operation (invariant M9), implemented like Raft's ReadIndex.
+ *
+ * The leader confirms its leadership with a heartbeat sent after the request, and returns its
+ * commit index. The sync completes when the requester has applied that slot. Requests that arrive
+ * while a heartbeat is unconfirmed share the next one. A tag is the requester's id for a sync.
  */
 import { assert } from "../../cluster/base/assert.ts";
-import type { NodeId } from "../paxos/state.ts";
+import { requestConfirmation } from "../paxos/leader.ts";
+import type { LeaderRole, NodeId } from "../paxos/state.ts";
+import { isLeader } from "../replica/replica.ts";
+import type { ConfirmedSync, MonitorState, SyncQueue, SyncWaiter } from "./monitor-state.ts";
 
-/** Beyond it none is taken up; servers ask again. */
-export const SYNCS_MAX = 10_000;
+/** Maximum queued syncs. Further ones are dropped, and the server retries them. */
+export const MAX_PENDING_SYNCS = 10_000;
 
-export interface SyncWaiter {
-  /** Undefined: our own server. */
-  readonly from: NodeId | undefined;
-  readonly tag: number;
-}
-
-interface Confirmed {
-  readonly slot: number;
-  readonly tag: number;
-}
-
-export interface Syncs {
-  /** For the next heartbeat round. */
-  waiting: SyncWaiter[];
-  confirming: { readonly sequence: number; readonly waiters: readonly SyncWaiter[] } | undefined;
-  /** Of our own server: confirmed, and perhaps not yet applied here. */
-  confirmed: Confirmed[];
-}
-
-export function createSyncs(): Syncs {
+export function createSyncQueue(): SyncQueue {
   return { waiting: [], confirming: undefined, confirmed: [] };
 }
 
-export function awaitConfirmation(syncs: Syncs, waiter: SyncWaiter): void {
-  if (syncs.waiting.length < SYNCS_MAX) syncs.waiting.push(waiter);
+export function awaitConfirmation(syncs: SyncQueue, waiter: SyncWaiter): void {
+  if (syncs.waiting.length < MAX_PENDING_SYNCS) syncs.waiting.push(waiter);
 }
 
-export function needsConfirmation(syncs: Syncs): boolean {
+export function needsConfirmation(syncs: SyncQueue): boolean {
   return syncs.confirming === undefined && syncs.waiting.length > 0;
 }
 
-/** A heartbeat round of that number has begun, for all that wait. */
-export function startConfirmation(syncs: Syncs, sequence: number): void {
-  assert(needsConfirmation(syncs), "a round is started for somebody, and one at a time");
+/** Assigns all waiting syncs to the heartbeat that has just been sent. */
+export function startConfirmation(syncs: SyncQueue, sequence: number): void {
+  assert(
+    needsConfirmation(syncs),
+    "cannot start confirming syncs: none is waiting, or a confirmation is in progress",
+  );
   syncs.confirming = { sequence, waiters: syncs.waiting };
   syncs.waiting = [];
 }
 
-/** Those whose round a majority has acknowledged, each once. */
-export function confirmSyncs(syncs: Syncs, confirmedSequence: number): readonly SyncWaiter[] {
+/** Removes and returns the syncs whose heartbeat a quorum has acknowledged. */
+export function confirmSyncs(syncs: SyncQueue, confirmedSequence: number): readonly SyncWaiter[] {
   const { confirming } = syncs;
   if (confirming === undefined || confirmedSequence < confirming.sequence) return [];
   syncs.confirming = undefined;
   return confirming.waiters;
 }
 
-/** Leadership is over: whoever waited asks the next leader. */
-export function forgetSyncs(syncs: Syncs): void {
+/**
+ * Drops unconfirmed syncs on losing leadership. The requesting members retry with the next leader.
+ */
+export function dropUnconfirmedSyncs(syncs: SyncQueue): void {
   syncs.waiting = [];
   syncs.confirming = undefined;
 }
 
-export function syncConfirmed(syncs: Syncs, { slot, tag }: Confirmed): void {
-  if (syncs.confirmed.length < SYNCS_MAX) syncs.confirmed.push({ slot, tag });
+export function addConfirmedSync(syncs: SyncQueue, { slot, tag }: ConfirmedSync): void {
+  if (syncs.confirmed.length < MAX_PENDING_SYNCS) syncs.confirmed.push({ slot, tag });
 }
 
-/** The tags of those that are applied here, each once. */
-export function takeDoneSyncs(syncs: Syncs, applied: number): number[] {
+/** Removes the confirmed syncs whose slot is applied, and returns their tags. */
+export function takeDoneSyncs(syncs: SyncQueue, applied: number): number[] {
   if (syncs.confirmed.length === 0) return [];
   const done = syncs.confirmed.filter(({ slot }) => slot <= applied);
   if (done.length > 0) syncs.confirmed = syncs.confirmed.filter(({ slot }) => slot > applied);
   return done.map(({ tag }) => tag);
+}
+
+// Sync requests and responses between members.
+
+/** Starts a sync on behalf of the local server. */
+export function requestSync(state: MonitorState, tag: number): void {
+  const { leader } = state.leadership;
+  if (isLeader(state.replica)) awaitConfirmation(state.syncs, { from: undefined, tag });
+  else if (leader !== undefined) {
+    const message = { type: "syncRequest", tag: state.syncBase + tag } as const;
+    state.out.push({ type: "sendSessionMessage", to: leader, message });
+  }
+}
+
+export function onSyncRequest(state: MonitorState, from: NodeId, tag: number): void {
+  if (!isLeader(state.replica)) return;
+  awaitConfirmation(state.syncs, { from, tag });
+}
+
+/** Ignores responses meant for an earlier run of this process, whose commit index may be stale. */
+export function onSyncResponse(
+  state: MonitorState,
+  { tag, slot }: { tag: number; slot: number },
+): void {
+  const localTag = tag - state.syncBase;
+  if (localTag >= 1 && localTag <= state.server.syncTag)
+    addConfirmedSync(state.syncs, { tag: localTag, slot });
+}
+
+/** Runs after every event. Returns the tags of local syncs that have just completed. */
+export function advanceSyncs(state: MonitorState): readonly number[] {
+  const { syncs, replica, leaderEpoch } = state;
+  const { role } = replica.consensus;
+  if (role.type === "leader" && role.round === leaderEpoch) {
+    respondToConfirmed(state, role);
+    while (needsConfirmation(syncs)) {
+      startConfirmation(syncs, requestConfirmation(replica.consensus, state.nowMs, state.out));
+      // A single member is its own quorum, so the heartbeat is already confirmed.
+      respondToConfirmed(state, role);
+    }
+  }
+  return takeDoneSyncs(syncs, replica.applied);
+}
+
+function respondToConfirmed(state: MonitorState, { confirmedSequence }: LeaderRole): void {
+  const slot = state.replica.consensus.commit;
+  for (const { from, tag } of confirmSyncs(state.syncs, confirmedSequence)) {
+    if (from === undefined) addConfirmedSync(state.syncs, { tag, slot });
+    else
+      state.out.push({
+        type: "sendSessionMessage",
+        to: from,
+        message: { type: "syncResponse", tag, slot },
+      });
+  }
 }

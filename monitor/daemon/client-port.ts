@@ -1,42 +1,48 @@
 /**
- * The port for ZooKeeper's clients: bytes in, events for the server core out, and the core's effects
- * on connections back. It decides nothing but who may connect and what is no packet.
+ * The ZooKeeper client port. It turns incoming bytes into events for the server's step function
+ * (the core, zookeeper/server-core.ts) and performs the core's effects on the sockets. Its only
+ * decisions are admission and framing.
  *
- *   stream -> PacketDecoder -> clientPackets -> [loop] -> write -> gathered -> stream
+ *   stream -> PacketDecoder -> clientPackets -> [loop] -> write -> buffered -> stream
  *
- * - All that one round of the loop writes to a client leaves in one write.
- * - If the loop's queue is full, events wait here in order, and the connections that they came from
- *   are not read. So one chunk per connection is the most that waits.
- * - A connection is bounded before it costs anything: per address, and in total.
+ * - Output to a client is coalesced into one write per event loop iteration.
+ * - When the loop's queue is full, events wait here in order and their connections are paused, so
+ *   at most one chunk per connection is held.
+ * - Connections are limited per address and in total.
  * - Part of the total is reserved for the cluster's daemons. A client's identity is unknown when it
- *   connects, so a connection over the public limits is accepted provisionally, and closed unless it
- *   authenticates with the cluster key in time.
- * - Bytes that a client has not taken are the stream's to count; the core is told when they have
- *   become fewer by TOLD_BYTES, or none, so it hears little of a client that keeps up.
+ *   connects, so a connection over the limits for ordinary clients is accepted provisionally, and
+ *   closed unless it authenticates with the cluster key in time.
+ * - The stream counts unsent bytes. The core is notified when they fall by DRAIN_REPORT_BYTES or
+ *   the stream drains, so a client that keeps up generates few events.
  */
+
+import { readFile } from "node:fs/promises";
 import { assert } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { ByteStream, Listener, StreamNetwork } from "../../cluster/net/stream.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
-import { PacketDecoder } from "../../cluster/zookeeper/protocol/packet-decoder.ts";
+import { PacketDecoder } from "../../cluster/zookeeper/protocol/packets.ts";
 import { PUBLIC_SHARE } from "../tree/quota.ts";
 import { splitAddress } from "../zookeeper/credentials.ts";
-import { wordOfSize } from "../zookeeper/four-letter-words.ts";
+import type { ServerInfo } from "../zookeeper/four-letter-commands.ts";
+import { decodeFourLetterCommand } from "../zookeeper/four-letter-commands.ts";
 import type { ServerEvent } from "../zookeeper/server-core.ts";
-import type { ClientEffect } from "../zookeeper/server-effects.ts";
-import type { WordFacts } from "../zookeeper/word-facts.ts";
+import type { ClientEffect } from "../zookeeper/server-state.ts";
 
-export const CONNECTIONS_MAX = 20_000;
-/** For packets of which a part has arrived, of all connections. Beyond it, one whose part is large is closed. */
-export const PARTIAL_BYTES_MAX = 256 << 20;
-const PARTIAL_BYTES_LARGE = 64 << 10;
+export const MAX_CONNECTIONS = 20_000;
+/**
+ * Limit on partially received packets across all connections. Above it, connections with a large
+ * partial packet are closed.
+ */
+const MAX_PARTIAL_BYTES = 256 << 20;
+const LARGE_PARTIAL_BYTES = 64 << 10;
 const PASSWORD_SIZE = 16;
-const TOLD_BYTES = 256 << 10;
-const CONNECTION_NUMBER_MAX = 2 ** 32 - 1;
-const REJECTION_LOG_MS = 1_000;
+const DRAIN_REPORT_BYTES = 256 << 10;
+const MAX_CONNECTION_ID = 2 ** 32 - 1;
+const REJECTION_LOG_INTERVAL_MS = 1_000;
 /** Time that a provisional connection has to authenticate. */
-export const PROVISIONAL_MS = 5_000;
+export const PROVISIONAL_TIMEOUT_MS = 5_000;
 /** Maximum provisional connections. At the limit, a new one displaces the oldest. */
 const MAX_PROVISIONAL = 256;
 
@@ -44,22 +50,25 @@ export interface ClientPortOptions {
   readonly network: StreamNetwork;
   readonly clock: Clock;
   readonly log: Log;
-  /** Larger packets close their connection. */
+  /** Maximum packet size. A larger packet closes its connection. */
   readonly juteMaxBuffer: number;
-  /** 0: no bound. */
-  readonly connectionsPerAddressMax: number;
-  /** 0: CONNECTIONS_MAX. */
-  readonly connectionsMax: number;
+  /** 0 means unlimited. */
+  readonly maxConnectionsPerAddress: number;
+  /** 0 means MAX_CONNECTIONS. */
+  readonly maxConnections: number;
   /** Whether a connection has authenticated with the cluster key. If absent, nothing is reserved. */
   readonly isClusterClient?: ((connection: number) => boolean) | undefined;
-  /** PARTIAL_BYTES_MAX by default. */
-  readonly partialBytesMax?: number;
-  /** To the loop of the core; false if its queue is full. */
+  /** Defaults to MAX_PARTIAL_BYTES. */
+  readonly maxPartialBytes?: number;
+  /** Submits an event to the core's loop. Returns false if its queue is full. */
   readonly submit: (event: ServerEvent) => boolean;
-  /** Settles when there is room again; rejects when the loop stops. */
-  readonly room: () => Promise<void>;
-  /** What is not needed for the word may be left out: anybody can ask, and as often as they like. */
-  readonly facts: (word: string) => WordFacts;
+  /** Resolves when the loop's queue has capacity again, and rejects when the loop stops. */
+  readonly waitForCapacity: () => Promise<void>;
+  /**
+   * Supplies data for a four-letter command. Must be cheap: these commands are unauthenticated and
+   * not rate-limited.
+   */
+  readonly serverInfo: (command: string) => ServerInfo;
   readonly randomBytes: (size: number) => Uint8Array;
 }
 
@@ -68,18 +77,18 @@ interface Connection {
   readonly host: string;
   readonly stream: ByteStream;
   readonly decoder: PacketDecoder;
-  /** Its first packet has been taken: what follows is no four-letter word. */
+  /** The first packet has arrived, so later bytes cannot be a four-letter command. */
   isInitialized: boolean;
-  /** Nothing that it sends is looked at any more. */
-  isDeaf: boolean;
+  /** Further input is discarded. */
+  ignoresInput: boolean;
   isPausedByCore: boolean;
   isPausedByQueue: boolean;
-  gathered: Uint8Array[];
-  gatheredBytes: number;
-  /** Of a packet that has not arrived whole. */
+  buffered: Uint8Array[];
+  bufferedBytes: number;
+  /** Bytes received of an incomplete packet. */
   partialBytes: number;
-  /** What the core believes to be on its way. */
-  believedBytes: number;
+  /** The core's current estimate of the unsent bytes. */
+  reportedBytes: number;
 }
 
 export class ClientPort {
@@ -90,9 +99,9 @@ export class ClientPort {
   readonly #provisional = new Map<Connection, Timer>();
   #listener: Listener | undefined;
   #nextId = 1;
-  #dirty: Connection[] = [];
-  /** Events that the loop had no room for. */
-  #waiting: ServerEvent[] = [];
+  #unflushed: Connection[] = [];
+  /** Events waiting for capacity in the loop's queue. */
+  #waitingEvents: ServerEvent[] = [];
   readonly #pausedByQueue = new Set<Connection>();
   #partialBytes = 0;
   #rejectedCount = 0;
@@ -111,17 +120,17 @@ export class ClientPort {
     return this.#rejectedCount;
   }
 
-  /** Resolves with the address that was taken. */
+  /** Resolves with the bound address. */
   async listen(address: string): Promise<string> {
-    assert(this.#listener === undefined, "a port listens once");
+    assert(this.#listener === undefined, "the client port is already listening");
     this.#listener = await this.#options.network.listen(address, (stream) => this.#accept(stream));
     return this.#listener.address;
   }
 
-  /** Takes no more connections and ends those that are there. */
+  /** Stops listening and closes all connections. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#waiting = [];
+    this.#waitingEvents = [];
     const closing = this.#listener?.close();
     for (const { stream } of [...this.#connections.values()]) stream.destroy();
     await closing;
@@ -132,7 +141,7 @@ export class ClientPort {
     if (connection === undefined) return;
     switch (effect.type) {
       case "write":
-        this.#gather(connection, effect.chunks);
+        this.#buffer(connection, effect.chunks);
         return;
       case "pause":
         connection.isPausedByCore = true;
@@ -144,14 +153,14 @@ export class ClientPort {
         return;
       case "end":
         this.#flush(connection);
-        connection.isDeaf = true;
+        connection.ignoresInput = true;
         connection.stream.end();
-        // Only who reads on learns that the other side has ended too.
+        // Keep reading, or the peer's close would never be noticed.
         connection.stream.resume();
         return;
       case "destroy":
-        connection.gathered = [];
-        connection.isDeaf = true;
+        connection.buffered = [];
+        connection.ignoresInput = true;
         connection.stream.destroy();
         return;
     }
@@ -160,9 +169,9 @@ export class ClientPort {
   #accept(stream: ByteStream): void {
     const { host } = splitAddress(stream.remoteAddress);
     const overLimit = this.#checkPublicLimits(host);
-    const why = this.#refusal(overLimit);
-    if (why !== undefined) {
-      this.#reject(stream, why);
+    const reason = this.#findRejectionReason(overLimit);
+    if (reason !== undefined) {
+      this.#reject(stream, reason);
       return;
     }
     const connection: Connection = {
@@ -171,19 +180,19 @@ export class ClientPort {
       stream,
       decoder: new PacketDecoder(this.#options.juteMaxBuffer),
       isInitialized: false,
-      isDeaf: false,
+      ignoresInput: false,
       isPausedByCore: false,
       isPausedByQueue: false,
-      gathered: [],
-      gatheredBytes: 0,
+      buffered: [],
+      bufferedBytes: 0,
       partialBytes: 0,
-      believedBytes: 0,
+      reportedBytes: 0,
     };
     this.#nextId += 1;
     this.#connections.set(connection.id, connection);
     this.#perHost.set(host, (this.#perHost.get(host) ?? 0) + 1);
     if (overLimit !== undefined) {
-      const deadline = this.#options.clock.after(PROVISIONAL_MS, () =>
+      const deadline = this.#options.clock.after(PROVISIONAL_TIMEOUT_MS, () =>
         this.#confirmOrClose(connection, overLimit),
       );
       this.#provisional.set(connection, deadline);
@@ -196,20 +205,20 @@ export class ClientPort {
     });
     stream.start({
       data: (chunk) => this.#receive(connection, chunk),
-      drain: () => this.#tell(connection, 1),
-      close: () => this.#closed(connection),
+      drain: () => this.#reportDrain(connection, 1),
+      close: () => this.#onClosed(connection),
     });
   }
 
-  get #connectionsMax(): number {
-    return this.#options.connectionsMax || CONNECTIONS_MAX;
+  get #maxConnections(): number {
+    return this.#options.maxConnections || MAX_CONNECTIONS;
   }
 
   /** Describes the limit that one more connection without the cluster key would exceed. */
   #checkPublicLimits(host: string): string | undefined {
-    const { connectionsPerAddressMax: perAddress, isClusterClient } = this.#options;
+    const { maxConnectionsPerAddress: perAddress, isClusterClient } = this.#options;
     const total = Math.ceil(
-      this.#connectionsMax * (isClusterClient === undefined ? 1 : PUBLIC_SHARE),
+      this.#maxConnections * (isClusterClient === undefined ? 1 : PUBLIC_SHARE),
     );
     if (this.#connections.size - this.#provisional.size >= total)
       return `connection limit of ${total} reached`;
@@ -219,18 +228,19 @@ export class ClientPort {
     return undefined;
   }
 
-  #refusal(overLimit: string | undefined): string | undefined {
+  #findRejectionReason(overLimit: string | undefined): string | undefined {
     if (this.#isClosed) return "the port is closing";
-    // A number is never used twice: the log knows connections by it.
-    if (this.#nextId > CONNECTION_NUMBER_MAX) return "connection numbers ran out; restart it";
+    // Connection ids identify connections in the replicated log, so they must never be reused.
+    if (this.#nextId > MAX_CONNECTION_ID)
+      return "connection ids are exhausted; restart the monitor";
     if (this.#options.isClusterClient === undefined) return overLimit;
-    return this.#freeSlot() ? undefined : `connection limit of ${this.#connectionsMax} reached`;
+    return this.#freeSlot() ? undefined : `connection limit of ${this.#maxConnections} reached`;
   }
 
   /** Displaces provisional connections until one more connection fits. False if that fails. */
   #freeSlot(): boolean {
     while (
-      this.#connections.size >= this.#connectionsMax ||
+      this.#connections.size >= this.#maxConnections ||
       this.#provisional.size >= MAX_PROVISIONAL
     ) {
       const [oldest] = this.#provisional.keys();
@@ -240,92 +250,93 @@ export class ClientPort {
     return true;
   }
 
-  #confirmOrClose(connection: Connection, why: string): void {
+  #confirmOrClose(connection: Connection, reason: string): void {
     this.#provisional.get(connection)?.cancel();
     this.#provisional.delete(connection);
     if (this.#options.isClusterClient?.(connection.id) === true) return;
-    this.#reject(connection.stream, why);
-    this.#closed(connection); // Frees the slot now; the stream reports its close later.
+    this.#reject(connection.stream, reason);
+    this.#onClosed(connection); // Frees the slot now; the stream reports its close later.
   }
 
-  #reject(stream: ByteStream, why: string): void {
+  #reject(stream: ByteStream, reason: string): void {
     this.#rejectedCount += 1;
     stream.destroy();
     const nowMs = this.#options.clock.nowMs();
-    if (nowMs - this.#rejectionLoggedMs < REJECTION_LOG_MS) return;
+    if (nowMs - this.#rejectionLoggedMs < REJECTION_LOG_INTERVAL_MS) return;
     this.#rejectionLoggedMs = nowMs;
-    this.#options.log.warn(`refused a client's connection: ${why}`, {
+    this.#options.log.warn(`rejected client connection: ${reason}`, {
       address: stream.remoteAddress,
-      refusedSoFar: this.#rejectedCount,
+      rejectedCount: this.#rejectedCount,
     });
   }
 
   #receive(connection: Connection, chunk: Uint8Array): void {
-    if (connection.isDeaf) return;
+    if (connection.ignoresInput) return;
     const { decoder } = connection;
     const packets: Uint8Array[] = [];
     try {
       decoder.push(chunk);
-      if (!connection.isInitialized && this.#isWord(connection)) return;
+      if (!connection.isInitialized && this.#tryFourLetterCommand(connection)) return;
       for (let packet = decoder.next(); packet !== undefined; packet = decoder.next()) {
         packets.push(packet);
       }
     } catch (error) {
       if (!(error instanceof CodecError)) throw error;
-      this.#refuseBytes(connection, error);
+      this.#closeMalformed(connection, error);
     }
-    this.#notePartial(connection);
+    this.#trackPartialBytes(connection);
     if (packets.length === 0) return;
     connection.isInitialized = true;
     this.#submit({ type: "clientPackets", client: connection.id, packets }, connection);
   }
 
-  /** Whether a word stands where the first packet's size would; it is submitted then. */
-  #isWord(connection: Connection): boolean {
+  /** Submits a four-letter command, and returns true, if the first four bytes are one. */
+  #tryFourLetterCommand(connection: Connection): boolean {
     const size = connection.decoder.peekSize();
-    const word = size === undefined ? undefined : wordOfSize(size);
-    if (word === undefined) return false;
-    connection.isDeaf = true;
-    // Tools send the word and end their side at once. While that is not read, the answer can leave.
+    const command = size === undefined ? undefined : decodeFourLetterCommand(size);
+    if (command === undefined) return false;
+    connection.ignoresInput = true;
+    // Tools such as nc half-close right after the command. Stop reading, so that the response is
+    // sent before the EOF is seen.
     connection.stream.pause();
-    const facts = this.#options.facts(word);
-    this.#submit({ type: "clientWord", client: connection.id, word, facts });
+    const info = this.#options.serverInfo(command);
+    this.#submit({ type: "fourLetterCommand", client: connection.id, command, info });
     return true;
   }
 
-  #refuseBytes(connection: Connection, error: CodecError): void {
-    connection.isDeaf = true;
+  #closeMalformed(connection: Connection, error: CodecError): void {
+    connection.ignoresInput = true;
     const limit = this.#options.juteMaxBuffer;
     this.#options.log.warn(
-      `closing a client's connection: ${error.message}; packets have at most ${limit} bytes ` +
-        "(jute.maxbuffer), and this is a larger one or none at all",
+      `closing client connection: ${error.message}; the packet is malformed or larger than ` +
+        `jute.maxbuffer (${limit} bytes)`,
       { address: connection.stream.remoteAddress },
     );
     connection.stream.destroy();
   }
 
-  /** The core knows packets alone. Of those that never become whole, it would close their connections too late. */
-  #notePartial(connection: Connection): void {
-    const bytes = connection.isDeaf ? 0 : connection.decoder.gatheredBytes;
+  /** Enforces the limit on partial packets, which the core cannot see. */
+  #trackPartialBytes(connection: Connection): void {
+    const bytes = connection.ignoresInput ? 0 : connection.decoder.bufferedBytes;
     this.#partialBytes += bytes - connection.partialBytes;
     connection.partialBytes = bytes;
-    const { partialBytesMax = PARTIAL_BYTES_MAX, log } = this.#options;
-    if (this.#partialBytes <= partialBytesMax || bytes < PARTIAL_BYTES_LARGE) return;
-    connection.isDeaf = true;
-    this.#notePartial(connection);
-    log.warn("closing a client's connection: too many large packets arrive at once", {
+    const { maxPartialBytes = MAX_PARTIAL_BYTES, log } = this.#options;
+    if (this.#partialBytes <= maxPartialBytes || bytes < LARGE_PARTIAL_BYTES) return;
+    connection.ignoresInput = true;
+    this.#trackPartialBytes(connection);
+    log.warn("closing client connection: too many large packets are being received at once", {
       address: connection.stream.remoteAddress,
     });
     connection.stream.destroy();
   }
 
-  #closed(connection: Connection): void {
+  #onClosed(connection: Connection): void {
     if (!this.#connections.delete(connection.id)) return;
     this.#provisional.get(connection)?.cancel();
     this.#provisional.delete(connection);
-    connection.isDeaf = true;
-    this.#notePartial(connection);
-    connection.gathered = [];
+    connection.ignoresInput = true;
+    this.#trackPartialBytes(connection);
+    connection.buffered = [];
     this.#pausedByQueue.delete(connection);
     const count = (this.#perHost.get(connection.host) ?? 1) - 1;
     if (count > 0) this.#perHost.set(connection.host, count);
@@ -335,34 +346,34 @@ export class ClientPort {
 
   #submit(event: ServerEvent, source?: Connection): void {
     if (this.#isClosed) return;
-    if (this.#waiting.length === 0 && this.#options.submit(event)) return;
-    this.#waiting.push(event);
+    if (this.#waitingEvents.length === 0 && this.#options.submit(event)) return;
+    this.#waitingEvents.push(event);
     if (source !== undefined) {
       source.isPausedByQueue = true;
       this.#pausedByQueue.add(source);
       source.stream.pause();
     }
-    if (this.#waiting.length === 1) this.#awaitRoom();
+    if (this.#waitingEvents.length === 1) this.#retryWhenReady();
   }
 
-  #awaitRoom(): void {
-    this.#options.room().then(
+  #retryWhenReady(): void {
+    this.#options.waitForCapacity().then(
       () => this.#submitWaiting(),
       () => {
-        this.#waiting = []; // The loop has stopped; nobody will read them.
+        this.#waitingEvents = []; // The loop has stopped.
       },
     );
   }
 
   #submitWaiting(): void {
     let submitted = 0;
-    for (const event of this.#waiting) {
+    for (const event of this.#waitingEvents) {
       if (!this.#options.submit(event)) break;
       submitted += 1;
     }
-    this.#waiting.splice(0, submitted);
-    if (this.#waiting.length > 0) {
-      this.#awaitRoom();
+    this.#waitingEvents.splice(0, submitted);
+    if (this.#waitingEvents.length > 0) {
+      this.#retryWhenReady();
       return;
     }
     for (const connection of this.#pausedByQueue) {
@@ -376,38 +387,63 @@ export class ClientPort {
     if (!connection.isPausedByCore && !connection.isPausedByQueue) connection.stream.resume();
   }
 
-  #gather(connection: Connection, chunks: readonly Uint8Array[]): void {
-    if (connection.gathered.length === 0) {
-      if (this.#dirty.length === 0) queueMicrotask(this.#flushAll);
-      this.#dirty.push(connection);
+  #buffer(connection: Connection, chunks: readonly Uint8Array[]): void {
+    if (connection.buffered.length === 0) {
+      if (this.#unflushed.length === 0) queueMicrotask(this.#flushAll);
+      this.#unflushed.push(connection);
     }
     for (const chunk of chunks) {
-      connection.gathered.push(chunk);
-      connection.gatheredBytes += chunk.byteLength;
-      connection.believedBytes += chunk.byteLength;
+      connection.buffered.push(chunk);
+      connection.bufferedBytes += chunk.byteLength;
+      connection.reportedBytes += chunk.byteLength;
     }
   }
 
   readonly #flushAll = (): void => {
-    const dirty = this.#dirty;
-    this.#dirty = [];
+    const dirty = this.#unflushed;
+    this.#unflushed = [];
     for (const connection of dirty) this.#flush(connection);
   };
 
   #flush(connection: Connection): void {
-    const { gathered } = connection;
-    if (gathered.length === 0) return;
-    connection.gathered = [];
-    connection.gatheredBytes = 0;
-    connection.stream.write(gathered);
-    this.#tell(connection, TOLD_BYTES);
+    const { buffered } = connection;
+    if (buffered.length === 0) return;
+    connection.buffered = [];
+    connection.bufferedBytes = 0;
+    connection.stream.write(buffered);
+    this.#reportDrain(connection, DRAIN_REPORT_BYTES);
   }
 
-  /** Corrects what the core believes if it is wrong by so much. */
-  #tell(connection: Connection, leastBytes: number): void {
-    const queuedBytes = connection.stream.queuedBytes + connection.gatheredBytes;
-    if (connection.believedBytes - queuedBytes < leastBytes) return;
-    connection.believedBytes = queuedBytes;
+  /** Reports the unsent bytes to the core if its estimate is at least `minBytes` too high. */
+  #reportDrain(connection: Connection, minBytes: number): void {
+    const queuedBytes = connection.stream.queuedBytes + connection.bufferedBytes;
+    if (connection.reportedBytes - queuedBytes < minBytes) return;
+    connection.reportedBytes = queuedBytes;
     this.#submit({ type: "clientDrained", client: connection.id, queuedBytes });
   }
+}
+
+// File descriptor budget. The process exits if LevelDB cannot open a table file, so clients get
+// only the descriptors that the store and the peers do not need.
+
+/**
+ * Descriptors withheld from clients: 1,000 for LevelDB's tables, the rest for the peer and HTTP
+ * ports.
+ */
+export const RESERVED_FILE_DESCRIPTORS = 1_400;
+
+/** Returns the soft limit, or undefined if it is unlimited or /proc is unavailable. */
+export async function readMaxOpenFiles(path = "/proc/self/limits"): Promise<number | undefined> {
+  const limits = await readFile(path, "utf8").catch(() => "");
+  const soft = /^Max open files +(\d+) /m.exec(limits)?.[1];
+  return soft === undefined ? undefined : Number(soft);
+}
+
+/**
+ * Caps `wanted` to the unreserved descriptors, or to half of all descriptors if the limit is low.
+ */
+export function capConnections(maxOpenFiles: number | undefined, wanted: number): number {
+  if (maxOpenFiles === undefined) return wanted;
+  const left = Math.max(maxOpenFiles - RESERVED_FILE_DESCRIPTORS, Math.floor(maxOpenFiles / 2));
+  return Math.min(wanted, left);
 }

@@ -1,73 +1,81 @@
 /**
- * Shell: the controller in a monitor's process. What ends it, such as a map in the tree that is damaged, would end one monitor
- * after the other as their controllers are elected, and without monitors nobody could look or repair. So the monitor goes on,
- * and another controller is begun after a while. A bug ends the process, as everywhere.
+ * Supervises the controller (the maintainer of the OSD map) that runs inside a monitor process.
+ *
+ * An operational error, such as a corrupt cluster map in the znodes, would crash each monitor in
+ * turn as its controller is elected, leaving no monitor through which to inspect or repair those
+ * znodes. So only the controller stops, and it is restarted after a delay. Programming errors still
+ * end the process.
  */
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/protocol/zookeeper-error.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 
-/** Between the end of one and the beginning of the next. */
-export const NEXT_CONTROLLER_MS = 10_000;
-/** Where all monitors end at once nobody is left to take its goodbye, and none waits for it. */
-export const GOODBYE_MS_MAX = 1_000;
+export const CONTROLLER_RESTART_MS = 10_000;
+/**
+ * Timeout for stopping the controller. When all monitors stop together, no quorum remains to close
+ * its ZooKeeper session, so it would wait forever.
+ */
+export const CONTROLLER_CLOSE_TIMEOUT_MS = 1_000;
 
-export interface KeptControllerOptions {
-  /** Starts one, whose parts close with that shutdown. */
-  readonly run: (own: {
+export interface SupervisorOptions {
+  /** Starts a controller, which registers its resources with the given shutdown. */
+  readonly run: (context: {
     readonly shutdown: Shutdown;
     readonly fail: (error: unknown) => void;
   }) => Promise<void>;
   readonly clock: Clock;
   readonly log: Log;
-  /** Of the process. */
+  /** The shutdown of the whole process. */
   readonly shutdown: Shutdown;
   /** Ends the process. */
   readonly fail: (error: unknown) => void;
 }
 
-export function keepController({ run, clock, log, shutdown, fail }: KeptControllerOptions): void {
-  let current = new Shutdown(log);
+export function superviseController({ run, clock, log, shutdown, fail }: SupervisorOptions): void {
+  let currentShutdown = new Shutdown(log);
   let timer: Timer | undefined;
-  let isEnding = false;
+  let isShuttingDown = false;
 
-  const begin = (): void => {
-    const own = new Shutdown(log);
-    current = own;
-    let isOver = false;
-    const failed = (error: unknown): void => {
-      // What closes may fail once more.
-      if (isOver || isEnding) return;
-      isOver = true;
+  const start = (): void => {
+    const controllerShutdown = new Shutdown(log);
+    currentShutdown = controllerShutdown;
+    let hasFailed = false;
+    const onFailure = (error: unknown): void => {
+      // Closing the controller can report further errors.
+      if (hasFailed || isShuttingDown) return;
+      hasFailed = true;
       if (!isClusterError(error) && !isZooKeeperError(error)) {
         fail(error);
         return;
       }
-      log.error("the controller cannot go on; the monitor does", { error });
-      // It logs itself what did not close.
-      const plan = (): void => {
-        if (!isEnding) timer = clock.after(NEXT_CONTROLLER_MS, begin);
+      log.error("the controller failed and will be restarted; the monitor keeps running", {
+        error,
+      });
+      // Shutdown logs its own errors.
+      const scheduleRestart = (): void => {
+        if (!isShuttingDown) timer = clock.after(CONTROLLER_RESTART_MS, start);
       };
-      own.close().then(plan, plan);
+      controllerShutdown.close().then(scheduleRestart, scheduleRestart);
     };
-    run({ shutdown: own, fail: failed }).catch(failed);
+    run({ shutdown: controllerShutdown, fail: onFailure }).catch(onFailure);
   };
 
   shutdown.register({
     name: "controller",
-    // Before the port of the monitor closes: it is a client there, and a goodbye that arrives lets the next one lead at once.
+    // Close the controller before the client port. The controller is connected through that port,
+    // and closing its session lets a standby take over at once.
     phase: "stop accepting",
     close: async () => {
-      isEnding = true;
+      isShuttingDown = true;
       timer?.cancel();
       await new Promise<void>((resolve, reject) => {
-        timer = clock.after(GOODBYE_MS_MAX, resolve);
-        current.close().then(resolve, reject);
+        timer = clock.after(CONTROLLER_CLOSE_TIMEOUT_MS, resolve);
+        currentShutdown.close().then(resolve, reject);
       });
       timer?.cancel();
     },
   });
-  begin();
+  start();
 }

@@ -1,55 +1,56 @@
 /**
- * Shell: everything that a monitor's process is made of, put together from a zoo.cfg: its store, its connections to the
- * other members, its ports. Closes in the order in which it must.
+ * Assembles a monitor process from a zoo.cfg: the store, the peer connections, and the client and
+ * HTTP ports. It also sets their shutdown order.
  */
 import { randomBytes } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { getHeapStatistics } from "node:v8";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { createPrng } from "../../cluster/base/prng.ts";
-import { treeIdentity } from "../../cluster/coordination/identity.ts";
+import { deriveCoordinatorIdentity } from "../../cluster/coordination/identity.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
-import { openSealedStore } from "../../cluster/kv/checksummed-store.ts";
+import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { Messenger } from "../../cluster/net/messenger.ts";
 import type { StreamNetwork } from "../../cluster/net/stream.ts";
-import { formatAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
+import { formatAddress } from "../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../cluster/net/transport.ts";
 import { HttpPort } from "../../cluster/runtime/http-port.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
-import { CLUSTER_KEY_SIZE, SPOKEN } from "../../cluster/wire/handshake.ts";
+import { CLUSTER_KEY_SIZE, SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
+import type { ConfigText } from "../config/properties.ts";
 import {
-  dynamicConfigFileOf,
-  type Member,
-  memberOf,
+  findDynamicConfigFile,
+  identifyMember,
+  type LocalMember,
   parseZooCfg,
   type ZooCfg,
 } from "../config/zoo-cfg.ts";
 import { formatServer } from "../config/zoo-cfg-server.ts";
-import type { ConfigText } from "../config/zoo-cfg-text.ts";
 import { type MonitorMessage, monitorRegistry } from "../message/registry.ts";
 import type { NodeId } from "../paxos/state.ts";
+import { REJOIN_HINT } from "../replica/storage.ts";
 import { isClusterClient } from "../tree/quota.ts";
 import type { TreeSettings } from "../tree/settings.ts";
-import { ClientPort, CONNECTIONS_MAX } from "./client-port.ts";
-import { keyOfServers } from "./cluster-key.ts";
-import { Facts } from "./facts.ts";
-import { Monitor, nameOf, REJOIN } from "./monitor.ts";
-import { connectionsWithin, readOpenFilesMax } from "./open-files.ts";
-import { guardedNetwork, KnownHosts } from "./peer-network.ts";
+import { ClientPort, capConnections, MAX_CONNECTIONS, readMaxOpenFiles } from "./client-port.ts";
+import { Monitor, monitorName } from "./monitor.ts";
+import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
+import { ServerInfoCollector } from "./server-info.ts";
 import { addServerMetrics } from "./server-metrics.ts";
 
 const ANY_HOST = "0.0.0.0";
 const STORE_CACHE_BYTES = 8 << 20;
 /**
- * Default budget of the tree, and of watches. Accounted bytes can take several times their size on
- * the heap, and a state transfer holds two trees.
+ * Default memory budget for the znode tree, and separately for watches. It is a small share of the
+ * heap, because real usage can be several times the accounted bytes, and a snapshot transfer holds
+ * two trees.
  */
 const MEMORY_BUDGET_BYTES = Math.min(
   512 << 20,
@@ -58,42 +59,44 @@ const MEMORY_BUDGET_BYTES = Math.min(
 
 export interface MonitorConfig {
   readonly cfg: ZooCfg;
-  readonly member: Member;
+  readonly member: LocalMember;
 }
 
-/** Throws CONFIG_INVALID with everything that is wrong with the files. */
+/** Throws CONFIG_INVALID listing every problem found. */
 export async function readZooCfg(path: string): Promise<ZooCfg> {
   const main = await readText(path);
-  const dynamicPath = dynamicConfigFileOf(main);
+  const dynamicPath = findDynamicConfigFile(main);
   const dynamic =
     dynamicPath === undefined ? undefined : await readText(resolve(dirname(path), dynamicPath));
   return parseZooCfg(main, dynamic);
 }
 
-/** The same with who of the servers this is. */
+/** Reads zoo.cfg and identifies this server from its myid file. */
 export async function readMonitorConfig(path: string): Promise<MonitorConfig> {
   const cfg = await readZooCfg(path);
   const idPath = join(cfg.dataDir, "myid");
   const text = await readFile(idPath, "utf8").catch(() => undefined);
-  return { cfg, member: memberOf(cfg, { path: idPath, text }) };
+  return { cfg, member: identifyMember(cfg, { path: idPath, text }) };
 }
 
 export interface RunningMonitor {
   readonly monitor: Monitor;
-  /** As they were really taken. */
+  /** The bound addresses. */
   readonly clientAddress: string;
   readonly httpAddress: string | undefined;
 }
 
 export interface RunOptions {
+  /** The network for client and peer connections. */
+  readonly network?: StreamNetwork;
   readonly config: MonitorConfig;
-  /** Members to form a new ensemble without, by an operator's word. */
+  /** Members to exclude when bootstrapping the ensemble (`kelp monitor form --without`). */
   readonly absent?: readonly NodeId[];
   /** See `MembersOptions`. */
   readonly forceStandalone?: boolean | undefined;
   /** Used instead of reading `kelp.clusterKeyFile`. */
   readonly clusterKey?: Uint8Array;
-  /** In place of the one in its directory. */
+  /** Used instead of opening the store in the data directory. */
   readonly store?: KvStore;
   readonly version: string;
   readonly log: Log;
@@ -109,29 +112,31 @@ export async function runMonitor(options: RunOptions): Promise<RunningMonitor> {
   });
 }
 
-/** LevelDB notices some damage before the seals do; the way out is the same. */
+/** Appends the rejoin instructions to a STORE_CORRUPT error that lacks them. */
 function withRemedy(error: unknown): unknown {
-  const isTold = !isClusterError(error, "STORE_CORRUPT") || error.message.includes(REJOIN);
-  if (isTold) return error;
+  const needsNoRemedy =
+    !isClusterError(error, "STORE_CORRUPT") || error.message.includes(REJOIN_HINT);
+  if (needsNoRemedy) return error;
   const { message, cause } = error;
-  return new ClusterError("STORE_CORRUPT", `${message}; ${REJOIN}`, { cause });
+  return new ClusterError("STORE_CORRUPT", `${message}; ${REJOIN_HINT}`, { cause });
 }
 
 async function run(options: RunOptions): Promise<RunningMonitor> {
   const { config, version, log, shutdown, fail } = options;
   const { cfg, member } = config;
   const members = cfg.servers.length === 0 ? [member.id] : cfg.servers.map(({ id }) => id);
-  log.info(`starts as ${nameOf(member.id)} ${describePlace(cfg)}`, {
+  log.info(`starting ${monitorName(member.id)} (${describeEnsemble(cfg)})`, {
     version,
     store: cfg.storeDir,
   });
-  for (const remark of cfg.remarks) log.warn(remark);
+  for (const warning of cfg.warnings) log.warn(warning);
   const key = options.clusterKey ?? (await loadClusterKey(cfg, log));
-  const settings = settingsOf(cfg, key);
+  const settings = buildTreeSettings(cfg, key);
   const store = options.store ?? (await openStore(cfg));
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
 
-  const peers = createPeers(config, key, { log, fail });
+  const { network = DEFAULT_MACHINE.network } = options;
+  const peers = createPeers(config, key, { network, log, fail });
   const monitor: Monitor = await Monitor.start({
     self: member.id,
     members,
@@ -146,42 +151,43 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     server: {
       minSessionTimeoutMs: cfg.minSessionTimeoutMs,
       maxSessionTimeoutMs: cfg.maxSessionTimeoutMs,
-      wordsWhitelist: cfg.wordsWhitelist,
+      commandWhitelist: cfg.commandWhitelist,
       limits: { requests: cfg.globalOutstandingLimit, watchBytes: MEMORY_BUDGET_BYTES },
     },
     settings,
     reapIntervalMs: cfg.reapIntervalMs,
     fail,
   });
-  const openFilesMax = await readOpenFilesMax();
-  const facts = new Facts({
+  const maxOpenFiles = await readMaxOpenFiles();
+  const serverInfo = new ServerInfoCollector({
     state: monitor.state,
     cfg,
     memberId: member.id,
     client: member.client,
     version,
     clock: realClock,
-    openFilesMax,
+    maxOpenFiles,
     rejectedCount: () => clients.rejectedCount,
   });
   const clients = new ClientPort({
-    network: tcpNetwork,
+    network,
     clock: realClock,
     log,
     juteMaxBuffer: cfg.juteMaxBuffer,
-    connectionsPerAddressMax: cfg.maxClientCnxns,
-    connectionsMax: connectionsMaxOf(cfg, { openFilesMax, log }),
+    maxConnectionsPerAddress: cfg.maxClientCnxns,
+    maxConnections: resolveMaxConnections(cfg, { maxOpenFiles, log }),
     isClusterClient:
       key &&
       ((id) => isClusterClient(settings, monitor.state.server.clients.get(id)?.identities ?? [])),
     submit: (event) => monitor.submit(event),
-    room: () => monitor.room(),
-    facts: () => facts.now(),
+    waitForCapacity: () => monitor.waitForCapacity(),
+    serverInfo: () => serverInfo.collect(),
     randomBytes: (size) => randomBytes(size),
   });
-  // Newest first: clients lose their server, leadership is handed over, then the members' connections end.
-  shutdown.register({ name: "members", phase: "finish running", close: () => peers.close() });
-  shutdown.register({ name: "monitor", phase: "finish running", close: () => monitor.close() });
+  // Within a phase, shutdown runs in reverse order: disconnect clients, transfer leadership, then
+  // close peer connections.
+  shutdown.register({ name: "members", phase: "drain", close: () => peers.close() });
+  shutdown.register({ name: "monitor", phase: "drain", close: () => monitor.close() });
   shutdown.register({ name: "client port", phase: "stop accepting", close: () => clients.close() });
   await peers.open();
   const httpAddress = await openHttp(cfg, { monitor, clients, shutdown });
@@ -190,27 +196,28 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   return { monitor, clientAddress, httpAddress };
 }
 
-/** As configured, or fewer: a client's connection must not cost the store a file. */
-function connectionsMaxOf(
+/**
+ * Lowers the configured connection limit if clients could otherwise use up the store's file
+ * descriptors.
+ */
+function resolveMaxConnections(
   { maxCnxns }: ZooCfg,
-  { openFilesMax, log }: { readonly openFilesMax: number | undefined; readonly log: Log },
+  { maxOpenFiles, log }: { readonly maxOpenFiles: number | undefined; readonly log: Log },
 ): number {
-  const wanted = maxCnxns === 0 ? CONNECTIONS_MAX : maxCnxns;
-  const most = connectionsWithin(openFilesMax, wanted);
-  if (most < wanted) {
-    const why = `the process may have only ${openFilesMax} files open (ulimit -n)`;
-    log.warn(`takes ${most} connections of clients, not ${wanted}: ${why}`);
+  const wanted = maxCnxns === 0 ? MAX_CONNECTIONS : maxCnxns;
+  const allowed = capConnections(maxOpenFiles, wanted);
+  if (allowed < wanted) {
+    const reason = `the open file limit is ${maxOpenFiles} (ulimit -n)`;
+    log.warn(`limiting client connections to ${allowed} instead of ${wanted}: ${reason}`);
   }
-  return most;
+  return allowed;
 }
 
-function describePlace({ servers }: ZooCfg): string {
-  return servers.length === 0
-    ? "of a single monitor"
-    : `of the members ${servers.map(({ id }) => id).join(", ")}`;
+function describeEnsemble({ servers }: ZooCfg): string {
+  return servers.length === 0 ? "standalone" : `members ${servers.map(({ id }) => id).join(", ")}`;
 }
 
-/** The store of the monitor's directory, which belongs to one process at a time. */
+/** Opens the store, locking it against other processes. */
 async function openStore(cfg: ZooCfg): Promise<KvStore> {
   const inner: LevelStore = await openLevelStore({
     directory: cfg.storeDir,
@@ -218,9 +225,9 @@ async function openStore(cfg: ZooCfg): Promise<KvStore> {
     verifyFiles: "all",
   });
   try {
-    return await openSealedStore(inner, {
+    return await openChecksummedStore(inner, {
       name: `the monitor's store in ${cfg.storeDir}`,
-      remedy: REJOIN,
+      remedy: REJOIN_HINT,
     });
   } catch (error) {
     await inner.close();
@@ -234,7 +241,10 @@ interface Peers {
   close(): Promise<void>;
 }
 
-/** Undefined if there is no key file, which an ensemble of several members must opt in to. */
+/**
+ * Returns undefined if no key file is configured. With several members, that requires
+ * `kelp.allowUnauthenticatedPeers`.
+ */
 async function loadClusterKey(cfg: ZooCfg, log: Log): Promise<Uint8Array | undefined> {
   if (cfg.clusterKeyFile !== undefined) return await readClusterKey(cfg.clusterKeyFile);
   if (cfg.servers.length <= 1) return undefined;
@@ -255,22 +265,30 @@ async function loadClusterKey(cfg: ZooCfg, log: Log): Promise<Uint8Array | undef
 function createPeers(
   { cfg, member }: MonitorConfig,
   key: Uint8Array | undefined,
-  { log, fail }: { readonly log: Log; readonly fail: (error: unknown) => void },
+  {
+    network,
+    log,
+    fail,
+  }: {
+    readonly network: StreamNetwork;
+    readonly log: Log;
+    readonly fail: (error: unknown) => void;
+  },
 ): Peers {
   const { servers } = cfg;
-  const clusterKey = key ?? keyOfServers(servers);
-  const network = key === undefined ? ownHostsOnly(cfg, log) : tcpNetwork;
+  const clusterKey = key ?? deriveKeyFromServers(servers);
+  const peerNetwork = key === undefined ? memberOnlyNetwork(network, cfg, log) : network;
   let messenger: Messenger<MonitorMessage> | undefined;
   return {
     attach: (handler) => {
       messenger = new Messenger({
         identity: {
-          name: nameOf(member.id),
+          name: monitorName(member.id),
           clusterKey: clusterKey.subarray(0, CLUSTER_KEY_SIZE),
-          ...SPOKEN,
+          ...SUPPORTED_PROTOCOL,
         },
         registry: monitorRegistry,
-        network,
+        network: peerNetwork,
         clock: realClock,
         log,
         prng: createPrng(randomNumber()),
@@ -281,12 +299,12 @@ function createPeers(
       return messenger;
     },
     async open() {
-      const attached = present(messenger, "the transport of a monitor that was started");
+      const attached = assertDefined(messenger, "the monitor's messenger");
       for (const server of servers) {
         const [address] = server.addresses;
         if (address === undefined) continue;
         if (server.id !== member.id) {
-          attached.route(nameOf(server.id), formatAddress(address.host, address.peerPort));
+          attached.route(monitorName(server.id), formatAddress(address.host, address.peerPort));
           continue;
         }
         const host = cfg.quorumListenOnAllIps ? ANY_HOST : address.host;
@@ -297,10 +315,10 @@ function createPeers(
   };
 }
 
-function ownHostsOnly(cfg: ZooCfg, log: Log): StreamNetwork {
+function memberOnlyNetwork(network: StreamNetwork, cfg: ZooCfg, log: Log): StreamNetwork {
   const hosts = cfg.servers.flatMap(({ addresses }) => addresses.map(({ host }) => host));
   const known = new KnownHosts(hosts, realClock);
-  return guardedNetwork(tcpNetwork, { known, log, clock: realClock });
+  return restrictToKnownHosts(network, { known, log, clock: realClock });
 }
 
 async function openHttp(
@@ -318,7 +336,7 @@ async function openHttp(
   return address;
 }
 
-export function settingsOf(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
+export function buildTreeSettings(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
   const lines = cfg.servers.map((server) => `server.${server.id}=${formatServer(server)}`);
   return {
     superDigest: cfg.superDigest ?? "",
@@ -327,7 +345,7 @@ export function settingsOf(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
     ipv6Acls: true,
     quota: {
       maxBytes: cfg.maxTreeBytes || MEMORY_BUDGET_BYTES,
-      clusterDigest: key === undefined ? "" : treeIdentity(key).digest,
+      clusterDigest: key === undefined ? "" : deriveCoordinatorIdentity(key).digest,
     },
     config: Buffer.from(lines.length === 0 ? "" : `${lines.join("\n")}\nversion=0`),
   };
@@ -335,13 +353,13 @@ export function settingsOf(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
 
 async function readText(path: string): Promise<ConfigText> {
   const text = await readFile(path, "utf8").catch((cause: unknown) => {
-    const why = cause instanceof Error ? cause.message : String(cause);
-    throw new ClusterError("CONFIG_INVALID", `cannot read the configuration: ${why}`, { cause });
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    throw new ClusterError("CONFIG_INVALID", `cannot read the configuration: ${reason}`, { cause });
   });
   return { path, text };
 }
 
-/** In [1, 2^53). */
+/** Returns a random integer in [1, 2^53). */
 export function randomNumber(): number {
   return 1 + Number(randomBytes(8).readBigUInt64BE() & ((1n << 52n) - 1n));
 }

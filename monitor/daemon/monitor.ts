@@ -1,16 +1,16 @@
 /**
- * Shell: a monitor in a process. Ties the core to a store, a transport to the other members, and whoever holds the
- * connections of clients. It decides nothing.
+ * Runs the monitor's step function (core/monitor-core.ts) in an event loop and performs its effects
+ * on the store, the peer transport and the client port. This class makes no decisions of its own.
  */
-import { present, unreachable } from "../../cluster/base/assert.ts";
+import { assertDefined, unreachable } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import type {
-  Outgoing,
-  Received,
+  InboundMessage,
+  OutboundMessage,
   Transport,
   TransportHandler,
 } from "../../cluster/net/transport.ts";
@@ -24,11 +24,11 @@ import type {
   MonitorState,
   SessionMessage,
 } from "../core/monitor-state.ts";
-import { whyNotServing } from "../core/notice.ts";
-import { TreeMachine } from "../core/tree-machine.ts";
+import { whyNotServing } from "../core/status.ts";
+import { TreeStateMachine } from "../core/tree-state-machine.ts";
 import { CONSENSUS_MESSAGES } from "../message/paxos.ts";
 import type { MonitorMessage } from "../message/registry.ts";
-import { SESSION_MESSAGES } from "../message/session.ts";
+import { SESSION_MESSAGES } from "../message/registry.ts";
 import type { Identity } from "../paxos/keys.ts";
 import {
   type ConsensusMessage,
@@ -36,50 +36,54 @@ import {
   type FatalEffect,
   type NodeId,
 } from "../paxos/state.ts";
-import { recoverReplica } from "../replica/recover.ts";
 import { createReplica } from "../replica/replica.ts";
-import { rowsOf } from "../replica/rows.ts";
-import { sendRows } from "../replica/transfer.ts";
+import { sendSnapshot } from "../replica/snapshot-transfer.ts";
+import { REJOIN_HINT, recoverReplica, snapshotRange } from "../replica/storage.ts";
 import type { TreeSettings } from "../tree/settings.ts";
-import type { ClientEffect } from "../zookeeper/server-effects.ts";
+import type { ClientEffect } from "../zookeeper/server-state.ts";
 import { createServer, type ServerOptions } from "../zookeeper/server-state.ts";
 import { SessionTracker } from "../zookeeper/session-tracker.ts";
-import { type MembersOptions, verifyMembers } from "./stored-members.ts";
+import { type MembersOptions, verifyMembers } from "./store-admin.ts";
 
-/** Events beyond it wait in their connections. */
+/** Maximum queued events. When the queue is full, connections are paused. */
 const QUEUE_CAPACITY = 65_536;
-const WALL_CLOCK_MS = 1_000;
-/** Members hear of their leader every tenth of a second. */
-const MEMBER_SLACK_MS = 128;
-const DROP_ROWS = 1_000;
+const WALL_CLOCK_UPDATE_MS = 1_000;
 /**
- * A member knows of its leader's backing 200 to 300 ms after the fact, so less could not be told from being cut off.
- * Sessions shorter than three of it rest a little less safely; nothing else does.
+ * How long a tick may be delayed to coalesce timers. Heartbeats wake the loop every 100 ms anyway.
  */
-const QUIET_MS_MIN = 500;
-/** How long a leader tries to hand over before it leaves without. */
-const RESIGN_MS = 1_000;
+const TICK_SLACK_MS = 128;
+const DELETE_BATCH_SIZE = 1_000;
+/**
+ * Lower bound on the quorum lease, which is otherwise a third of the minimum session timeout. A
+ * follower learns of quorum confirmation 200 to 300 ms late, so a shorter lease would expire in
+ * normal operation. The bound reduces the safety margin only for session timeouts below 1.5 s.
+ */
+const MIN_QUORUM_LEASE_MS = 500;
+/** How long a leader tries to transfer leadership before shutting down anyway. */
+const RESIGN_TIMEOUT_MS = 1_000;
 
 export interface MonitorOptions extends MembersOptions {
   readonly self: NodeId;
-  /** Members that an operator said to form an ensemble without. */
+  /** Members to exclude when bootstrapping the ensemble. */
   readonly absent?: readonly NodeId[];
   readonly clock: Clock;
   readonly log: Log;
-  /** A random whole number in [1, 2^53): for names that must never come twice, and seeds. */
+  /** Returns a random integer in [1, 2^53), for unique ids and seeds. */
   readonly randomNumber: () => number;
-  /** Messages arrive from here on. */
+  /** Registers the message handler and returns the transport. */
   readonly attach: (handler: TransportHandler<MonitorMessage>) => Transport<MonitorMessage>;
-  /** What the server does to a client's connection. */
+  /** Performs an effect on a client connection. */
   readonly performClient: (effect: ClientEffect) => void;
   readonly server: Pick<
     ServerOptions,
-    "minSessionTimeoutMs" | "maxSessionTimeoutMs" | "wordsWhitelist" | "limits"
+    "minSessionTimeoutMs" | "maxSessionTimeoutMs" | "commandWhitelist" | "limits"
   >;
   readonly settings: TreeSettings;
-  /** How often a leader looks for containers and nodes with a time to live that can go; every minute by default. */
+  /**
+   * How often the leader scans for empty containers and expired TTL znodes. Defaults to one minute.
+   */
   readonly reapIntervalMs?: number;
-  /** The store failed, or this member must not go on. Ends the process. */
+  /** Ends the process after a store failure or another fatal error. */
   readonly fail: (error: unknown) => void;
   /** Applied slots retained in the log. A member that lags further receives a snapshot. */
   readonly logSlotsKept?: number;
@@ -90,10 +94,10 @@ export class Monitor {
   readonly #options: MonitorOptions;
   readonly #transport: Transport<MonitorMessage>;
   readonly #loop: Loop<MonitorState, MonitorEvent, MonitorEffect>;
-  readonly #rowCalls = new Map<number, (ok: boolean) => void>();
-  #lastRowCall = 0;
+  readonly #snapshotCalls = new Map<number, (ok: boolean) => void>();
+  #lastSnapshotCallId = 0;
   #wallClockTimer: Timer | undefined;
-  #resigned: (() => void) | undefined;
+  #onResigned: (() => void) | undefined;
   #isClosed = false;
 
   private constructor(options: MonitorOptions, state: MonitorState) {
@@ -101,9 +105,9 @@ export class Monitor {
     this.state = state;
     this.#transport = options.attach({
       receive: (received) => this.#receive(received),
-      answer: (received) => this.#answer(received),
+      handleRequest: (received) => this.#handleRequest(received),
       connectionChanged: (peer, isUp) => {
-        const node = nodeOf(peer);
+        const node = parseMonitorName(peer);
         if (node !== undefined) this.#submit({ type: "linkChanged", node, isUp });
       },
     });
@@ -115,26 +119,29 @@ export class Monitor {
       clock: options.clock,
       fail: options.fail,
       queueCapacity: QUEUE_CAPACITY,
-      tickSlackMs: MEMBER_SLACK_MS,
-      // Two that looked for a new leader at the same moment would hold each other up.
+      tickSlackMs: TICK_SLACK_MS,
+      // Fire the election timer precisely: tick slack would align the candidates and split the
+      // vote.
       deadlineMs: ({ replica }) => replica.consensus.electionDueMs,
     });
   }
 
-  /** Recovers what the store holds, and runs. The caller tells the transport where the others are. */
+  /**
+   * Recovers the state from the store and starts the loop. The caller sets up routes to the peers.
+   */
   static async start(options: MonitorOptions): Promise<Monitor> {
     const { store, clock, randomNumber } = options;
-    const machine = new TreeMachine();
-    const recovered = await recoverReplica(store, machine);
-    refuseOthersStore(recovered.consensus.identity, options.self);
-    await verifyMembers(recovered.consensus.identity, machine.tree.settings, options);
+    const stateMachine = new TreeStateMachine();
+    const recovered = await recoverReplica(store, stateMachine);
+    verifyStoreOwner(recovered.consensus.identity, options.self);
+    await verifyMembers(recovered.consensus.identity, stateMachine.tree.settings, options);
     const nowMs = clock.nowMs();
     const consensus = createConsensus({
       ...options,
       recovered: recovered.consensus,
-      life: randomNumber(),
+      incarnation: randomNumber(),
       seed: randomNumber(),
-      freshEnsemble: randomNumber(),
+      newEnsembleId: randomNumber(),
       nowMs,
     });
     const wallOffsetMs = clock.wallMs() - nowMs;
@@ -142,55 +149,58 @@ export class Monitor {
       ...recovered,
       ...(options.logSlotsKept !== undefined && { logSlotsKept: options.logSlotsKept }),
       consensus,
-      machine,
+      stateMachine,
       wallOffsetMs,
       nowMs,
     });
     const server = createServer(
-      { ...options.server, server: randomNumber(), tree: machine.tree },
+      { ...options.server, server: randomNumber(), tree: stateMachine.tree },
       nowMs,
     );
     const state = createMonitor({
       replica,
-      machine,
+      stateMachine,
       server,
       tracker: new SessionTracker(),
       settings: options.settings,
       reapIntervalMs: options.reapIntervalMs ?? REAP_INTERVAL_MS,
-      quietMs: Math.max(options.server.minSessionTimeoutMs / 3, QUIET_MS_MIN),
+      quorumLeaseMs: Math.max(options.server.minSessionTimeoutMs / 3, MIN_QUORUM_LEASE_MS),
       syncSeed: randomNumber(),
       nowMs,
     });
     const monitor = new Monitor(options, state);
-    for (const generation of recovered.staleGenerations) monitor.#dropRows(generation);
+    for (const generation of recovered.staleGenerations) monitor.#deleteSnapshot(generation);
     monitor.#loop.start();
-    monitor.#tellWallClock();
+    monitor.#scheduleWallClockUpdate();
     return monitor;
   }
 
-  /** Undefined if clients are served. */
+  /** The reason why this member is not serving clients, or undefined if it is. */
   get whyNotServing(): string | undefined {
     const { isServing, replica } = this.state;
     return isServing ? undefined : whyNotServing(replica.consensus, replica.applied);
   }
 
-  /** False if too much waits: whoever has a connection stops reading it until `room`. */
+  /**
+   * Returns false if the queue is full. The caller then pauses its connection until
+   * `waitForCapacity` resolves.
+   */
   submit(event: MonitorEvent): boolean {
     return this.#loop.submit(event);
   }
 
-  room(): Promise<void> {
-    return this.#loop.room();
+  waitForCapacity(): Promise<void> {
+    return this.#loop.waitForCapacity();
   }
 
-  /** Gives up leadership if there is somebody to take it, and stops. What was acknowledged stays. */
+  /** Transfers leadership if possible, then stops. Acknowledged writes are already durable. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#wallClockTimer?.cancel();
     await new Promise<void>((resolve) => {
-      const timer = this.#options.clock.after(RESIGN_MS, resolve);
-      this.#resigned = () => {
+      const timer = this.#options.clock.after(RESIGN_TIMEOUT_MS, resolve);
+      this.#onResigned = () => {
         timer.cancel();
         resolve();
       };
@@ -199,49 +209,53 @@ export class Monitor {
     this.#loop.stop();
   }
 
-  /** What this process itself caused must not get lost: it waits for room, in order. */
+  /** Submits an internal event, which must not be lost. Waits, in order, if the queue is full. */
   #submit(event: MonitorEvent): void {
     if (this.#loop.submit(event)) return;
-    this.#loop.room().then(
+    this.#loop.waitForCapacity().then(
       () => this.#submit(event),
       () => {}, // The loop has stopped.
     );
   }
 
-  #receive({ from, message, payload }: Received<MonitorMessage>): void | Promise<void> {
-    const node = nodeOf(from);
+  #receive({ from, message, payload }: InboundMessage<MonitorMessage>): void | Promise<void> {
+    const node = parseMonitorName(from);
     if (node === undefined) return;
     const event: MonitorEvent | undefined = isConsensus(message)
       ? { type: "received", from: node, message, payload }
       : isSession(message)
-        ? { type: "asked", from: node, message, payload }
+        ? { type: "sessionMessage", from: node, message, payload }
         : undefined;
     if (event === undefined || this.#loop.submit(event)) return;
-    return this.#loop.room().then(
+    return this.#loop.waitForCapacity().then(
       () => this.#submit(event),
       () => {},
     );
   }
 
-  #answer({ from, message, payload }: Received<MonitorMessage>): Promise<Outgoing<MonitorMessage>> {
-    const node = nodeOf(from);
+  #handleRequest({
+    from,
+    message,
+    payload,
+  }: InboundMessage<MonitorMessage>): Promise<OutboundMessage<MonitorMessage>> {
+    const node = parseMonitorName(from);
     if (message.type !== "rows" || node === undefined) {
-      const why = `a monitor does not answer ${message.type}`;
-      return Promise.reject(new ClusterError("REMOTE_FAILED", why));
+      const reason = `unsupported request type ${message.type}`;
+      return Promise.reject(new ClusterError("REMOTE_FAILED", reason));
     }
     return new Promise((resolve) => {
-      this.#lastRowCall += 1;
-      const call = this.#lastRowCall;
-      this.#rowCalls.set(call, (ok) => resolve({ message: { type: "rowsTaken", ok } }));
-      this.#submit({ ...message, type: "rowsReceived", from: node, payload, call });
+      this.#lastSnapshotCallId += 1;
+      const callId = this.#lastSnapshotCallId;
+      this.#snapshotCalls.set(callId, (ok) => resolve({ message: { type: "snapshotAck", ok } }));
+      this.#submit({ ...message, type: "snapshotChunk", from: node, payload, callId });
     });
   }
 
   #perform(effect: MonitorEffect): void {
     switch (effect.type) {
       case "send":
-      case "tell":
-        this.#transport.send(nameOf(effect.to), effect);
+      case "sendSessionMessage":
+        this.#transport.send(monitorName(effect.to), effect);
         return;
       case "durable":
         this.#submit(effect);
@@ -250,23 +264,28 @@ export class Monitor {
         this.#submit({ type: "flush" });
         return;
       case "transfer":
-        void this.#transfer(effect.node);
+        void this.#sendSnapshot(effect.node);
         return;
-      case "rowsTaken":
-        present(this.#rowCalls.get(effect.call), "who sent these rows")(effect.ok);
-        this.#rowCalls.delete(effect.call);
+      case "ackSnapshotChunk":
+        assertDefined(
+          this.#snapshotCalls.get(effect.callId),
+          "the pending snapshot request",
+        )(effect.ok);
+        this.#snapshotCalls.delete(effect.callId);
         return;
-      case "dropRows":
-        this.#dropRows(effect.generation);
+      case "deleteSnapshot":
+        this.#deleteSnapshot(effect.generation);
         return;
       case "log":
         this.#options.log[effect.level](effect.message, effect.fields);
         return;
       case "fatal":
-        this.#options.fail(new ClusterError(effect.code, `${effect.reason}; ${remedyOf(effect)}`));
+        this.#options.fail(
+          new ClusterError(effect.code, `${effect.reason}; ${describeRemedy(effect)}`),
+        );
         return;
       case "resigned":
-        this.#resigned?.();
+        this.#onResigned?.();
         return;
       case "write":
       case "pause":
@@ -280,19 +299,19 @@ export class Monitor {
     }
   }
 
-  async #transfer(node: NodeId): Promise<void> {
+  async #sendSnapshot(node: NodeId): Promise<void> {
     const { store, randomNumber, fail } = this.#options;
     const { replica } = this.state;
-    const slot = replica.consensus.rowsSlot;
+    const slot = replica.consensus.snapshotSlot;
     try {
-      const ok = await sendRows<MonitorMessage>({
+      const ok = await sendSnapshot<MonitorMessage>({
         store,
-        range: rowsOf(replica.generation),
+        range: snapshotRange(replica.generation),
         transport: this.#transport,
-        peer: nameOf(node),
+        peer: monitorName(node),
         transfer: randomNumber(),
-        message: (part) => part,
-        isTaken: (answer) => answer.type === "rowsTaken" && answer.ok,
+        message: (chunk) => chunk,
+        isAccepted: (response) => response.type === "snapshotAck" && response.ok,
         log: this.#options.log,
       });
       this.#submit({ type: "transferEnded", node, slot: ok ? slot : undefined });
@@ -301,14 +320,14 @@ export class Monitor {
     }
   }
 
-  /** In portions, off everybody's way. */
-  #dropRows(generation: number): void {
+  /** Deletes a snapshot generation in the background, in small batches. */
+  #deleteSnapshot(generation: number): void {
     const { store, fail } = this.#options;
     const drop = async (): Promise<void> => {
       let deletes: Write[] = [];
-      for await (const [key] of store.iterate(rowsOf(generation))) {
+      for await (const [key] of store.iterate(snapshotRange(generation))) {
         deletes.push({ type: "delete", key });
-        if (deletes.length < DROP_ROWS) continue;
+        if (deletes.length < DELETE_BATCH_SIZE) continue;
         await store.batch(deletes, { durable: false });
         deletes = [];
       }
@@ -319,42 +338,40 @@ export class Monitor {
     });
   }
 
-  #tellWallClock(): void {
+  #scheduleWallClockUpdate(): void {
     const { clock } = this.#options;
-    const tell = (): void => {
+    const update = (): void => {
       this.#submit({ type: "wallClock", offsetMs: clock.wallMs() - clock.nowMs() });
-      this.#tellWallClock();
+      this.#scheduleWallClockUpdate();
     };
-    this.#wallClockTimer = clock.after(WALL_CLOCK_MS, tell, LONG_TICK_SLACK_MS);
+    this.#wallClockTimer = clock.after(WALL_CLOCK_UPDATE_MS, update, LONG_TICK_SLACK_MS);
   }
 }
 
 /**
- * Whoever starts on the copy of another member's store would vote a second time with that member's promises, and
- * break its own.
+ * Rejects another member's store. A monitor started on a copy of it would have that member's
+ * promises instead of its own, and could violate the promises that it made itself.
  */
-function refuseOthersStore(identity: Identity | undefined, self: NodeId): void {
+function verifyStoreOwner(identity: Identity | undefined, self: NodeId): void {
   if (identity === undefined || identity.node === self) return;
-  const owner = nameOf(identity.node);
+  const owner = monitorName(identity.node);
   throw new ClusterError(
     "CONFIG_INVALID",
-    `the store was written by ${owner}, and this is ${nameOf(self)}; correct dataDir or its myid, or, ` +
-      `if the directory was copied from ${owner}, ${REJOIN}`,
+    `the store was written by ${owner}, but this is ${monitorName(self)}; correct dataDir or myid, or, ` +
+      `if the directory was copied from ${owner}, ${REJOIN_HINT}`,
   );
 }
 
-function remedyOf({ code }: FatalEffect): string {
-  return code === "PROGRAM_OUTDATED" ? "upgrade Kelp on this member" : REJOIN;
+function describeRemedy({ code }: FatalEffect): string {
+  return code === "PROGRAM_OUTDATED" ? "upgrade Kelp on this member" : REJOIN_HINT;
 }
 
-export const REJOIN = "run `kelp monitor rejoin` to empty this member and fetch everything anew";
-
-export function nameOf(node: NodeId): PeerName {
+export function monitorName(node: NodeId): PeerName {
   return peerName(`mon.${node}`);
 }
 
-/** Undefined for a peer that is no monitor. */
-export function nodeOf(name: PeerName): NodeId | undefined {
+/** Returns undefined if the peer is not a monitor. */
+export function parseMonitorName(name: PeerName): NodeId | undefined {
   const digits = /^mon\.(\d+)$/.exec(name)?.[1];
   return digits === undefined ? undefined : Number(digits);
 }

@@ -1,24 +1,30 @@
 /**
- * Shell: connections between members. Where nothing but addresses tells members from strangers, connections from other
- * addresses are closed before a byte of them is looked at.
+ * Protection of the peer port when no cluster key is configured. Connections from addresses that do
+ * not belong to a member are closed before any data is read.
  */
+
+import { createHash } from "node:crypto";
 import { lookup } from "node:dns/promises";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { ByteStream, StreamNetwork } from "../../cluster/net/stream.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
+import { formatServer, type ServerLine } from "../config/zoo-cfg-server.ts";
 
-/** Names are looked up again, at most so often, when a stranger knocks: a member may have moved. */
-const LOOKUP_MS = 5_000;
-/** Strangers that knock more often are counted. */
-const REFUSAL_LOG_MS = 1_000;
+/**
+ * Minimum interval between DNS lookups. An unknown address triggers one, since a member may have
+ * moved.
+ */
+const MIN_LOOKUP_INTERVAL_MS = 5_000;
+/** Minimum interval between warnings. Rejections in between are only counted. */
+const REJECTION_LOG_INTERVAL_MS = 1_000;
 
 export class KnownHosts {
   readonly #hosts: readonly string[];
   readonly #clock: Pick<Clock, "nowMs">;
   #addresses = new Set<string>();
   #lookedUpMs = Number.NEGATIVE_INFINITY;
-  /** Under way, for all who ask meanwhile: members often come together. */
+  /** The latest lookup, shared by concurrent callers. */
   #lookup: Promise<void> | undefined;
 
   constructor(hosts: readonly string[], clock: Pick<Clock, "nowMs">) {
@@ -27,25 +33,25 @@ export class KnownHosts {
   }
 
   async has(host: string): Promise<boolean> {
-    const plain = plainHost(host);
-    if (this.#addresses.has(plain)) return true;
+    const normalized = normalizeHost(host);
+    if (this.#addresses.has(normalized)) return true;
     const nowMs = this.#clock.nowMs();
-    if (nowMs - this.#lookedUpMs >= LOOKUP_MS) {
+    if (nowMs - this.#lookedUpMs >= MIN_LOOKUP_INTERVAL_MS) {
       this.#lookedUpMs = nowMs;
       this.#lookup = this.#lookUp();
     }
     await this.#lookup;
-    return this.#addresses.has(plain);
+    return this.#addresses.has(normalized);
   }
 
   async #lookUp(): Promise<void> {
-    const found = await Promise.all(this.#hosts.map(addressesOf));
+    const found = await Promise.all(this.#hosts.map(resolveHost));
     this.#addresses = new Set(found.flat());
   }
 }
 
-/** The network as it is, but for strangers that connect to us. */
-export function guardedNetwork(
+/** Wraps a network so that it rejects incoming connections from unknown hosts. */
+export function restrictToKnownHosts(
   network: StreamNetwork,
   options: {
     readonly known: Pick<KnownHosts, "has">;
@@ -56,14 +62,17 @@ export function guardedNetwork(
   const { known, log, clock } = options;
   let loggedMs = Number.NEGATIVE_INFINITY;
   let notLogged = 0;
-  const refuse = (stream: ByteStream, host: string): void => {
+  const reject = (stream: ByteStream, host: string): void => {
     stream.destroy();
     const nowMs = clock.nowMs();
-    if (nowMs - loggedMs < REFUSAL_LOG_MS) {
+    if (nowMs - loggedMs < REJECTION_LOG_INTERVAL_MS) {
       notLogged += 1;
       return;
     }
-    log.warn("refused a connection that comes from no member", { host, notLogged });
+    log.warn("rejected a peer connection from an address that is not a member's", {
+      host,
+      notLogged,
+    });
     loggedMs = nowMs;
     notLogged = 0;
   };
@@ -73,23 +82,34 @@ export function guardedNetwork(
       network.listen(address, (stream) => {
         const { host } = parseAddress(stream.remoteAddress);
         known.has(host).then(
-          (isKnown) => (isKnown ? accept(stream) : refuse(stream, host)),
-          () => refuse(stream, host),
+          (isKnown) => (isKnown ? accept(stream) : reject(stream, host)),
+          () => reject(stream, host),
         );
       }),
   };
 }
 
-async function addressesOf(host: string): Promise<string[]> {
+async function resolveHost(host: string): Promise<string[]> {
   try {
     const found = await lookup(host, { all: true });
-    return found.map(({ address }) => plainHost(address));
+    return found.map(({ address }) => normalizeHost(address));
   } catch {
-    return []; // A name that cannot be looked up now belongs to nobody now.
+    return []; // An unresolvable name matches no address until the next lookup.
   }
 }
 
-/** An IPv4 address as it comes through an IPv6 socket is the same address. */
-function plainHost(host: string): string {
+/** Converts an IPv4-mapped IPv6 address to IPv4. */
+function normalizeHost(host: string): string {
   return host.startsWith("::ffff:") ? host.slice("::ffff:".length) : host;
+}
+
+// The peer key used with `kelp.allowUnauthenticatedPeers` is derived from the server lines. These
+// are not secret, so the key only prevents accidental connections between ensembles.
+
+/** The key does not depend on the order or formatting of the lines. */
+export function deriveKeyFromServers(servers: readonly Omit<ServerLine, "text">[]): Uint8Array {
+  const lines = servers.map((server) => `server.${server.id}=${formatServer(server)}`);
+  const hash = createHash("sha256").update("kelp ensemble key 1\n");
+  for (const line of lines.sort()) hash.update(`${line.length}:${line}\n`);
+  return hash.digest();
 }

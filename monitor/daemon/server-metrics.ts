@@ -1,4 +1,4 @@
-/** What a monitor's server tells Prometheus. Its core only counts; this reads the counts. */
+/** Prometheus metrics of the ZooKeeper server, read from its state. */
 import { counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import { usedBytes } from "../tree/quota.ts";
 import type { ServerState } from "../zookeeper/server-state.ts";
@@ -6,127 +6,136 @@ import type { ServerState } from "../zookeeper/server-state.ts";
 const SERVER_METRICS = {
   connections: gauge({
     name: "monitor_connections",
-    help: "Connections of ZooKeeper clients to this monitor",
+    help: "Open ZooKeeper client connections",
   }),
   outstanding: gauge({
     name: "monitor_requests_outstanding",
-    help: "Requests of clients that have not been answered",
+    help: "Client requests awaiting a response",
   }),
   watches: gauge({
     name: "monitor_watches",
-    help: "Watches that clients of this monitor have set",
+    help: "Watches set by clients of this monitor",
   }),
-  znodes: gauge({ name: "monitor_znodes", help: "Nodes of the tree" }),
-  ephemerals: gauge({ name: "monitor_ephemerals", help: "Ephemeral nodes of the tree" }),
-  dataBytes: gauge({ name: "monitor_data_bytes", help: "Paths and data of the tree" }),
+  znodes: gauge({ name: "monitor_znodes", help: "Znodes in the tree" }),
+  ephemerals: gauge({ name: "monitor_ephemerals", help: "Ephemeral znodes in the tree" }),
+  dataBytes: gauge({ name: "monitor_data_bytes", help: "Total size of znode paths and data" }),
   quotaUsed: gauge({
     name: "monitor_quota_used_bytes",
     help: "Size of the tree as charged to its quota",
   }),
   quota: gauge({ name: "monitor_quota_bytes", help: "Size limit of the tree" }),
-  sessions: gauge({ name: "monitor_sessions", help: "Sessions of the whole ensemble" }),
+  sessions: gauge({ name: "monitor_sessions", help: "Sessions in the whole ensemble" }),
   isServing: gauge({
     name: "monitor_serving",
     help: "1 while this monitor serves clients, else 0",
   }),
-  received: counter({ name: "monitor_packets_received_total", help: "Packets from clients" }),
-  sent: counter({ name: "monitor_packets_sent_total", help: "Replies and events to clients" }),
-  receivedBytes: counter({ name: "monitor_received_bytes_total", help: "Bytes from clients" }),
+  received: counter({
+    name: "monitor_packets_received_total",
+    help: "Packets received from clients",
+  }),
+  sent: counter({
+    name: "monitor_packets_sent_total",
+    help: "Responses and watch events sent to clients",
+  }),
+  receivedBytes: counter({
+    name: "monitor_received_bytes_total",
+    help: "Bytes received from clients",
+  }),
   events: counter({ name: "monitor_watch_events_total", help: "Watch events sent to clients" }),
-  answers: counter({
+  requests: counter({
     name: "monitor_requests_total",
-    help: "Requests that were answered",
+    help: "Completed client requests",
     labels: ["kind"],
   }),
-  answerSeconds: counter({
+  requestSeconds: counter({
     name: "monitor_request_seconds_total",
-    help: "Time that answered requests took, added up",
+    help: "Total latency of completed client requests",
     labels: ["kind"],
   }),
   authFailed: counter({
     name: "monitor_auth_failed_total",
-    help: "Connections closed for bad credentials",
+    help: "Connections closed because authentication failed",
   }),
   slowClosed: counter({
     name: "monitor_slow_clients_closed_total",
-    help: "Connections closed because the client did not read what it was sent",
+    help: "Connections closed because the client read too slowly",
   }),
   rejected: counter({
     name: "monitor_connections_rejected_total",
-    help: "Connections that were one too many",
+    help: "Connections rejected by a connection limit",
   }),
-  applied: counter({ name: "monitor_entries_applied_total", help: "Entries of the log applied" }),
+  applied: counter({ name: "monitor_entries_applied_total", help: "Log entries applied" }),
 } as const;
 
-/** The function that it returns brings the counters up to date, before each scrape. */
+/** Registers the metrics. Call the returned function before each scrape to update the counters. */
 export function addServerMetrics(
   metrics: Metrics,
   state: ServerState,
   rejectedCount: () => number,
 ): () => void {
-  const live = metrics.add(SERVER_METRICS);
+  const instruments = metrics.add(SERVER_METRICS);
   const { counts } = state;
-  live.connections.read((set) => set(state.clients.size));
-  live.outstanding.read((set) => set(state.outstanding));
-  live.watches.read((set) => set(state.watches.size));
-  live.znodes.read((set) => set(state.tree.znodes.count));
-  live.ephemerals.read((set) => set(state.tree.ephemeralCount));
-  live.dataBytes.read((set) => set(state.tree.dataSize));
-  live.quotaUsed.read((set) => set(usedBytes(state.tree)));
-  live.quota.read((set) => set(state.tree.settings.quota?.maxBytes ?? 0));
-  live.sessions.read((set) => set(state.tree.sessions.count));
-  live.isServing.read((set) => set(state.isServing ? 1 : 0));
-  const advance = [
-    follow(
+  instruments.connections.read((set) => set(state.clients.size));
+  instruments.outstanding.read((set) => set(state.outstanding));
+  instruments.watches.read((set) => set(state.watches.size));
+  instruments.znodes.read((set) => set(state.tree.znodes.count));
+  instruments.ephemerals.read((set) => set(state.tree.ephemeralCount));
+  instruments.dataBytes.read((set) => set(state.tree.dataSize));
+  instruments.quotaUsed.read((set) => set(usedBytes(state.tree)));
+  instruments.quota.read((set) => set(state.tree.settings.quota?.maxBytes ?? 0));
+  instruments.sessions.read((set) => set(state.tree.sessions.count));
+  instruments.isServing.read((set) => set(state.isServing ? 1 : 0));
+  const updates = [
+    trackCounter(
       () => counts.received,
-      (by) => live.received.add(by),
+      (by) => instruments.received.add(by),
     ),
-    follow(
+    trackCounter(
       () => counts.sent,
-      (by) => live.sent.add(by),
+      (by) => instruments.sent.add(by),
     ),
-    follow(
+    trackCounter(
       () => counts.receivedBytes,
-      (by) => live.receivedBytes.add(by),
+      (by) => instruments.receivedBytes.add(by),
     ),
-    follow(
+    trackCounter(
       () => counts.events,
-      (by) => live.events.add(by),
+      (by) => instruments.events.add(by),
     ),
-    follow(
+    trackCounter(
       () => counts.authFailed,
-      (by) => live.authFailed.add(by),
+      (by) => instruments.authFailed.add(by),
     ),
-    follow(
+    trackCounter(
       () => counts.slowClosed,
-      (by) => live.slowClosed.add(by),
+      (by) => instruments.slowClosed.add(by),
     ),
-    follow(
+    trackCounter(
       () => counts.applied,
-      (by) => live.applied.add(by),
+      (by) => instruments.applied.add(by),
     ),
-    follow(rejectedCount, (by) => live.rejected.add(by)),
+    trackCounter(rejectedCount, (by) => instruments.rejected.add(by)),
     ...(["read", "write"] as const).flatMap((kind) => {
       const latency = kind === "read" ? counts.readLatency : counts.writeLatency;
       return [
-        follow(
+        trackCounter(
           () => latency.count,
-          (by) => live.answers.add(by, { kind }),
+          (by) => instruments.requests.add(by, { kind }),
         ),
-        follow(
+        trackCounter(
           () => latency.totalMs / 1000,
-          (by) => live.answerSeconds.add(by, { kind }),
+          (by) => instruments.requestSeconds.add(by, { kind }),
         ),
       ];
     }),
   ];
   return () => {
-    for (const step of advance) step();
+    for (const update of updates) update();
   };
 }
 
-/** An operator can set the core's counts back (`srst`); a counter then goes on from zero. */
-function follow(read: () => number, add: (by: number) => void): () => void {
+/** Keeps a Prometheus counter monotonic when the `srst` command resets the underlying count. */
+function trackCounter(read: () => number, add: (by: number) => void): () => void {
   let last = 0;
   return () => {
     const value = read();

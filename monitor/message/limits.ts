@@ -1,18 +1,20 @@
 /**
- * How large what a client asks for may be. A frame between members has at most so many bytes (cluster/runtime), and what
- * does not fit into one can never be agreed on: it has to be refused where it comes in. What bounds it most is a promise.
- * It carries all that a member accepted behind its rows:
+ * Size limits for client requests. A request that does not fit into one message between members can
+ * never be replicated, so it must be rejected on arrival.
  *
- *   UNWRITTEN_BYTES_MAX    4 MiB   applied, and not yet in the rows: after a start it counts as merely accepted
- *   + 2 x in flight        8 MiB   of the leader, and left by one before it: BYTES_IN_FLIGHT_MAX, or one larger value
+ * The tightest constraint is the promise, which carries every entry accepted after the snapshot:
  *
- * which leaves some for the rest. (The row of a znode has a path, an ACL and data, each of a request of its own. So it
- * is at most three requests long, and fits too, because rows travel as payload.)
+ *   MAX_BYTES_SINCE_CHECKPOINT   4 MiB   applied, but uncommitted again after a restart
+ *   2 x in-flight window         8 MiB   from this leader and the previous one; each is
+ *                                        MAX_BYTES_IN_FLIGHT or one larger value
+ *
+ * A znode's snapshot record holds a path, an ACL and data, each from a single request. It is thus
+ * at most three requests long, which also fits into one payload.
  */
 
-/** Of a client's packet, without its size: jute.maxbuffer at most. */
-export const REQUEST_BYTES_MAX = 4 << 20;
-/** Of all identities of a client, which each of its requests carries. */
-export const IDENTITY_BYTES_MAX = 16 << 10;
-/** Of an entry as it stands in a batch: a request, the identities, and what is between them. */
-export const ENTRY_BYTES_MAX = REQUEST_BYTES_MAX + 2 * IDENTITY_BYTES_MAX;
+/** Upper limit of jute.maxbuffer: the size of a client packet, excluding its length prefix. */
+export const MAX_REQUEST_BYTES = 4 << 20;
+/** Maximum total size of a client's identities, which accompany each of its writes. */
+export const MAX_IDENTITY_BYTES = 16 << 10;
+/** Maximum size of a log entry: the request, the identities and the framing. */
+export const MAX_ENTRY_BYTES = MAX_REQUEST_BYTES + 2 * MAX_IDENTITY_BYTES;

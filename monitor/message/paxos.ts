@@ -1,8 +1,10 @@
 /**
- * What members say to each other about the log. Values travel as the payload, one behind the other, so that a batch is
- * encoded once and never copied into a message; `sizes` tells where each ends.
+ * Paxos messages. Values are concatenated in the payload and delimited by their sizes, so that a
+ * batch is encoded once and never copied into a message.
  *
- * `life` is a number that a process draws when it starts: whoever holds words of an earlier life of a member can tell.
+ * `round` is the Paxos ballot number, `commit` the sender's commit index and `last` its last log
+ * slot. `incarnation` is a random number chosen at process start. It lets the receiver recognize
+ * messages from an earlier run of the sender.
  */
 import {
   bool,
@@ -17,16 +19,19 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 
-/** Beyond any number of slots that are in flight at once, or that fit into one message. */
-export const ENTRIES_MAX = 4096;
+/** Maximum entries that a message may list. Legitimate messages stay below it. */
+export const MAX_ENTRIES = 4096;
 
 /**
- * What a member's disk lets it be (formation.ts). Only an acceptor promises, accepts, votes, or counts for a lease.
+ * Member states (see paxos/formation.ts). Only an acceptor promises, accepts, votes or counts
+ * towards the leader's quorum.
  */
-export const STANDINGS = ["empty", "forming", "rejoining", "acceptor"] as const;
-export type Standing = (typeof STANDINGS)[number];
+const MEMBER_STATES = ["empty", "forming", "rejoining", "acceptor"] as const;
+export type MemberState = (typeof MEMBER_STATES)[number];
 
-/** The round an acceptor promised to listen to, and who leads it. Nobody else may ever lead it (M2). */
+/**
+ * The highest round that an acceptor has promised, and the node it was promised to (invariant M2).
+ */
 export const promiseCodec = record({ round: u53, node: u32 });
 export type BallotPromise = TypeOf<typeof promiseCodec>;
 
@@ -37,43 +42,52 @@ const acceptedEntry = record({ round: u53, size: u32 });
 
 export const CONSENSUS_MESSAGES = {
   /**
-   * Who I am and what I hold. `answers` is the life of the hello that this answers; 0 asks for an answer. `ticket` is a
-   * number of the asker's that the answer gives back. `knows` is the life of the receiver that I count words of.
+   * Status exchange between members, used for bootstrap and rejoin. Announces the sender's state.
+   *
+   * - `replyTo`: 0 in a request; in a response, the requester's incarnation.
+   * - `helloSeq`: chosen by the requester and echoed in the response.
+   * - `peerIncarnation`: the receiver's incarnation as the sender has recorded it.
    */
   hello: {
     id: 0x0200,
     body: versioned(
       2,
       record({
-        life: u53,
-        answers: u53,
-        ticket: u53,
-        knows: u53,
-        standing: oneOf(...STANDINGS),
-        ensemble: optional(u53),
+        incarnation: u53,
+        replyTo: u53,
+        helloSeq: u53,
+        peerIncarnation: u53,
+        memberState: oneOf(...MEMBER_STATES),
+        ensembleId: optional(u53),
         promise: promiseCodec,
         last: u53,
         commit: u53,
-        leads: bool,
+        isLeader: bool,
         /** The sender's member ids, ascending. */
         members: membersCodec,
       }),
     ),
   },
-  /** Lowest member to one that is empty: belong to this ensemble. Meant for that life only. */
-  form: { id: 0x0201, body: versioned(1, record({ ensemble: u53, life: u53 })) },
+  /**
+   * From the bootstrapping member to an empty one: join this ensemble. Valid only for the given
+   * incarnation of the receiver.
+   */
+  form: { id: 0x0201, body: versioned(1, record({ ensembleId: u53, incarnation: u53 })) },
 
-  /** Would you promise this round? Asked before anybody is disturbed by a real one. */
+  /** Asks whether the receiver would promise this round, without changing its state. */
   preVote: { id: 0x0210, body: versioned(1, record({ round: u53, commit: u53 })) },
   preVoted: {
     id: 0x0211,
     body: versioned(1, record({ round: u53, granted: bool, promised: u53, commit: u53 })),
   },
-  /** `life` is the candidate's. */
-  prepare: { id: 0x0212, body: versioned(1, record({ round: u53, life: u53, commit: u53 })) },
+  /** Phase 1a. `incarnation` is the candidate's. */
+  prepare: {
+    id: 0x0212,
+    body: versioned(1, record({ round: u53, incarnation: u53, commit: u53 })),
+  },
   /**
-   * To that life of the candidate: what was accepted in the slots after the `commit` of the prepare, without a gap. The
-   * values are the payload.
+   * Phase 1b: the entries accepted after the prepare's `commit`, without gaps. `incarnation` is the
+   * candidate's, and the values are in the payload.
    */
   promised: {
     id: 0x0213,
@@ -81,33 +95,37 @@ export const CONSENSUS_MESSAGES = {
       1,
       record({
         round: u53,
-        life: u53,
+        incarnation: u53,
         commit: u53,
-        accepted: list(acceptedEntry, { max: ENTRIES_MAX }),
+        accepted: list(acceptedEntry, { max: MAX_ENTRIES }),
       }),
     ),
   },
-  /** To a prepare or accept of an overtaken round, or to a candidate that knows less than we do. */
+  /** Paxos NACK: rejects a superseded round, or a candidate whose commit index is behind. */
   refused: { id: 0x0214, body: versioned(1, record({ round: u53, promised: u53, commit: u53 })) },
 
-  /** The values of the slots after `prev`; none of them if all it tells is how far `commit` has come. */
+  /** Phase 2a: values for the slots after `prev`. With no values it only advances `commit`. */
   accept: {
     id: 0x0220,
     body: versioned(
       1,
-      record({ round: u53, prev: u53, commit: u53, sizes: list(u32, { max: ENTRIES_MAX }) }),
+      record({ round: u53, prev: u53, commit: u53, sizes: list(u32, { max: MAX_ENTRIES }) }),
     ),
   },
-  /** Everything up to `to` is accepted in that round, durably. A gap: what was sent does not follow on it. */
+  /**
+   * Phase 2b: all slots up to `to` are durably accepted in `round`. `gap` means that the accept
+   * started after `to`.
+   */
   accepted: {
     id: 0x0221,
-    body: versioned(1, record({ round: u53, life: u53, to: u53, gap: bool })),
+    body: versioned(1, record({ round: u53, incarnation: u53, to: u53, gap: bool })),
   },
   /**
-   * `backedMs`: how long ago the latest heartbeat was sent that a majority has acknowledged. `echoMs`: the receiver's
-   * own time in the latest acknowledgement of its that has come. So the leader was backed at echoMs - backedMs or later,
-   * by the receiver's clock, however long this message was on its way. Each life of the receiver has a clock of its own,
-   * so `echoMs` is a word to the life that `life` names.
+   * `quorumAgeMs` is the age of the latest heartbeat that a quorum acknowledged. `echoMs` is the
+   * send time of the receiver's latest acknowledgement, on the receiver's clock. So the leader had
+   * a quorum at `echoMs - quorumAgeMs` or later on that clock, however long this message was
+   * delayed. `incarnation` identifies the receiver's clock. `slot` and `digest` describe the
+   * leader's applied state.
    */
   heartbeat: {
     id: 0x0222,
@@ -116,9 +134,9 @@ export const CONSENSUS_MESSAGES = {
       record({
         round: u53,
         sequence: u53,
-        life: u53,
+        incarnation: u53,
         commit: u53,
-        backedMs: f64,
+        quorumAgeMs: f64,
         echoMs: f64,
         slot: u53,
         digest: u53,
@@ -127,18 +145,20 @@ export const CONSENSUS_MESSAGES = {
   },
   heartbeatAck: {
     id: 0x0223,
-    body: versioned(1, record({ round: u53, life: u53, sequence: u53, sentMs: f64 })),
+    body: versioned(1, record({ round: u53, incarnation: u53, sequence: u53, sentMs: f64 })),
   },
 
-  /** Send what is chosen from this slot on. `want`: the asker needs the log to reach that slot. */
+  /**
+   * Requests chosen entries starting at `from`. The requester needs the log to reach slot `want`.
+   */
   fetch: { id: 0x0230, body: versioned(1, record({ from: u53, want: u53 })) },
   chosen: {
     id: 0x0231,
     body: versioned(
       1,
-      record({ prev: u53, commit: u53, entries: list(acceptedEntry, { max: ENTRIES_MAX }) }),
+      record({ prev: u53, commit: u53, entries: list(acceptedEntry, { max: MAX_ENTRIES }) }),
     ),
   },
-  /** The leader is about to leave and nothing is in flight: stand for election now. */
+  /** Leadership transfer: start an election now, like TimeoutNow in Raft. */
   takeOver: { id: 0x0232, body: versioned(1, record({ round: u53 })) },
 } as const;

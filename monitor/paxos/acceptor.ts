@@ -1,50 +1,48 @@
 /**
- * The acceptor: promises rounds, and accepts values of the highest round it knows of. Both are durable before anybody
- * hears of them.
+ * The Paxos acceptor. Promises and accepted values are durable before they are acknowledged
+ * (invariant R1).
  *
- * A candidate that knows less of what is chosen than we do is refused: it first has to catch up. So what is promised
- * to it begins where its own knowledge ends, and is bounded by what a leader keeps in flight.
+ * A candidate whose commit index is behind this member's is refused and must catch up first. A
+ * promise therefore carries only uncommitted entries, which the leader's in-flight window bounds.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { Write } from "../../cluster/kv/store.ts";
-import { MESSAGE_LIMITS } from "../../cluster/net/outgoing.ts";
-import { ENTRIES_MAX } from "../message/paxos.ts";
+import { MESSAGE_LIMITS } from "../../cluster/net/transport.ts";
+import { MAX_ENTRIES } from "../message/paxos.ts";
 import { entryWrite, promiseWrite } from "./keys.ts";
 import type { LogEntry } from "./log.ts";
 import {
   becomeFollower,
   type ConsensusEffect,
-  type ConsensusMessage,
   type ConsensusState,
   type Effects,
   isAcceptor,
+  type MessageOf,
   type NodeId,
   restartElectionTimer,
   send,
   splitPayload,
 } from "./state.ts";
 
-type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage & { readonly type: Type };
-
 export function onPrepare(
   state: ConsensusState,
   from: NodeId,
-  { round, life, commit }: MessageOf<"prepare">,
+  { round, incarnation, commit }: MessageOf<"prepare">,
   nowMs: number,
   out: Effects,
 ): void {
   if (!isAcceptor(state)) return;
   if (!mayPromise(state, round, from) || commit < state.commit) {
-    refuse(state, from, round, out);
+    sendRefusal(state, from, round, out);
     return;
   }
   const entries = state.log.slice(commit + 1, state.log.last, Number.POSITIVE_INFINITY);
   if (!fitsPromise(entries)) {
-    const message = `more was accepted after slot ${commit} than a promise can carry; mon.${from} gets none`;
+    const message = `cannot promise mon.${from}: the entries accepted after slot ${commit} exceed the message size limit`;
     out.push({ type: "log", level: "error", message, fields: { count: entries.length } });
     return;
   }
-  const writes = listenTo(state, round, from, nowMs);
+  const writes = promiseRound(state, round, from, nowMs);
   if (writes.length > 0) {
     state.leader = undefined;
     restartElectionTimer(state, nowMs);
@@ -53,7 +51,7 @@ export function onPrepare(
   const promised: ConsensusEffect = {
     type: "send",
     to: from,
-    message: { type: "promised", round, life, commit, accepted },
+    message: { type: "promised", round, incarnation, commit, accepted },
     payload: entries.map((entry) => entry.value),
   };
   out.push({ type: "persist", writes, then: [promised] });
@@ -67,16 +65,16 @@ export function onAccept(
   out: Effects,
 ): void {
   const { round, prev, sizes } = message;
-  // A member that is rejoining learns what is chosen, and accepts nothing.
+  // A rejoining member learns chosen values but accepts none.
   if (!isAcceptor(state)) return;
   if (round < state.promise.round) {
-    refuse(state, from, round, out);
+    sendRefusal(state, from, round, out);
     return;
   }
   const values = splitPayload(sizes, payload);
   if (values === undefined) return;
-  const writes = listenTo(state, round, from, nowMs);
-  heardLeader(state, from, nowMs);
+  const writes = promiseRound(state, round, from, nowMs);
+  recordLeaderContact(state, from, nowMs);
   const { accepting, log } = state;
   const isGap = prev > accepting.to;
   if (!isGap) {
@@ -91,12 +89,18 @@ export function onAccept(
     learnCommit(state, message.commit);
   }
   if (values.length === 0 && !isGap && writes.length === 0) return;
-  const answer: ConsensusEffect = {
+  const response: ConsensusEffect = {
     type: "send",
     to: from,
-    message: { type: "accepted", round, life: state.life, to: accepting.to, gap: isGap },
+    message: {
+      type: "accepted",
+      round,
+      incarnation: state.incarnation,
+      to: accepting.to,
+      gap: isGap,
+    },
   };
-  out.push({ type: "persist", writes, then: [answer] });
+  out.push({ type: "persist", writes, then: [response] });
 }
 
 export function onHeartbeat(
@@ -108,57 +112,71 @@ export function onHeartbeat(
 ): void {
   const { round, sequence } = message;
   if (round < state.promise.round) {
-    refuse(state, from, round, out);
+    sendRefusal(state, from, round, out);
     return;
   }
-  heardLeader(state, from, nowMs);
-  if (state.heartbeatRound !== round) {
-    state.heartbeatRound = round;
+  recordLeaderContact(state, from, nowMs);
+  if (state.catchUpRound !== round) {
+    state.catchUpRound = round;
     state.catchUpSlot = message.commit;
   }
-  // An echo of another life's clock says nothing on ours.
-  if (message.life === state.life) {
-    state.backedAtMs = Math.max(state.backedAtMs, message.echoMs - message.backedMs);
+  // `echoMs` is a reading of the clock of `message.incarnation`, so it is usable only if that is
+  // this member's current incarnation.
+  if (message.incarnation === state.incarnation) {
+    state.quorumConfirmedMs = Math.max(
+      state.quorumConfirmedMs,
+      message.echoMs - message.quorumAgeMs,
+    );
   }
   state.leaderApplied = { slot: message.slot, digest: message.digest };
-  // Counting for a lease is a word of an acceptor; what one without a disk says of its promises is worth nothing.
+  // A non-acceptor may have forgotten a higher promise, so it must not count towards the leader's
+  // quorum.
   if (!isAcceptor(state)) return;
-  const writes = listenTo(state, round, from, nowMs);
+  const writes = promiseRound(state, round, from, nowMs);
   if (writes.length > 0) out.push({ type: "persist", writes, then: [] });
   learnCommit(state, message.commit);
-  send(out, from, { type: "heartbeatAck", round, life: state.life, sequence, sentMs: nowMs });
+  send(out, from, {
+    type: "heartbeatAck",
+    round,
+    incarnation: state.incarnation,
+    sequence,
+    sentMs: nowMs,
+  });
 }
 
 /**
- * What is accepted behind a candidate's knowledge is bounded (message/limits.ts), unless leader after leader left another
- * large value behind. A part of it would be a lie, and a message that is too large the end of the process.
+ * Whether the entries fit into one promise message. They normally do (see message/limits.ts),
+ * unless successive leaders each left a large value behind. A partial promise would be unsafe, and
+ * sending an oversized message would crash the process.
  */
 function fitsPromise(entries: readonly LogEntry[]): boolean {
   const bytes = entries.reduce((sum, { value }) => sum + value.byteLength, 0);
-  return entries.length <= ENTRIES_MAX && bytes <= MESSAGE_LIMITS.payloadSizeMax;
+  return entries.length <= MAX_ENTRIES && bytes <= MESSAGE_LIMITS.maxPayloadSize;
 }
 
-/** What we hold of the present round's leader is chosen as far as that leader says. */
+/** Adopts the leader's commit index, but only for slots accepted in that leader's round. */
 function learnCommit(state: ConsensusState, commit: number): void {
   state.commit = Math.max(state.commit, Math.min(commit, state.accepting.to));
 }
 
-/** Whether that node may become leader of that round with our help. */
+/** A round is promised to at most one candidate (invariant M2). */
 function mayPromise({ promise }: ConsensusState, round: number, from: NodeId): boolean {
   if (round !== promise.round) return round > promise.round;
   return promise.node === from;
 }
 
 /**
- * Makes that round ours, and gives what must become durable before we say so. Who sends values or heartbeats of a round
- * has a majority's promises of it and so is its one leader, whomever we had promised the round to: a candidate that
- * lost to another in the same round follows it.
+ * Promises `round` to `node` and returns the writes that must be durable before responding.
+ *
+ * The sender of an accept or heartbeat holds promises from a quorum, so it is the round's only
+ * leader. If this member promised the same round to a candidate that lost, the promise is
+ * transferred to the leader.
  */
-function listenTo(state: ConsensusState, round: number, node: NodeId, nowMs: number): Write[] {
-  assert(node !== state.self, "a member does not send to itself");
+function promiseRound(state: ConsensusState, round: number, node: NodeId, nowMs: number): Write[] {
+  assert(node !== state.self, "a message must not come from this member itself");
   const { role } = state;
   const isRival = role.type === "leader" && role.round === round;
-  assert(!isRival, `round ${round} has the leaders ${state.self}, ${node}`);
+  assert(!isRival, `round ${round} has two leaders: ${state.self} and ${node}`);
   if (state.accepting.round !== round) state.accepting = { round, to: state.commit };
   if (round === state.promise.round && node === state.promise.node) {
     if (role.type === "preCandidate") becomeFollower(state, nowMs);
@@ -169,14 +187,15 @@ function listenTo(state: ConsensusState, round: number, node: NodeId, nowMs: num
   return [promiseWrite(state.promise)];
 }
 
-function heardLeader(state: ConsensusState, node: NodeId, nowMs: number): void {
+function recordLeaderContact(state: ConsensusState, node: NodeId, nowMs: number): void {
   state.leader = node;
-  state.leaderHeardMs = nowMs;
+  state.leaderContactMs = nowMs;
   restartElectionTimer(state, nowMs);
 }
 
-function refuse(state: ConsensusState, to: NodeId, round: number, out: Effects): void {
+function sendRefusal(state: ConsensusState, to: NodeId, round: number, out: Effects): void {
   const { promise, commit } = state;
-  // "What I promised" speaks of state that may not be durable; that it will be refused is true in any case.
+  // The promise may not be durable yet. Sending at once is safe, because a refusal commits this
+  // member to nothing.
   send(out, to, { type: "refused", round, promised: promise.round, commit });
 }

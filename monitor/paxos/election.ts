@@ -1,9 +1,11 @@
 /**
- * How a member becomes leader: it asks whether others would have it (pre-vote), prepares a round of its own, and from
- * a majority's promises takes up every value that may have been chosen. A member that still hears a leader grants no
- * pre-vote, so one that was cut off cannot disturb the others when it comes back.
+ * Leader election: pre-vote, then Paxos phase 1 (prepare and promise).
+ *
+ * A new leader re-proposes every value in a quorum's promises that may have been chosen. As in
+ * Raft's pre-vote, a member that still has a live leader grants no vote, so a partitioned member
+ * cannot disrupt the ensemble when it reconnects.
  */
-import { assert, present } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { randomInt } from "../../cluster/base/prng.ts";
 import { promiseWrite } from "./keys.ts";
 import { becomeLeader } from "./leader.ts";
@@ -11,31 +13,29 @@ import { fetchFrom } from "./learner.ts";
 import type { LogEntry } from "./log.ts";
 import {
   becomeFollower,
-  type Candidate,
+  type CandidateRole,
   type ConsensusEffect,
-  type ConsensusMessage,
   type ConsensusState,
   type Effects,
-  ELECTION_MS_MIN,
+  FAST_ELECTION_DELAY_MS,
+  getPeer,
   isAcceptor,
-  memberOf,
+  type MessageOf,
+  MIN_ELECTION_TIMEOUT_MS,
   type NodeId,
-  ORPHANED_MS_MAX,
   restartElectionTimer,
   send,
   splitPayload,
 } from "./state.ts";
 
-type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage & { readonly type: Type };
-
-/** A collision of candidates is resolved by the first to try again. */
-const RETRY_MS_MAX = 120;
+/** Base delay of the randomized backoff between competing candidates. */
+const ELECTION_BACKOFF_MS = 120;
 
 export function electionTick(state: ConsensusState, nowMs: number, out: Effects): void {
   if (!isAcceptor(state) || state.role.type === "leader" || nowMs < state.electionDueMs) return;
   restartElectionTimer(state, nowMs);
   state.leader = undefined;
-  const round = roundAboveAll(state);
+  const round = nextRound(state);
   state.role = { type: "preCandidate", round, granted: new Set([state.self]) };
   for (const node of state.others) {
     send(out, node, { type: "preVote", round, commit: state.commit });
@@ -43,12 +43,15 @@ export function electionTick(state: ConsensusState, nowMs: number, out: Effects)
   maybePrepare(state, nowMs, out);
 }
 
-/** The connection to our leader broke: most likely it is dead. Those with lower numbers try first. */
-export function lostLeader(state: ConsensusState, nowMs: number): void {
+/**
+ * Starts an election early because the connection to the leader broke. Lower member ids go first.
+ */
+export function onLeaderDisconnected(state: ConsensusState, nowMs: number): void {
   state.leader = undefined;
-  state.leaderHeardMs = Number.NEGATIVE_INFINITY;
+  state.leaderContactMs = Number.NEGATIVE_INFINITY;
   const rank = state.members.indexOf(state.self);
-  const delayMs = (rank * ORPHANED_MS_MAX) / 2 + randomInt(state.prng, ORPHANED_MS_MAX / 4);
+  const delayMs =
+    (rank * FAST_ELECTION_DELAY_MS) / 2 + randomInt(state.prng, FAST_ELECTION_DELAY_MS / 4);
   state.electionDueMs = Math.min(state.electionDueMs, nowMs + delayMs);
 }
 
@@ -61,11 +64,11 @@ export function onPreVote(
 ): void {
   if (!isAcceptor(state)) return;
   const granted =
-    round > state.promise.round && commit >= state.commit && !hearsLeader(state, nowMs);
+    round > state.promise.round && commit >= state.commit && !hasLiveLeader(state, nowMs);
   if (granted) {
     state.electionDueMs = Math.max(
       state.electionDueMs,
-      nowMs + RETRY_MS_MAX + randomInt(state.prng, RETRY_MS_MAX),
+      nowMs + ELECTION_BACKOFF_MS + randomInt(state.prng, ELECTION_BACKOFF_MS),
     );
   }
   send(out, from, {
@@ -84,7 +87,7 @@ export function onPreVoted(
   nowMs: number,
   out: Effects,
 ): void {
-  noteRound(state, from, message.promised);
+  recordPromisedRound(state, from, message.promised);
   const { role } = state;
   if (role.type !== "preCandidate" || message.round !== role.round) return;
   if (message.granted) role.granted.add(from);
@@ -92,7 +95,10 @@ export function onPreVoted(
   maybePrepare(state, nowMs, out);
 }
 
-/** To a prepare, an accept or a heartbeat of ours: somebody promised a higher round, or knows more. */
+/**
+ * Handles a refused prepare, accept or heartbeat: the sender promised a higher round or has
+ * committed more.
+ */
 export function onRefused(
   state: ConsensusState,
   from: NodeId,
@@ -100,18 +106,19 @@ export function onRefused(
   nowMs: number,
   out: Effects,
 ): void {
-  noteRound(state, from, message.promised);
+  recordPromisedRound(state, from, message.promised);
   const { role } = state;
-  const isOurs =
+  const isCurrentRound =
     (role.type === "candidate" || role.type === "leader") && role.round === message.round;
-  if (!isOurs) return;
-  const knowsMore = role.type === "candidate" && message.commit > state.commit;
-  if (message.promised > role.round || knowsMore) {
+  if (!isCurrentRound) return;
+  const isPeerAhead = role.type === "candidate" && message.commit > state.commit;
+  if (message.promised > role.round || isPeerAhead) {
     becomeFollower(state, nowMs);
-    state.electionDueMs = nowMs + randomInt(state.prng, RETRY_MS_MAX);
+    state.electionDueMs = nowMs + randomInt(state.prng, ELECTION_BACKOFF_MS);
   } else if (role.type === "candidate") {
-    // That one promised our round to another. The rest may still make us its leader, or nobody will lead it.
-    const retryMs = RETRY_MS_MAX + randomInt(state.prng, RETRY_MS_MAX);
+    // The sender promised this round to a rival. The remaining members may still form a quorum;
+    // retry soon in case they do not.
+    const retryMs = ELECTION_BACKOFF_MS + randomInt(state.prng, ELECTION_BACKOFF_MS);
     state.electionDueMs = Math.min(state.electionDueMs, nowMs + retryMs);
   }
   if (message.commit > state.commit) fetchFrom(state, from, nowMs, out);
@@ -125,14 +132,14 @@ export function onTakeOver(
   out: Effects,
 ): void {
   if (!isAcceptor(state) || state.promise.round !== round || state.promise.node !== from) return;
-  const message = `takes over from mon.${from}`;
+  const message = `taking over leadership from mon.${from}`;
   out.push({ type: "log", level: "info", message, fields: {} });
   prepare(state, nowMs, out);
 }
 
-/** A leader gives up its round for a new one of its own: its batches then count from 0 again. */
+/** Makes the leader run for a new round, which restarts batch indexes and zxid counters. */
 export function renewRound(state: ConsensusState, nowMs: number, out: Effects): void {
-  assert(state.role.type === "leader", "only a leader has a round to renew");
+  assert(state.role.type === "leader", "cannot renew the round: not the leader");
   prepare(state, nowMs, out);
 }
 
@@ -145,28 +152,32 @@ export function onPromised(
 ): void {
   const { role } = state;
   if (role.type !== "candidate" || message.round !== role.round) return;
-  // A life of ours that lost its disk may have prepared the same round: what was promised to it may be forgotten by now.
-  if (message.life !== state.life || message.commit !== role.base) return;
+  // An earlier incarnation that lost its disk may have prepared the same round. Promises made to it
+  // may be stale.
+  if (message.incarnation !== state.incarnation || message.commit !== role.preparedCommit) return;
   const values = splitPayload(
     message.accepted.map(({ size }) => size),
     payload,
   );
   if (values === undefined) return;
   const entries = values.map((value, index) => ({
-    round: present(message.accepted[index], "the round of a value").round,
+    round: assertDefined(message.accepted[index], "the round of a value").round,
     value,
   }));
-  promisedBy(state, role, { from, entries }, nowMs, out);
+  recordPromise(state, role, { from, entries }, nowMs, out);
 }
 
-/** Our own promise is durable. What we accepted ourselves is in our log when it is wanted. */
-export function ownPromise(
+/**
+ * Counts the candidate's own promise once it is durable. Its accepted entries are read from its log
+ * later.
+ */
+export function onOwnPromiseDurable(
   state: ConsensusState,
-  role: Candidate,
+  role: CandidateRole,
   nowMs: number,
   out: Effects,
 ): void {
-  promisedBy(state, role, { from: state.self, entries: [] }, nowMs, out);
+  recordPromise(state, role, { from: state.self, entries: [] }, nowMs, out);
 }
 
 function maybePrepare(state: ConsensusState, nowMs: number, out: Effects): void {
@@ -177,27 +188,33 @@ function maybePrepare(state: ConsensusState, nowMs: number, out: Effects): void 
 }
 
 /**
- * Others hear of the round when our own promise of it is durable: a new life of ours must not use it again, for it
- * could not tell answers to the two apart.
+ * Starts phase 1. Prepares are sent only after the candidate's own promise is durable, so that it
+ * cannot reuse the round after a restart and confuse the responses.
  */
 function prepare(state: ConsensusState, nowMs: number, out: Effects): void {
-  const round = roundAboveAll(state);
-  const base = state.commit;
+  const round = nextRound(state);
+  const preparedCommit = state.commit;
   state.promise = { round, node: state.self };
-  state.role = { type: "candidate", round, base, sinceMs: nowMs, promises: new Map() };
+  state.role = {
+    type: "candidate",
+    round,
+    preparedCommit,
+    sinceMs: nowMs,
+    promises: new Map(),
+  };
   state.leader = undefined;
   const then: ConsensusEffect[] = state.others.map((to) => ({
     type: "send",
     to,
-    message: { type: "prepare", round, life: state.life, commit: base },
+    message: { type: "prepare", round, incarnation: state.incarnation, commit: preparedCommit },
   }));
   then.push({ type: "durable", round, to: state.log.last });
   out.push({ type: "persist", writes: [promiseWrite(state.promise)], then });
 }
 
-function promisedBy(
+function recordPromise(
   state: ConsensusState,
-  role: Candidate,
+  role: CandidateRole,
   { from, entries }: { from: NodeId; entries: readonly LogEntry[] },
   nowMs: number,
   out: Effects,
@@ -205,18 +222,18 @@ function promisedBy(
   role.promises.set(from, entries);
   if (role.promises.size < state.majority || !role.promises.has(state.self)) return;
   const { commit, log } = state;
-  assert(commit === role.base, "a candidate's commit index must not change");
-  const own = log.slice(commit + 1, log.last, Number.POSITIVE_INFINITY);
-  const accepted = [own, ...role.promises.values()];
+  assert(commit === role.preparedCommit, "a candidate's commit index must not change");
+  const ownEntries = log.slice(commit + 1, log.last, Number.POSITIVE_INFINITY);
+  const accepted = [ownEntries, ...role.promises.values()];
   const { round, sinceMs } = role;
-  becomeLeader(state, { round, sinceMs, values: latestOf(accepted) }, nowMs, out);
+  becomeLeader(state, { round, sinceMs, values: selectHighestRoundValues(accepted) }, nowMs, out);
 }
 
 /**
- * Slot by slot the value of the highest round: if any value was chosen in a lower round than ours, it is this one.
- * Acceptors hold no gaps, so neither does the union.
+ * Picks, for each slot, the value accepted in the highest round. If an earlier round chose a value,
+ * it is this one. Acceptor logs have no gaps, so neither does the result.
  */
-function latestOf(promises: readonly (readonly LogEntry[])[]): Uint8Array[] {
+function selectHighestRoundValues(promises: readonly (readonly LogEntry[])[]): Uint8Array[] {
   const latest: LogEntry[] = [];
   for (const entries of promises) {
     for (const [index, entry] of entries.entries()) {
@@ -227,18 +244,18 @@ function latestOf(promises: readonly (readonly LogEntry[])[]): Uint8Array[] {
   return latest.map(({ value }) => value);
 }
 
-function hearsLeader(state: ConsensusState, nowMs: number): boolean {
+function hasLiveLeader(state: ConsensusState, nowMs: number): boolean {
   if (state.role.type === "leader") return true;
-  return state.leader !== undefined && nowMs - state.leaderHeardMs < ELECTION_MS_MIN;
+  return state.leader !== undefined && nowMs - state.leaderContactMs < MIN_ELECTION_TIMEOUT_MS;
 }
 
-function noteRound(state: ConsensusState, node: NodeId, round: number): void {
-  const member = memberOf(state, node);
-  if (round > member.promise.round) member.promise = { round, node: 0 };
+function recordPromisedRound(state: ConsensusState, node: NodeId, round: number): void {
+  const peer = getPeer(state, node);
+  if (round > peer.promise.round) peer.promise = { round, node: 0 };
 }
 
-function roundAboveAll({ promise, heard }: ConsensusState): number {
+function nextRound({ promise, peers }: ConsensusState): number {
   let round = promise.round;
-  for (const member of heard.values()) round = Math.max(round, member.promise.round);
+  for (const peer of peers.values()) round = Math.max(round, peer.promise.round);
   return round + 1;
 }

@@ -1,82 +1,95 @@
 /**
- * Who may be an acceptor (M1). Paxos rests on acceptors that remember, so a member whose disk says nothing is none:
+ * Ensemble bootstrap and rejoin after disk loss (invariant M1).
  *
- *   empty ------ all members are empty: the lowest forms an ensemble -----> forming --- all are forming ---> acceptor
- *   empty ------ an ensemble exists: the disk was lost or replaced -------> rejoining -- heard and caught up --^
+ * Paxos is safe only if acceptors remember what they promised and accepted. A member with an empty
+ * store therefore does not promise, accept or vote until it has taken one of these paths:
  *
- * Forming. The lowest member picks a random id when everybody has told it that they are empty, and sends it to that
- * life of each. Nobody is an acceptor before the lowest has heard that all hold the id durably; who hears of an
- * acceptor of its ensemble then becomes one too. So a member that loses its disk meanwhile was no acceptor yet. A member
- * that cannot be there is left out by an operator's word, and joins later as one that lost its disk.
+ *   empty --[all members are empty]--> forming   --[all are forming]--------> acceptor
+ *   empty --[an ensemble exists]-----> rejoining --[polled all, caught up]--> acceptor
  *
- * Rejoining. The lost disk may have promised a round and accepted values, and words of that may still be under way.
- * The member asks all others. Each, by answering, learns of its new life and from then on counts nothing of an earlier
- * one; and tells the highest round that it promised and the last slot that it holds. A majority that the lost disk
- * was part of has another member in it, and a candidate promised its round to itself first, so the greatest of each
- * bounds what was forgotten. The member learns what is chosen up to that slot, promises that round, and is an acceptor.
- * (A majority of others would do for slots, not for rounds: only the candidate itself may know of a round.) Another
- * that is rejoining has nothing to tell, and is not waited for as long as a majority of acceptors is left.
+ * Members report their state to each other in `hello` messages. An incarnation is one run of a
+ * member's process, identified by a random number.
  *
- * Lives. What is counted depends on which life of a member is the present one, so no late word of a former life may
- * pass for it. A life that differs from the known one is asked for an answer; what answers a question that was asked
- * after the known life had been heard of is later than it.
+ * Bootstrap. Once every member has reported an empty store, the lowest-numbered member picks a
+ * random ensemble id and sends it to the current incarnation of each. It becomes an acceptor when
+ * all have stored the id durably; the others become acceptors when they see an acceptor of their
+ * ensemble. A member that loses its disk during bootstrap was thus not yet an acceptor. An operator
+ * can exclude an unavailable member, which later joins as if it had lost its disk.
+ *
+ * Rejoin. The lost disk may have held promises and accepted values, and messages reporting them may
+ * still be in flight. The member sends a hello to all others. Each one records the new incarnation,
+ * ignores messages of earlier incarnations from then on, and reports its highest promised round and
+ * last log slot. Every quorum that included the lost disk also includes another member, and a
+ * candidate promises a round to itself before it sends prepares, so the maxima of these reports
+ * bound what was forgotten. The member learns all chosen values up to that slot, promises that
+ * round, and becomes an acceptor.
+ *
+ * Reports from a majority would bound the slot but not the round, which may be known only to its
+ * candidate. Hence all members must report. The exception is a member that is itself rejoining: it
+ * has nothing to report, and does not block the rejoin while a majority of acceptors remains.
+ *
+ * Incarnations. All of this depends on knowing each member's current incarnation, so a delayed
+ * message from an old incarnation must never replace a newer one. A hello with an unfamiliar
+ * incarnation is challenged with a new hello request. The incarnation is recorded only if it
+ * responds to a request sent after the known one was recorded, which proves that it is the later of
+ * the two.
  */
 
 import type { Write } from "../../cluster/kv/store.ts";
 import type { BallotPromise } from "../message/paxos.ts";
 import { identityWrite, promiseWrite } from "./keys.ts";
-import { restartFollower } from "./leader.ts";
+import { resetFollower } from "./leader.ts";
 import { fetchFrom } from "./learner.ts";
-import type { ConsensusEffect } from "./state.ts";
+import type { ConsensusEffect, MessageOf } from "./state.ts";
 import {
-  type ConsensusMessage,
   type ConsensusState,
   type Effects,
-  HELLO_MS,
-  type Member,
-  memberOf,
+  getPeer,
+  HELLO_INTERVAL_MS,
   type NodeId,
+  type PeerInfo,
 } from "./state.ts";
-import { COMPLAINT_MS } from "./validation.ts";
-
-type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage & { readonly type: Type };
+import { ERROR_LOG_INTERVAL_MS } from "./validation.ts";
 
 export function formationTick(state: ConsensusState, nowMs: number, out: Effects): void {
-  advance(state, nowMs, out);
+  advanceMemberState(state, nowMs, out);
   if (nowMs < state.helloDueMs) return;
-  state.helloDueMs = nowMs + HELLO_MS;
-  const isSettled = state.standing === "acceptor";
+  state.helloDueMs = nowMs + HELLO_INTERVAL_MS;
+  const isVoting = state.memberState === "acceptor";
   for (const node of state.others) {
-    const member = memberOf(state, node);
-    if (isSettled && member.knowsUs && member.standing === "acceptor") continue;
-    sayHello(state, node, out);
+    const peer = getPeer(state, node);
+    if (isVoting && peer.knowsOurIncarnation && peer.memberState === "acceptor") continue;
+    sendHello(state, node, out);
   }
 }
 
-/** Our present state, once it is durable. It asks for an answer, unless it is one. */
-export function sayHello(
+/**
+ * Sends this member's state once it is durable: as a response to `request` if given, otherwise as a
+ * new request.
+ */
+export function sendHello(
   state: ConsensusState,
   to: NodeId,
   out: Effects,
-  asked?: { readonly life: number; readonly ticket: number },
+  request?: { readonly incarnation: number; readonly helloSeq: number },
 ): void {
-  const { life, standing, ensemble, promise, log, commit, role } = state;
-  if (asked === undefined) state.tickets += 1;
+  const { incarnation, memberState, ensembleId, promise, log, commit, role } = state;
+  if (request === undefined) state.lastHelloSeq += 1;
   const hello: ConsensusEffect = {
     type: "send",
     to,
     message: {
       type: "hello",
-      life,
-      answers: asked?.life ?? 0,
-      ticket: asked?.ticket ?? state.tickets,
-      knows: memberOf(state, to).life,
-      standing,
-      ensemble,
+      incarnation,
+      replyTo: request?.incarnation ?? 0,
+      helloSeq: request?.helloSeq ?? state.lastHelloSeq,
+      peerIncarnation: getPeer(state, to).incarnation,
+      memberState,
+      ensembleId,
       promise,
       last: log.last,
       commit,
-      leads: role.type === "leader",
+      isLeader: role.type === "leader",
       members: state.members,
     },
   };
@@ -90,33 +103,36 @@ export function onHello(
   nowMs: number,
   out: Effects,
 ): void {
-  const message = screenMembers(state, from, hello, nowMs, out);
-  const { life, answers, ticket, knows } = message;
-  // An answer to an earlier life of ours is old news.
-  if (answers !== 0 && answers !== state.life) return;
-  const asks = answers === 0;
-  const member = memberOf(state, from);
-  if (member.life !== life) {
-    // This may be a life that ended, and its word late: only what came after the life that we know of can answer now.
-    const isNewest = member.life === 0 || (!asks && ticket > member.ticket);
-    if (isNewest) startLife(state, from, message, nowMs);
-    // It shall prove itself if it is new, and hear that we know it once we do; whoever asks hears that below.
-    if (isNewest !== asks) sayHello(state, from, out);
+  const message = checkMemberSet(state, from, hello, nowMs, out);
+  const { incarnation, replyTo, helloSeq, peerIncarnation } = message;
+  // Ignore responses addressed to an earlier incarnation of this member.
+  if (replyTo !== 0 && replyTo !== state.incarnation) return;
+  const isRequest = replyTo === 0;
+  const peer = getPeer(state, from);
+  if (peer.incarnation !== incarnation) {
+    // This may be a delayed hello from a dead incarnation. Only a response to a request sent after
+    // the known incarnation was recorded proves that it is newer.
+    const isNewest = peer.incarnation === 0 || (!isRequest && helloSeq > peer.helloSeq);
+    if (isNewest) recordIncarnation(state, from, message, nowMs);
+    // Challenge an unproven incarnation, or confirm a newly recorded one. If this hello is a
+    // request, the response below serves as the confirmation.
+    if (isNewest !== isRequest) sendHello(state, from, out);
   }
-  if (asks) sayHello(state, from, out, { life, ticket });
-  if (member.life !== life) return;
-  update(member, message);
-  if (knows === state.life) member.knowsUs = true;
-  if (isForeign(state, member)) tellForeign(state, from, out);
-  advance(state, nowMs, out);
+  if (isRequest) sendHello(state, from, out, { incarnation, helloSeq });
+  if (peer.incarnation !== incarnation) return;
+  updatePeer(peer, message);
+  if (peerIncarnation === state.incarnation) peer.knowsOurIncarnation = true;
+  if (isForeign(state, peer)) reportForeignEnsemble(state, from, out);
+  advanceMemberState(state, nowMs, out);
 }
 
 /**
- * Majorities of different member sets need not intersect, so a sender with another set is treated
- * as belonging to no ensemble and never counted. Dropping its hello would not be enough: it would
- * keep the standing recorded for its previous incarnation.
+ * Checks that the sender has the same member set. Quorums of different sets need not intersect, so
+ * a sender with another set is treated as belonging to no ensemble and is never counted. Dropping
+ * its hello would not be enough, because the member state recorded for its previous incarnation
+ * would remain in effect.
  */
-function screenMembers(
+function checkMemberSet(
   state: ConsensusState,
   from: NodeId,
   hello: MessageOf<"hello">,
@@ -125,14 +141,14 @@ function screenMembers(
 ): MessageOf<"hello"> {
   const [theirs, ours] = [hello.members.join(", "), state.members.join(", ")];
   if (theirs === ours) return hello;
-  if (nowMs >= state.complaintDueMs) {
-    state.complaintDueMs = nowMs + COMPLAINT_MS;
+  if (nowMs >= state.errorLogDueMs) {
+    state.errorLogDueMs = nowMs + ERROR_LOG_INTERVAL_MS;
     const message =
       `ignoring mon.${from}: it has members ${theirs}, but this monitor has ${ours}; ` +
       "every zoo.cfg must list the same server ids";
     out.push({ type: "log", level: "error", message, fields: {} });
   }
-  return { ...hello, standing: "empty", ensemble: undefined, knows: 0 };
+  return { ...hello, memberState: "empty", ensembleId: undefined, peerIncarnation: 0 };
 }
 
 export function onForm(
@@ -142,49 +158,53 @@ export function onForm(
   nowMs: number,
   out: Effects,
 ): void {
-  const mayForm = state.standing === "empty" || state.standing === "forming";
-  if (!mayForm || message.life !== state.life || from !== firstPresent(state)) return;
-  if (state.ensemble !== message.ensemble) {
-    become(state, { standing: "forming", ensemble: message.ensemble }, out);
+  const mayForm = state.memberState === "empty" || state.memberState === "forming";
+  if (!mayForm || message.incarnation !== state.incarnation || from !== bootstrapLeader(state))
+    return;
+  if (state.ensembleId !== message.ensembleId) {
+    setMemberState(state, { memberState: "forming", ensembleId: message.ensembleId }, out);
   }
-  sayHello(state, from, out);
-  advance(state, nowMs, out);
+  sendHello(state, from, out);
+  advanceMemberState(state, nowMs, out);
 }
 
-/** Only members of one ensemble listen to each other. */
-export function isPeer(state: ConsensusState, node: NodeId): boolean {
-  const { ensemble } = memberOf(state, node);
-  return ensemble !== undefined && ensemble === state.ensemble;
+/** Paxos messages are accepted only from members of the same ensemble. */
+export function isInSameEnsemble(state: ConsensusState, node: NodeId): boolean {
+  const { ensembleId } = getPeer(state, node);
+  return ensembleId !== undefined && ensembleId === state.ensembleId;
 }
 
-function isForeign(state: ConsensusState, member: Member): boolean {
-  if (member.ensemble === undefined || state.ensemble === undefined) return false;
-  return member.ensemble !== state.ensemble && member.standing === "acceptor";
+function isForeign(state: ConsensusState, peer: PeerInfo): boolean {
+  if (peer.ensembleId === undefined || state.ensembleId === undefined) return false;
+  return peer.ensembleId !== state.ensembleId && peer.memberState === "acceptor";
 }
 
-/** If the others alone are a majority of one ensemble, it is this member whose store is from elsewhere. */
-function tellForeign(state: ConsensusState, from: NodeId, out: Effects): void {
-  const { ensemble } = memberOf(state, from);
-  const there = state.others.filter((node) => {
-    const member = memberOf(state, node);
-    return isForeign(state, member) && member.ensemble === ensemble;
+/**
+ * Reports an ensemble id mismatch. It is fatal if a majority agrees on the other id, because then
+ * this member has the wrong store.
+ */
+function reportForeignEnsemble(state: ConsensusState, from: NodeId, out: Effects): void {
+  const { ensembleId } = getPeer(state, from);
+  const foreignMembers = state.others.filter((node) => {
+    const peer = getPeer(state, node);
+    return isForeign(state, peer) && peer.ensembleId === ensembleId;
   });
-  if (there.length < state.majority) {
-    const message = `member ${from} belongs to another ensemble; its directory, or this one, is from elsewhere`;
+  if (foreignMembers.length < state.majority) {
+    const message = `mon.${from} belongs to another ensemble; check dataDir on both monitors`;
     out.push({ type: "log", level: "warn", message, fields: {} });
     return;
   }
   const reason =
-    `this store belongs to another ensemble than members ${there.join(", ")}; ` +
-    "correct dataDir or the server lines, or, if this member shall be one of them";
+    `this store belongs to a different ensemble than members ${foreignMembers.join(", ")}; ` +
+    "correct dataDir or the server lines. To join their ensemble instead";
   out.push({ type: "fatal", code: "CONFIG_INVALID", reason });
 }
 
-/** Level-triggered: whatever has been heard, the next step on the way to being an acceptor. */
-function advance(state: ConsensusState, nowMs: number, out: Effects): void {
-  switch (state.standing) {
+/** Takes the next step towards becoming an acceptor. Level-triggered and idempotent. */
+function advanceMemberState(state: ConsensusState, nowMs: number, out: Effects): void {
+  switch (state.memberState) {
     case "empty":
-      leaveEmptiness(state, out);
+      bootstrapOrRejoin(state, out);
       break;
     case "forming":
       finishForming(state, out);
@@ -197,88 +217,89 @@ function advance(state: ConsensusState, nowMs: number, out: Effects): void {
   }
 }
 
-function leaveEmptiness(state: ConsensusState, out: Effects): void {
-  const heard = state.others.map((node) => memberOf(state, node));
-  const ensemble = heard.find(({ standing }) => standing === "acceptor")?.ensemble;
-  if (ensemble !== undefined) {
+function bootstrapOrRejoin(state: ConsensusState, out: Effects): void {
+  const peers = state.others.map((node) => getPeer(state, node));
+  const ensembleId = peers.find(({ memberState }) => memberState === "acceptor")?.ensembleId;
+  if (ensembleId !== undefined) {
     out.push({
       type: "log",
       level: "warn",
       message:
-        "this store is empty, the ensemble is not: rejoins it, and counts when it has caught up",
+        "the store is empty but the ensemble exists; rejoining as a non-voting member until caught up",
       fields: {},
     });
-    become(state, { standing: "rejoining", ensemble }, out);
+    setMemberState(state, { memberState: "rejoining", ensembleId }, out);
     return;
   }
-  if (state.self !== firstPresent(state) || !mayForm(presentOnes(state))) return;
-  become(state, { standing: "forming", ensemble: state.freshEnsemble }, out);
+  if (state.self !== bootstrapLeader(state) || !mayForm(bootstrapPeers(state))) return;
+  setMemberState(state, { memberState: "forming", ensembleId: state.newEnsembleId }, out);
   finishForming(state, out);
 }
 
-/** Who forms the ensemble: the lowest of those that an operator has not left out. */
-function firstPresent({ members, absent }: ConsensusState): NodeId | undefined {
+/** The member that bootstraps the ensemble: the lowest id that the operator has not excluded. */
+function bootstrapLeader({ members, absent }: ConsensusState): NodeId | undefined {
   return members.find((node) => !absent.has(node));
 }
 
-function presentOnes(state: ConsensusState): Member[] {
-  return state.others
-    .filter((node) => !state.absent.has(node))
-    .map((node) => memberOf(state, node));
+function bootstrapPeers(state: ConsensusState): PeerInfo[] {
+  return state.others.filter((node) => !state.absent.has(node)).map((node) => getPeer(state, node));
 }
 
-function mayForm(heard: readonly Member[]): boolean {
-  return heard.every(
-    ({ knowsUs, standing }) => knowsUs && (standing === "empty" || standing === "forming"),
+function mayForm(peers: readonly PeerInfo[]): boolean {
+  return peers.every(
+    ({ knowsOurIncarnation, memberState }) =>
+      knowsOurIncarnation && (memberState === "empty" || memberState === "forming"),
   );
 }
 
 function finishForming(state: ConsensusState, out: Effects): void {
-  const { ensemble, others, self } = state;
-  if (ensemble === undefined) return;
-  const heard = others.map((node) => ({ node, member: memberOf(state, node) }));
-  const isBorn = heard.some(
-    ({ member }) => member.standing === "acceptor" && member.ensemble === ensemble,
+  const { ensembleId, others, self } = state;
+  if (ensembleId === undefined) return;
+  const peers = others.map((node) => ({ node, peer: getPeer(state, node) }));
+  const hasAcceptor = peers.some(
+    ({ peer }) => peer.memberState === "acceptor" && peer.ensembleId === ensembleId,
   );
-  if (isBorn) {
-    become(state, { standing: "acceptor", ensemble }, out);
+  if (hasAcceptor) {
+    setMemberState(state, { memberState: "acceptor", ensembleId }, out);
     return;
   }
-  if (self !== firstPresent(state)) return;
-  const missing = heard.filter(
-    ({ node, member }) =>
-      !state.absent.has(node) && (member.standing !== "forming" || member.ensemble !== ensemble),
+  if (self !== bootstrapLeader(state)) return;
+  const missing = peers.filter(
+    ({ node, peer }) =>
+      !state.absent.has(node) && (peer.memberState !== "forming" || peer.ensembleId !== ensembleId),
   );
   if (missing.length === 0) {
-    become(state, { standing: "acceptor", ensemble }, out);
-    for (const node of others) sayHello(state, node, out);
+    setMemberState(state, { memberState: "acceptor", ensembleId }, out);
+    for (const node of others) sendHello(state, node, out);
     return;
   }
-  if (!mayForm(presentOnes(state))) return;
-  const then: ConsensusEffect[] = missing.map(({ node, member }) => ({
+  if (!mayForm(bootstrapPeers(state))) return;
+  const then: ConsensusEffect[] = missing.map(({ node, peer }) => ({
     type: "send",
     to: node,
-    message: { type: "form", ensemble, life: member.life },
+    message: { type: "form", ensembleId, incarnation: peer.incarnation },
   }));
   out.push({ type: "persist", writes: [], then });
 }
 
 function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
-  const { ensemble } = state;
-  if (ensemble === undefined) return;
-  const heard = state.others.map((node) => memberOf(state, node));
-  const witnesses = heard.filter((member) => isWitness(member, ensemble));
-  if (witnesses.length < state.majority) return;
-  const haveAll = heard.every((member) => isWitness(member, ensemble) || isLost(member, ensemble));
-  if (!haveAll) return;
+  const { ensembleId } = state;
+  if (ensembleId === undefined) return;
+  const peers = state.others.map((node) => getPeer(state, node));
+  const acceptors = peers.filter((peer) => isCurrentAcceptor(peer, ensembleId));
+  if (acceptors.length < state.majority) return;
+  const haveAllReported = peers.every(
+    (peer) => isCurrentAcceptor(peer, ensembleId) || isRejoining(peer, ensembleId),
+  );
+  if (!haveAllReported) return;
   state.rejoinTarget ??= {
-    slot: Math.max(...witnesses.map(({ last }) => last)),
-    promise: highestPromise(witnesses),
+    slot: Math.max(...acceptors.map(({ last }) => last)),
+    promise: highestPromise(acceptors),
   };
   const { slot, promise } = state.rejoinTarget;
   if (state.commit < slot) {
     const source =
-      state.leader ?? state.others.find((node) => memberOf(state, node).commit > state.commit);
+      state.leader ?? state.others.find((node) => getPeer(state, node).commit > state.commit);
     if (source !== undefined) fetchFrom(state, source, nowMs, out, slot);
     return;
   }
@@ -287,63 +308,88 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
     state.promise = promise;
     writes.push(promiseWrite(promise));
   }
-  become(state, { standing: "acceptor", ensemble }, out, writes);
-  for (const node of state.others) sayHello(state, node, out);
+  setMemberState(state, { memberState: "acceptor", ensembleId }, out, writes);
+  for (const node of state.others) sendHello(state, node, out);
 }
 
-function isWitness(member: Member, ensemble: number): boolean {
-  return member.knowsUs && member.standing === "acceptor" && member.ensemble === ensemble;
+function isCurrentAcceptor(peer: PeerInfo, ensembleId: number): boolean {
+  return (
+    peer.knowsOurIncarnation && peer.memberState === "acceptor" && peer.ensembleId === ensembleId
+  );
 }
 
-/** It lost its disk, too: what its former life promised or prepared is void as ours is, and it knows of no more. */
-function isLost(member: Member, ensemble: number): boolean {
-  return member.knowsUs && member.standing === "rejoining" && member.ensemble === ensemble;
+/**
+ * A peer that also lost its disk has nothing to report, and the promises and prepares of its old
+ * incarnation no longer count.
+ */
+function isRejoining(peer: PeerInfo, ensembleId: number): boolean {
+  return (
+    peer.knowsOurIncarnation && peer.memberState === "rejoining" && peer.ensembleId === ensembleId
+  );
 }
 
-function highestPromise(members: readonly Member[]): BallotPromise {
+function highestPromise(members: readonly PeerInfo[]): BallotPromise {
   let highest: BallotPromise = { round: 0, node: 0 };
   for (const { promise } of members) if (promise.round > highest.round) highest = promise;
   return highest;
 }
 
-function become(
+function setMemberState(
   state: ConsensusState,
-  { standing, ensemble }: { standing: "forming" | "rejoining" | "acceptor"; ensemble: number },
+  {
+    memberState,
+    ensembleId,
+  }: { memberState: "forming" | "rejoining" | "acceptor"; ensembleId: number },
   out: Effects,
   writes: readonly Write[] = [],
 ): void {
-  state.standing = standing;
-  state.ensemble = ensemble;
-  const identity = identityWrite({ ensemble, node: state.self, standing, members: state.members });
+  state.memberState = memberState;
+  state.ensembleId = ensembleId;
+  const identity = identityWrite({
+    ensembleId,
+    node: state.self,
+    memberState,
+    members: state.members,
+  });
   out.push({ type: "persist", writes: [...writes, identity], then: [] });
   out.push({
     type: "log",
     level: "info",
-    message: `is ${standing} in ensemble ${ensemble}`,
+    message: `member state is now ${memberState} (ensemble ${ensembleId})`,
     fields: {},
   });
 }
 
-function startLife(
+function recordIncarnation(
   state: ConsensusState,
   from: NodeId,
-  { life, standing, ensemble, last, commit }: MessageOf<"hello">,
+  { incarnation, memberState, ensembleId, last, commit }: MessageOf<"hello">,
   nowMs: number,
 ): void {
-  const member = memberOf(state, from);
-  const { tickets: ticket } = state;
-  Object.assign(member, { life, ticket, standing, ensemble, last, commit, knowsUs: false });
-  restartFollower(state, from, { isNewLife: true, nowMs });
+  const peer = getPeer(state, from);
+  const { lastHelloSeq: helloSeq } = state;
+  Object.assign(peer, {
+    incarnation,
+    helloSeq,
+    memberState,
+    ensembleId,
+    last,
+    commit,
+    knowsOurIncarnation: false,
+  });
+  resetFollower(state, from, { isNewIncarnation: true, nowMs });
 }
 
-/** Hellos of one life overtake each other, but none of this ever goes back in a life. */
-function update(member: Member, message: MessageOf<"hello">): void {
-  if (member.standing !== "acceptor") {
-    member.standing = message.standing;
-    member.ensemble = message.ensemble;
+/**
+ * Hellos can be reordered, so fields that only advance within an incarnation are never moved back.
+ */
+function updatePeer(peer: PeerInfo, message: MessageOf<"hello">): void {
+  if (peer.memberState !== "acceptor") {
+    peer.memberState = message.memberState;
+    peer.ensembleId = message.ensembleId;
   }
-  member.last = Math.max(member.last, message.last);
-  member.commit = Math.max(member.commit, message.commit);
-  member.leads = message.leads;
-  if (message.promise.round >= member.promise.round) member.promise = message.promise;
+  peer.last = Math.max(peer.last, message.last);
+  peer.commit = Math.max(peer.commit, message.commit);
+  peer.isLeader = message.isLeader;
+  if (message.promise.round >= peer.promise.round) peer.promise = message.promise;
 }

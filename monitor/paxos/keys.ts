@@ -1,9 +1,9 @@
 /**
- * Rows that the consensus keeps. All begin with "c"; the tree's rows begin with other letters.
+ * On-disk format of the Paxos state. All keys begin with "c".
  *
- *   c i                    identity: ensemble, own number, standing, member ids
- *   c p                    promise: round, node
- *   c l  slot (u64, big-endian)   an accepted entry: round, then the value
+ *   c i                          identity: ensemble id, own id, member state, member ids
+ *   c p                          promise: round, node
+ *   c l slot (u64, big-endian)   accepted entry: round, then the value
  */
 
 import type { Write } from "../../cluster/kv/store.ts";
@@ -30,20 +30,20 @@ const ROUND_SIZE = 8;
 
 export const IDENTITY_KEY = Uint8Array.of(C, I);
 export const PROMISE_KEY = Uint8Array.of(C, P);
-/** Every key of an accepted entry is at least the first and below the second. */
+/** Key range of the log entries. */
 export const LOG_KEYS = { gte: Uint8Array.of(C, L), lt: Uint8Array.of(C, L + 1) } as const;
 
 const IDENTITY_V1 = {
-  ensemble: u53,
+  ensembleId: u53,
   node: u32,
-  standing: oneOf("forming", "rejoining", "acceptor"),
+  memberState: oneOf("forming", "rejoining", "acceptor"),
 };
 /** `members` is absent only in a migrated record, until the next start fills it in. */
 const identityCodec = versioned(2, record({ ...IDENTITY_V1, members: optional(membersCodec) }), {
   previous: versioned(1, record(IDENTITY_V1)),
   migrate: (old) => old,
 });
-/** What is durable of who a member is; none is stored while it is empty. */
+/** A member's durable identity. An empty member has none. */
 export type Identity = TypeOf<typeof identityCodec>;
 const storedPromise = versioned(1, promiseCodec);
 
@@ -64,20 +64,20 @@ export function readPromise(value: Uint8Array): BallotPromise {
 }
 
 export function entryWrite(slot: number, { round, value }: LogEntry): Write {
-  const row = new Uint8Array(ROUND_SIZE + value.byteLength);
-  setU53(row, 0, round);
-  row.set(value, ROUND_SIZE);
-  return { type: "put", key: logKey(slot), value: row };
+  const stored = new Uint8Array(ROUND_SIZE + value.byteLength);
+  setU53(stored, 0, round);
+  stored.set(value, ROUND_SIZE);
+  return { type: "put", key: logKey(slot), value: stored };
 }
 
 export function entryDelete(slot: number): Write {
   return { type: "delete", key: logKey(slot) };
 }
 
-export function readEntry(key: Uint8Array, row: Uint8Array): { slot: number; entry: LogEntry } {
+export function readEntry(key: Uint8Array, stored: Uint8Array): { slot: number; entry: LogEntry } {
   return {
     slot: getU53(key, 2),
-    entry: { round: getU53(row, 0), value: row.subarray(ROUND_SIZE) },
+    entry: { round: getU53(stored, 0), value: stored.subarray(ROUND_SIZE) },
   };
 }
 

@@ -1,47 +1,54 @@
 /**
- * The leader: proposes values in slots one after the other, streams them to every follower, and knows a slot to be
- * chosen when a majority holds it durably. Its own fsync runs beside its followers' and counts as one of them.
+ * The Paxos leader (phase 2). It proposes values in consecutive slots and commits a slot once a
+ * quorum holds it durably. Its own fsync runs in parallel with the followers' and counts as one
+ * acknowledgement.
  *
- * Several slots are in flight at once. Each follower is sent what follows on the last message to it, without waiting;
- * one that reports a gap is sent again from there.
+ * Accepts are pipelined, as in etcd/raft. When a follower reports a gap, the leader resends from
+ * that point.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { entryWrite } from "./keys.ts";
-import { isTransferring, startTransfer } from "./snapshot-transfers.ts";
+import { isTransferring, startTransfer } from "./learner.ts";
 import {
   becomeFollower,
-  type ConsensusMessage,
   type ConsensusState,
   type Effects,
-  ELECTION_MS_MIN,
-  HEARTBEAT_MS,
-  type Leading,
-  MESSAGE_BYTES_MAX,
-  MESSAGE_SLOTS_MAX,
-  memberOf,
+  getPeer,
+  HEARTBEAT_INTERVAL_MS,
+  type LeaderRole,
+  MAX_MESSAGE_BYTES,
+  MAX_MESSAGE_SLOTS,
+  MAX_RESEND_MS,
+  MAX_SLOTS_IN_FLIGHT,
+  type MessageOf,
+  MIN_ELECTION_TIMEOUT_MS,
   type NodeId,
   type Progress,
   progressOf,
   RESEND_MS,
-  RESEND_MS_MAX,
-  SLOTS_IN_FLIGHT_MAX,
   send,
 } from "./state.ts";
 
-type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage & { readonly type: Type };
+/**
+ * Window in which repeated reports of the same gap are ignored: they were sent before the follower
+ * got the resent entries.
+ */
+const DUPLICATE_GAP_WINDOW_MS = 50;
+/** Maximum unconfirmed heartbeats to track. Older ones are dropped. */
+const MAX_PENDING_HEARTBEATS = 64;
 
-/** Gaps that were under way when we went back for the first are not gone back for again. */
-const REWIND_MS = 50;
-/** Rounds that were not acknowledged while newer ones were; beyond any that still could be. */
-const HEARTBEATS_MAX = 64;
-
-/** With the values that a majority's promises brought for the slots after `commit`. */
+/**
+ * Takes leadership and proposes `values`, recovered from the promises, in the slots after `commit`.
+ */
 export function becomeLeader(
   state: ConsensusState,
   options: {
     readonly round: number;
-    /** When it was prepared: the promises came later, so a majority was with us then. */
+    /**
+     * When the prepare was sent. The promises came later, so a quorum supported the round at that
+     * time.
+     */
     readonly sinceMs: number;
     readonly values: readonly Uint8Array[];
   },
@@ -57,33 +64,33 @@ export function becomeLeader(
     writes.push(entryWrite(slot, { round, value }));
   }
   const last = commit + values.length;
-  assert(last === log.last, "our own promise is among those counted");
+  assert(last === log.last, "the recovered values must cover the leader's own log");
   state.accepting = { round, to: log.last };
   state.leader = state.self;
   state.role = {
     type: "leader",
     round,
-    judgedFromMs: nowMs,
+    quorumCheckFromMs: nowMs,
     durableTo: commit,
     followers: new Map(state.others.map((node) => [node, newProgress(commit + 1, nowMs)])),
     sequence: 0,
     heartbeats: [],
     heartbeatDueMs: nowMs,
     confirmedSequence: 0,
-    backedAtMs: sinceMs,
+    quorumConfirmedMs: sinceMs,
   };
   out.push({ type: "persist", writes, then: [{ type: "durable", round, to: log.last }] });
   out.push({
     type: "log",
     level: "info",
-    message: `leads round ${round} from slot ${commit + 1}`,
+    message: `elected leader of round ${round}, starting at slot ${commit + 1}`,
     fields: {},
   });
 }
 
 export function propose(state: ConsensusState, value: Uint8Array, out: Effects): number {
   const { role, log } = state;
-  assert(role.type === "leader", "only the leader proposes");
+  assert(role.type === "leader", "cannot propose: not the leader");
   const slot = log.last + 1;
   const entry = { round: role.round, value };
   log.put(slot, entry);
@@ -104,11 +111,12 @@ export function onAccepted(
 ): void {
   const { role } = state;
   if (role.type !== "leader" || message.round !== role.round) return;
-  // Of an earlier life, or of one that has not said hello: that disk may be gone.
-  if (memberOf(state, from).life !== message.life) return;
+  // Ignore an old or unknown incarnation: its disk may have been lost since.
+  if (getPeer(state, from).incarnation !== message.incarnation) return;
   const progress = progressOf(role, from);
   if (message.gap) {
-    if (nowMs - progress.rewoundMs < REWIND_MS && progress.rewoundTo === message.to) return;
+    if (nowMs - progress.rewoundMs < DUPLICATE_GAP_WINDOW_MS && progress.rewoundTo === message.to)
+      return;
     progress.next = Math.max(progress.match, message.to) + 1;
     progress.rewoundMs = nowMs;
     progress.rewoundTo = message.to;
@@ -117,7 +125,7 @@ export function onAccepted(
   if (message.to <= progress.match) return;
   progress.match = message.to;
   progress.next = Math.max(progress.next, message.to + 1);
-  progress.movedMs = nowMs;
+  progress.lastProgressMs = nowMs;
   progress.resendMs = RESEND_MS;
 }
 
@@ -128,7 +136,7 @@ export function onHeartbeatAck(
 ): void {
   const { role } = state;
   if (role.type !== "leader" || message.round !== role.round) return;
-  if (memberOf(state, from).life !== message.life) return;
+  if (getPeer(state, from).incarnation !== message.incarnation) return;
   const progress = progressOf(role, from);
   progress.echoMs = Math.max(progress.echoMs, message.sentMs);
   const index = role.heartbeats.findIndex(({ sequence }) => sequence === message.sequence);
@@ -136,58 +144,65 @@ export function onHeartbeatAck(
   if (heartbeat === undefined) return;
   heartbeat.acknowledged.add(from);
   if (heartbeat.acknowledged.size < state.majority) return;
-  backed(role, heartbeat);
+  confirmHeartbeat(role, heartbeat);
   role.heartbeats.splice(0, index + 1);
 }
 
-/** A new life of a follower, or a new connection to it: nothing that was sent before counts as sent. */
-export function restartFollower(
+/**
+ * Resets replication to a follower after it restarted or reconnected. Unacknowledged entries are
+ * resent.
+ */
+export function resetFollower(
   state: ConsensusState,
   node: NodeId,
-  { isNewLife, nowMs }: { readonly isNewLife: boolean; readonly nowMs: number },
+  { isNewIncarnation, nowMs }: { readonly isNewIncarnation: boolean; readonly nowMs: number },
 ): void {
   const { role } = state;
   if (role.type !== "leader") return;
   const progress = progressOf(role, node);
-  if (isNewLife) {
-    // What an earlier life had accepted may have been lost with its disk, and its clock went with it.
+  if (isNewIncarnation) {
+    // The previous incarnation's disk may be gone, and its clock no longer applies.
     progress.match = 0;
     progress.echoMs = Number.NEGATIVE_INFINITY;
   }
   progress.next = Math.min(progress.next, Math.max(progress.match, state.commit) + 1);
-  progress.movedMs = nowMs;
+  progress.lastProgressMs = nowMs;
   progress.resendMs = RESEND_MS;
-  progress.toldCommit = 0;
+  progress.sentCommit = 0;
   progress.rewoundMs = Number.NEGATIVE_INFINITY;
 }
 
-/** Starts a round of heartbeats now, and tells its number: when it is confirmed, we led after this call. */
+/**
+ * Sends a heartbeat and returns its sequence number. A quorum's acknowledgement of it proves that
+ * this member was still the leader after the call (as in Raft's ReadIndex).
+ */
 export function requestConfirmation(state: ConsensusState, nowMs: number, out: Effects): number {
   const { role } = state;
-  assert(role.type === "leader", "only the leader is confirmed");
+  assert(role.type === "leader", "cannot confirm leadership: not the leader");
   sendHeartbeats(state, role, nowMs, out);
   return role.sequence;
 }
 
 /**
- * This process stood still for so long, and answers to its heartbeats wait unread: it would step down from a majority that
- * stands behind it. Whether it may serve, or end sessions, goes by `backedAtMs`, which time alone moves on.
+ * Extends the followers' deadlines after this process stalled for `lateMs`, since their
+ * acknowledgements may be queued unread (invariant R6). `quorumConfirmedMs`, which gates serving
+ * clients and expiring sessions, is not extended.
  */
-export function excuseFollowers({ role }: ConsensusState, lateMs: number): void {
+export function extendFollowerDeadlines({ role }: ConsensusState, lateMs: number): void {
   if (role.type !== "leader") return;
-  role.judgedFromMs = Math.max(role.backedAtMs, role.judgedFromMs) + lateMs;
-  for (const progress of role.followers.values()) progress.movedMs += lateMs;
+  role.quorumCheckFromMs = Math.max(role.quorumConfirmedMs, role.quorumCheckFromMs) + lateMs;
+  for (const progress of role.followers.values()) progress.lastProgressMs += lateMs;
 }
 
 export function leaderTick(state: ConsensusState, nowMs: number, out: Effects): void {
   const { role } = state;
   if (role.type !== "leader") return;
   if (nowMs >= role.heartbeatDueMs) sendHeartbeats(state, role, nowMs, out);
-  if (nowMs - Math.max(role.backedAtMs, role.judgedFromMs) > ELECTION_MS_MIN) {
+  if (nowMs - Math.max(role.quorumConfirmedMs, role.quorumCheckFromMs) > MIN_ELECTION_TIMEOUT_MS) {
     out.push({
       type: "log",
       level: "warn",
-      message: `no majority stands behind round ${role.round}`,
+      message: `lost quorum in round ${role.round}; stepping down`,
       fields: {},
     });
     state.leader = undefined;
@@ -195,25 +210,28 @@ export function leaderTick(state: ConsensusState, nowMs: number, out: Effects): 
     return;
   }
   for (const progress of role.followers.values()) {
-    const { match, movedMs, resendMs } = progress;
-    // One that has everything stands still for nothing: what it is sent next is not late from the beginning.
-    if (match >= state.log.last) progress.movedMs = nowMs;
-    if (match >= state.log.last || nowMs - movedMs < resendMs) continue;
+    const { match, lastProgressMs, resendMs } = progress;
+    // A follower that is up to date is idle, not stalled. Keep its resend timer fresh.
+    if (match >= state.log.last) progress.lastProgressMs = nowMs;
+    if (match >= state.log.last || nowMs - lastProgressMs < resendMs) continue;
     progress.next = Math.min(progress.next, Math.max(match + 1, state.log.first));
-    // If the log has nothing left to send, a bare accept still shows what is missing there.
-    progress.toldCommit = 0;
-    progress.movedMs = nowMs;
-    progress.resendMs = Math.min(2 * resendMs, RESEND_MS_MAX);
+    // Force an accept even if there are no entries to send: the response reveals any gap.
+    progress.sentCommit = 0;
+    progress.lastProgressMs = nowMs;
+    progress.resendMs = Math.min(2 * resendMs, MAX_RESEND_MS);
   }
 }
 
-/** After every event: what is chosen by now, and what each follower can be sent. */
-export function lead(state: ConsensusState, role: Leading, out: Effects): void {
-  state.commit = Math.max(state.commit, chosenTo(state, role));
+/** Advances the commit index and sends new entries to each follower. Runs after every event. */
+export function commitAndReplicate(state: ConsensusState, role: LeaderRole, out: Effects): void {
+  state.commit = Math.max(state.commit, quorumMatchSlot(state, role));
   for (const [node, progress] of role.followers) replicate(state, role, { node, progress }, out);
 }
 
-/** Gives leadership up to the follower that has everything, if there is one. */
+/**
+ * Transfers leadership to an up-to-date follower. Returns false if there is none or slots are in
+ * flight.
+ */
 export function resign(state: ConsensusState, nowMs: number, out: Effects): boolean {
   const { role, log, commit } = state;
   if (role.type !== "leader" || commit < log.last) return false;
@@ -227,31 +245,34 @@ export function resign(state: ConsensusState, nowMs: number, out: Effects): bool
   return false;
 }
 
-/** The majority'th largest: so many members hold everything up to it. Everything after `commit` is of our round. */
-function chosenTo({ majority }: ConsensusState, role: Leading): number {
-  const held = [role.durableTo];
-  for (const { match } of role.followers.values()) held.push(match);
-  held.sort((left, right) => right - left);
-  return held[majority - 1] ?? 0;
+/**
+ * The highest slot that a quorum holds durably. All slots after `commit` belong to this leader's
+ * round.
+ */
+function quorumMatchSlot({ majority }: ConsensusState, role: LeaderRole): number {
+  const matches = [role.durableTo];
+  for (const { match } of role.followers.values()) matches.push(match);
+  matches.sort((left, right) => right - left);
+  return matches[majority - 1] ?? 0;
 }
 
 function replicate(
   state: ConsensusState,
-  role: Leading,
+  role: LeaderRole,
   { node, progress }: { readonly node: NodeId; readonly progress: Progress },
   out: Effects,
 ): void {
   const { log, commit } = state;
-  if (memberOf(state, node).standing !== "acceptor" || isTransferring(state, node)) return;
+  if (getPeer(state, node).memberState !== "acceptor" || isTransferring(state, node)) return;
   if (progress.next < log.first) {
     startTransfer(state, node, out);
     return;
   }
-  const to = Math.min(log.last, Math.max(progress.match, commit) + SLOTS_IN_FLIGHT_MAX);
+  const to = Math.min(log.last, Math.max(progress.match, commit) + MAX_SLOTS_IN_FLIGHT);
   do {
-    const end = Math.min(to, progress.next + MESSAGE_SLOTS_MAX - 1);
-    const entries = log.slice(progress.next, end, MESSAGE_BYTES_MAX);
-    if (entries.length === 0 && progress.toldCommit >= commit) return;
+    const end = Math.min(to, progress.next + MAX_MESSAGE_SLOTS - 1);
+    const entries = log.slice(progress.next, end, MAX_MESSAGE_BYTES);
+    if (entries.length === 0 && progress.sentCommit >= commit) return;
     send(
       out,
       node,
@@ -265,30 +286,35 @@ function replicate(
       entries.map(({ value }) => value),
     );
     progress.next += entries.length;
-    progress.toldCommit = commit;
+    progress.sentCommit = commit;
   } while (progress.next <= to);
 }
 
-function sendHeartbeats(state: ConsensusState, role: Leading, nowMs: number, out: Effects): void {
+function sendHeartbeats(
+  state: ConsensusState,
+  role: LeaderRole,
+  nowMs: number,
+  out: Effects,
+): void {
   role.sequence += 1;
-  role.heartbeatDueMs = nowMs + HEARTBEAT_MS;
+  role.heartbeatDueMs = nowMs + HEARTBEAT_INTERVAL_MS;
   const heartbeat = {
     sequence: role.sequence,
     sentMs: nowMs,
     acknowledged: new Set([state.self]),
   };
-  if (state.majority === 1) backed(role, heartbeat);
+  if (state.majority === 1) confirmHeartbeat(role, heartbeat);
   else role.heartbeats.push(heartbeat);
-  if (role.heartbeats.length > HEARTBEATS_MAX) role.heartbeats.shift();
+  if (role.heartbeats.length > MAX_PENDING_HEARTBEATS) role.heartbeats.shift();
   const { slot, digest } = state.applied;
   for (const node of state.others) {
     send(out, node, {
       type: "heartbeat",
       round: role.round,
       sequence: role.sequence,
-      life: memberOf(state, node).life,
+      incarnation: getPeer(state, node).incarnation,
       commit: state.commit,
-      backedMs: nowMs - role.backedAtMs,
+      quorumAgeMs: nowMs - role.quorumConfirmedMs,
       echoMs: progressOf(role, node).echoMs,
       slot,
       digest,
@@ -296,20 +322,23 @@ function sendHeartbeats(state: ConsensusState, role: Leading, nowMs: number, out
   }
 }
 
-function backed(role: Leading, { sequence, sentMs }: { sequence: number; sentMs: number }): void {
+function confirmHeartbeat(
+  role: LeaderRole,
+  { sequence, sentMs }: { sequence: number; sentMs: number },
+): void {
   role.confirmedSequence = Math.max(role.confirmedSequence, sequence);
-  role.backedAtMs = Math.max(role.backedAtMs, sentMs);
+  role.quorumConfirmedMs = Math.max(role.quorumConfirmedMs, sentMs);
 }
 
 function newProgress(next: number, nowMs: number): Progress {
   return {
     match: 0,
     next,
-    movedMs: nowMs,
+    lastProgressMs: nowMs,
     resendMs: RESEND_MS,
     rewoundMs: Number.NEGATIVE_INFINITY,
     rewoundTo: 0,
-    toldCommit: 0,
+    sentCommit: 0,
     echoMs: Number.NEGATIVE_INFINITY,
   };
 }

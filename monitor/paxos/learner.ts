@@ -6,21 +6,20 @@ import { assert } from "../../cluster/base/assert.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { entryDelete, entryWrite } from "./keys.ts";
-import { startTransfer } from "./snapshot-transfers.ts";
 import {
-  type ConsensusMessage,
+  type ConsensusEvent,
   type ConsensusState,
   type Effects,
-  MESSAGE_BYTES_MAX,
-  MESSAGE_SLOTS_MAX,
+  MAX_MESSAGE_BYTES,
+  MAX_MESSAGE_SLOTS,
+  type MessageOf,
   type NodeId,
+  progressOf,
   send,
   splitPayload,
 } from "./state.ts";
 
-type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage & { readonly type: Type };
-
-const FETCH_MS = 100;
+const FETCH_INTERVAL_MS = 100;
 
 /**
  * A leader must ignore a delayed fetch response, which may hold values chosen in a later round. Its
@@ -32,7 +31,7 @@ function canLearn({ role }: ConsensusState): boolean {
 }
 
 /** Whether a snapshot taken at `slot` may replace this member's state. */
-export function canInstallRows(state: ConsensusState, slot: number): boolean {
+export function canInstallSnapshot(state: ConsensusState, slot: number): boolean {
   return canLearn(state) && slot > state.commit;
 }
 
@@ -44,7 +43,7 @@ export function fetchFrom(
   want = 0,
 ): void {
   if (nowMs < state.fetchDueMs) return;
-  state.fetchDueMs = nowMs + FETCH_MS;
+  state.fetchDueMs = nowMs + FETCH_INTERVAL_MS;
   send(out, node, { type: "fetch", from: state.commit + 1, want });
 }
 
@@ -61,8 +60,8 @@ export function onFetch(
     startTransfer(state, from, out);
     return;
   }
-  const to = Math.min(commit, message.from + MESSAGE_SLOTS_MAX - 1);
-  const entries = log.slice(message.from, to, MESSAGE_BYTES_MAX);
+  const to = Math.min(commit, message.from + MAX_MESSAGE_SLOTS - 1);
+  const entries = log.slice(message.from, to, MAX_MESSAGE_BYTES);
   send(
     out,
     from,
@@ -99,36 +98,36 @@ export function onChosen(
   state.accepting.to = Math.max(state.accepting.to, state.commit);
   if (writes.length > 0) out.push({ type: "persist", writes, then: [] });
   if (message.commit > state.commit) {
-    // At once if that brought something; else it might be asked, and answered, as fast as the network can.
+    // Fetch again at once only after progress, to avoid a busy loop.
     if (writes.length > 0) state.fetchDueMs = nowMs;
     fetchFrom(state, from, nowMs, out);
   }
 }
 
 /**
- * The rows as of `slot` are about to replace ours: forgets the entries behind them. What is returned must become
- * durable together with the switch to those rows.
+ * Drops the log entries covered by a snapshot at `slot`. The returned deletes must be written in
+ * the same batch that switches to the snapshot.
  */
-export function installRows(state: ConsensusState, slot: number): Write[] {
+export function installSnapshot(state: ConsensusState, slot: number): Write[] {
   const { log } = state;
   assert(
     slot > state.commit,
-    `rows of slot ${slot} are news to one that knows up to ${state.commit}`,
+    `snapshot at slot ${slot} is not ahead of commit index ${state.commit}`,
   );
   const deletes: Write[] = [];
   for (let old = log.first; old <= Math.min(slot, log.last); old++) deletes.push(entryDelete(old));
   if (log.last > slot) log.trimTo(slot);
   else log.restart(slot + 1);
   advanceCommit(state, slot);
-  state.rowsSlot = slot;
+  state.snapshotSlot = slot;
   state.accepting.to = Math.max(state.accepting.to, slot);
   return deletes;
 }
 
-/** The rows are durable up to `slot`, so the log may begin after it. */
+/** Drops the log up to `slot`, which the on-disk snapshot covers. Returns the deletes. */
 export function trimLog(state: ConsensusState, slot: number): Write[] {
   const { log } = state;
-  assert(slot <= state.commit, "only what is chosen is ever trimmed");
+  assert(slot <= state.commit, "cannot trim the log beyond the commit index");
   const deletes: Write[] = [];
   for (let old = log.first; old <= slot; old++) deletes.push(entryDelete(old));
   if (deletes.length > 0) log.trimTo(slot);
@@ -152,11 +151,76 @@ function learn(
   chosen: { readonly round: number; readonly value: Uint8Array },
   writes: Write[],
 ): void {
-  const own = state.log.entry(slot);
-  if (own !== undefined && own.round >= chosen.round) {
-    assert(equalBytes(own.value, chosen.value), `slot ${slot} was chosen with two values`);
+  const localEntry = state.log.entry(slot);
+  if (localEntry !== undefined && localEntry.round >= chosen.round) {
+    assert(equalBytes(localEntry.value, chosen.value), `slot ${slot} was chosen with two values`);
   }
   state.log.put(slot, chosen);
   writes.push(entryWrite(slot, chosen));
   advanceCommit(state, slot);
+}
+
+// Snapshot transfers. The receiver also needs the entries chosen while the transfer runs, so a
+// transfer pins the log after its snapshot slot until shortly after it ends. The replica limits how
+// much log can be pinned.
+
+/** How long the log stays pinned after a transfer, so that the receiver can fetch the remainder. */
+export const LOG_PIN_MS = 10_000;
+
+const TRANSFER_RETRY_MS = 500;
+
+export function startTransfer(state: ConsensusState, node: NodeId, out: Effects): void {
+  if (isTransferring(state, node)) return;
+  state.transfers.set(node, { pinnedFrom: state.snapshotSlot + 1, pinnedUntilMs: undefined });
+  // The snapshot is read from disk, so wait for pending checkpoints. An older snapshot would leave
+  // a gap before the start of the log.
+  out.push({ type: "persist", writes: [], then: [{ type: "transfer", node }] });
+}
+
+export function isTransferring({ transfers }: ConsensusState, node: NodeId): boolean {
+  const transfer = transfers.get(node);
+  return transfer !== undefined && transfer.pinnedUntilMs === undefined;
+}
+
+export function onTransferEnded(
+  state: ConsensusState,
+  { node, slot }: ConsensusEvent & { type: "transferEnded" },
+  nowMs: number,
+): void {
+  if (slot === undefined) {
+    // Back off: the connection, or an oversized record, may fail every time.
+    state.failedTransfers.set(node, nowMs + TRANSFER_RETRY_MS);
+    return;
+  }
+  const transfer = state.transfers.get(node);
+  if (transfer !== undefined) transfer.pinnedUntilMs = nowMs + LOG_PIN_MS;
+  const { role } = state;
+  if (role.type !== "leader") return;
+  const progress = progressOf(role, node);
+  progress.next = Math.max(progress.next, slot + 1);
+}
+
+/** Cancels the backoff of a failed transfer when the member reconnects. */
+export function retryTransfer({ transfers, failedTransfers }: ConsensusState, node: NodeId): void {
+  if (failedTransfers.delete(node)) transfers.delete(node);
+}
+
+/** Removes failed transfers after their backoff, and finished ones once their pin expires. */
+export function expireTransfers(state: ConsensusState, nowMs: number): void {
+  const { transfers, failedTransfers } = state;
+  for (const [node, retryMs] of failedTransfers) {
+    if (nowMs < retryMs) continue;
+    failedTransfers.delete(node);
+    transfers.delete(node);
+  }
+  for (const [node, { pinnedUntilMs }] of transfers) {
+    if (pinnedUntilMs !== undefined && nowMs > pinnedUntilMs) transfers.delete(node);
+  }
+}
+
+/** The first log slot pinned by any transfer, or infinity. */
+export function firstPinnedSlot({ transfers }: ConsensusState): number {
+  let from = Number.POSITIVE_INFINITY;
+  for (const { pinnedFrom } of transfers.values()) from = Math.min(from, pinnedFrom);
+  return from;
 }

@@ -1,23 +1,23 @@
 /**
- * The part of the log that a member keeps in memory: what it accepted in the slots first..last, without a gap. Slots
- * below `first` are in the tree's rows. What a slot holds may change until the slot is chosen, never afterwards.
+ * The in-memory Paxos log: accepted entries for slots first..last, without gaps. Earlier slots are
+ * covered by the snapshot. An entry can be overwritten until its slot is chosen.
  */
 import { assert } from "../../cluster/base/assert.ts";
 
 export interface LogEntry {
-  /** In which round it was accepted. */
+  /** The round in which the value was accepted. */
   readonly round: number;
   readonly value: Uint8Array;
 }
 
-/** Removed entries at the front of the array are only forgotten until there are so many. */
-const SLACK_MAX = 1024;
+/** The array is compacted once this many trimmed entries have accumulated at its front. */
+const MAX_TRIMMED_ENTRIES = 1024;
 
 export class Log {
   #first: number;
   #entries: LogEntry[] = [];
-  /** How many entries at the front of the array are trimmed. */
-  #slack = 0;
+  /** Number of trimmed entries at the front of the array. */
+  #trimmedCount = 0;
   #bytes = 0;
 
   constructor(first: number) {
@@ -30,57 +30,60 @@ export class Log {
 
   /** `first - 1` if the log is empty. */
   get last(): number {
-    return this.#first + this.#entries.length - this.#slack - 1;
+    return this.#first + this.#entries.length - this.#trimmedCount - 1;
   }
 
-  /** Of all values. */
+  /** Total size of all values. */
   get bytes(): number {
     return this.#bytes;
   }
 
   entry(slot: number): LogEntry | undefined {
-    return slot < this.#first ? undefined : this.#entries[slot - this.#first + this.#slack];
+    return slot < this.#first ? undefined : this.#entries[slot - this.#first + this.#trimmedCount];
   }
 
   put(slot: number, entry: LogEntry): void {
     assert(slot >= this.#first, `slot ${slot} is trimmed; the log begins at ${this.#first}`);
     assert(slot <= this.last + 1, `slot ${slot} would leave a gap after ${this.last}`);
     this.#bytes += entry.value.byteLength - (this.entry(slot)?.value.byteLength ?? 0);
-    this.#entries[slot - this.#first + this.#slack] = entry;
+    this.#entries[slot - this.#first + this.#trimmedCount] = entry;
   }
 
-  /** Forgets the slots up to this one. */
+  /** Drops all slots up to and including `slot`. */
   trimTo(slot: number): void {
     assert(slot <= this.last, `slot ${slot} is not in the log, which ends at ${this.last}`);
     while (this.#first <= slot) {
       this.#bytes -= this.entry(this.#first)?.value.byteLength ?? 0;
-      this.#entries[this.#slack] = EMPTY;
+      this.#entries[this.#trimmedCount] = EMPTY;
       this.#first += 1;
-      this.#slack += 1;
+      this.#trimmedCount += 1;
     }
-    if (this.#slack < SLACK_MAX) return;
-    this.#entries = this.#entries.slice(this.#slack);
-    this.#slack = 0;
+    if (this.#trimmedCount < MAX_TRIMMED_ENTRIES) return;
+    this.#entries = this.#entries.slice(this.#trimmedCount);
+    this.#trimmedCount = 0;
   }
 
-  /** Forgets everything and goes on at `first`. */
+  /** Drops all entries and continues at slot `first`. */
   restart(first: number): void {
-    assert(first > this.#first, "a log goes on later than it began");
+    assert(first > this.#first, "the log cannot restart at or before its first slot");
     this.#first = first;
     this.#entries = [];
-    this.#slack = 0;
+    this.#trimmedCount = 0;
     this.#bytes = 0;
   }
 
-  /** Entries from `from` to at most `to`, until their values exceed `bytesMax`; at least one. */
-  slice(from: number, to: number, bytesMax: number): LogEntry[] {
+  /**
+   * Returns the entries from..to, limited to `maxBytes`. The first entry is returned even if it is
+   * larger.
+   */
+  slice(from: number, to: number, maxBytes: number): LogEntry[] {
     const entries: LogEntry[] = [];
     let bytes = 0;
     for (let slot = from; slot <= to; slot++) {
       const entry = this.entry(slot);
       if (entry === undefined) break;
       bytes += entry.value.byteLength;
-      if (entries.length > 0 && bytes > bytesMax) break;
+      if (entries.length > 0 && bytes > maxBytes) break;
       entries.push(entry);
     }
     return entries;

@@ -1,31 +1,33 @@
 /**
- * Multi-Paxos, as one step function. Events only record what was heard; `lead` then decides from the whole state what
- * is chosen and what to send. Whoever applies what is chosen watches `commit` after each step.
+ * Multi-Paxos as a pure step function: events in, effects out. It plays the role of Zab in
+ * ZooKeeper and of Paxos in the Ceph monitor.
+ *
+ * Event handlers only update the state. After each event the leader derives the commit index and
+ * the messages to send from that state. The caller applies entries up to `commit`.
  */
 import { unreachable } from "../../cluster/base/assert.ts";
 import type { Persist, Tick } from "../../cluster/runtime/core.ts";
 import { onAccept, onHeartbeat, onPrepare } from "./acceptor.ts";
 import {
   electionTick,
-  lostLeader,
+  onLeaderDisconnected,
+  onOwnPromiseDurable,
   onPreVote,
   onPreVoted,
   onPromised,
   onRefused,
   onTakeOver,
-  ownPromise,
 } from "./election.ts";
-import { formationTick, isPeer, onForm, onHello, sayHello } from "./formation.ts";
+import { formationTick, isInSameEnsemble, onForm, onHello, sendHello } from "./formation.ts";
 import {
-  excuseFollowers,
-  lead,
+  commitAndReplicate,
+  extendFollowerDeadlines,
   leaderTick,
   onAccepted,
   onHeartbeatAck,
-  restartFollower,
+  resetFollower,
 } from "./leader.ts";
-import { onChosen, onFetch } from "./learner.ts";
-import { forgetTransfers, retryTransfer, transferEnded } from "./snapshot-transfers.ts";
+import { expireTransfers, onChosen, onFetch, onTransferEnded, retryTransfer } from "./learner.ts";
 import type {
   ConsensusEffect,
   ConsensusEvent,
@@ -34,7 +36,7 @@ import type {
   Effects,
   NodeId,
 } from "./state.ts";
-import { complain, nonsenseIn } from "./validation.ts";
+import { logInvalidMessage, validateMessage } from "./validation.ts";
 
 export function stepConsensus(
   state: ConsensusState,
@@ -44,47 +46,51 @@ export function stepConsensus(
   const out: (ConsensusEffect | Persist<ConsensusEffect>)[] = [];
   switch (event.type) {
     case "received":
-      received(state, event, nowMs, out);
+      onMessage(state, event, nowMs, out);
       break;
     case "durable":
-      becameDurable(state, event, nowMs, out);
+      onDurable(state, event, nowMs, out);
       break;
     case "linkChanged":
-      linkChanged(state, event, nowMs, out);
+      onLinkChanged(state, event, nowMs, out);
       break;
     case "transferEnded":
-      transferEnded(state, event, nowMs);
+      onTransferEnded(state, event, nowMs);
       break;
     case "tick":
-      // Lateness is ours, not that of those whom we would judge for it (R6). Our own lease ran out on time.
+      // Timeouts must not count this process's own stall against other members (invariant R6). The
+      // quorum lease is not extended.
       state.electionDueMs += event.lateMs;
-      if (event.lateMs > 0) excuseFollowers(state, event.lateMs);
-      forgetTransfers(state, nowMs);
+      if (event.lateMs > 0) extendFollowerDeadlines(state, event.lateMs);
+      expireTransfers(state, nowMs);
       leaderTick(state, nowMs, out);
       electionTick(state, nowMs, out);
       formationTick(state, nowMs, out);
       break;
   }
-  decide(state, out);
+  advanceLeader(state, out);
   return out;
 }
 
-/** After a proposal, or whatever else changed the state outside an event. */
-export function decide(state: ConsensusState, out: Effects): void {
-  if (state.role.type === "leader") lead(state, state.role, out);
+/**
+ * Commits and replicates, if leading. Call after changing the state outside a step, as `propose`
+ * does.
+ */
+export function advanceLeader(state: ConsensusState, out: Effects): void {
+  if (state.role.type === "leader") commitAndReplicate(state, state.role, out);
 }
 
-function received(
+function onMessage(
   state: ConsensusState,
   { from, message, payload }: ConsensusEvent & { type: "received" },
   nowMs: number,
   out: Effects,
 ): void {
-  // Whoever else has the key and a name like ours has no vote.
+  // Ignore senders that are not configured members, even if they have the cluster key.
   if (!state.others.includes(from)) return;
-  const nonsense = nonsenseIn(state, { message, payload }, nowMs);
-  if (nonsense !== undefined) {
-    complain(state, { node: from, what: `${message.type}: ${nonsense}` }, nowMs, out);
+  const problem = validateMessage(state, { message, payload }, nowMs);
+  if (problem !== undefined) {
+    logInvalidMessage(state, { node: from, problem: `${message.type}: ${problem}` }, nowMs, out);
     return;
   }
   if (message.type === "hello") {
@@ -95,13 +101,13 @@ function received(
     onForm(state, from, message, nowMs, out);
     return;
   }
-  if (isPeer(state, from)) fromPeer(state, { from, message, payload }, nowMs, out);
-  else sayHello(state, from, out);
+  if (isInSameEnsemble(state, from)) onPeerMessage(state, { from, message, payload }, nowMs, out);
+  else sendHello(state, from, out);
 }
 
 type PeerMessage = Exclude<ConsensusMessage, { readonly type: "hello" | "form" }>;
 
-function fromPeer(
+function onPeerMessage(
   state: ConsensusState,
   { from, message, payload }: { from: NodeId; message: PeerMessage; payload: Uint8Array },
   nowMs: number,
@@ -130,7 +136,7 @@ function fromPeer(
       onAccepted(state, from, message, nowMs);
       break;
     case "heartbeat":
-      if (message.life !== state.life) sayHello(state, from, out);
+      if (message.incarnation !== state.incarnation) sendHello(state, from, out);
       onHeartbeat(state, from, message, nowMs, out);
       break;
     case "heartbeatAck":
@@ -150,20 +156,21 @@ function fromPeer(
   }
 }
 
-function becameDurable(
+function onDurable(
   state: ConsensusState,
   { round, to }: ConsensusEvent & { type: "durable" },
   nowMs: number,
   out: Effects,
 ): void {
   const { role } = state;
-  if (role.type === "candidate" && role.round === round) ownPromise(state, role, nowMs, out);
+  if (role.type === "candidate" && role.round === round)
+    onOwnPromiseDurable(state, role, nowMs, out);
   else if (role.type === "leader" && role.round === round) {
     role.durableTo = Math.max(role.durableTo, to);
   }
 }
 
-function linkChanged(
+function onLinkChanged(
   state: ConsensusState,
   { node, isUp }: ConsensusEvent & { type: "linkChanged" },
   nowMs: number,
@@ -171,10 +178,10 @@ function linkChanged(
 ): void {
   if (!state.others.includes(node)) return;
   if (!isUp) {
-    if (state.leader === node) lostLeader(state, nowMs);
+    if (state.leader === node) onLeaderDisconnected(state, nowMs);
     return;
   }
-  sayHello(state, node, out);
+  sendHello(state, node, out);
   retryTransfer(state, node);
-  restartFollower(state, node, { isNewLife: false, nowMs });
+  resetFollower(state, node, { isNewIncarnation: false, nowMs });
 }

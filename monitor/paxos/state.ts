@@ -1,115 +1,135 @@
 /**
- * The state of one member of the ensemble: what is on its disk (or on its way there), what it has heard from the
- * others, and the role that follows from it.
+ * The Paxos state of one ensemble member: its durable state, its view of its peers, and its role.
  *
- * Terms are those of Paxos. A round has at most one leader (M2), so rounds alone order ballots. An acceptor takes the
- * values of a round in order and without gaps: it then holds a prefix of what that round's leader proposed, and one
- * number, `to`, says how long that prefix is.
+ * A round has at most one leader (invariant M2), so the round number alone serves as the ballot. An
+ * acceptor accepts a round's values in order and without gaps. It therefore holds a prefix of the
+ * leader's proposals, which a single slot number describes.
  *
- * What is in this state may not be durable yet. Whoever tells others of it does so in the `then` of a persist.
+ * An incarnation is one run of a member's process. A hello is the status message that members
+ * exchange to bootstrap and rejoin (see formation.ts).
+ *
+ * The state can be ahead of the disk. Messages that depend on durability are sent from the `then`
+ * of a persist effect (invariant R1).
  */
-import { assert, present } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { createPrng, type Prng, randomBetween } from "../../cluster/base/prng.ts";
 import type { Persist } from "../../cluster/runtime/core.ts";
 import type { VariantOf } from "../../cluster/wire/codec.ts";
-import type { BallotPromise, CONSENSUS_MESSAGES, Standing } from "../message/paxos.ts";
+import type { BallotPromise, CONSENSUS_MESSAGES, MemberState } from "../message/paxos.ts";
 import type { Identity } from "./keys.ts";
 import { Log, type LogEntry } from "./log.ts";
 
-/** A member's number, from the configuration. Larger is nothing better, only other. */
+/** A member's server id from zoo.cfg. */
 export type NodeId = number;
 
-/** A round is the upper part of a zxid, which has to stay an exact number. */
-export const ROUND_MAX = 2 ** 21 - 1;
+/**
+ * Highest allowed round. The round is the upper half of a zxid, which must remain a safe integer.
+ */
+export const MAX_ROUND = 2 ** 21 - 1;
 
 export type ConsensusMessage = VariantOf<typeof CONSENSUS_MESSAGES>;
+export type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage & {
+  readonly type: Type;
+};
 
-/** Leaders are heard this often; a member that hears none for so long wants to become one. */
-export const HEARTBEAT_MS = 100;
-export const ELECTION_MS_MIN = 600;
-export const ELECTION_MS_MAX = 1_200;
-/** When the connection to the leader broke, somebody looks sooner. A little apart, so that one comes first. */
-export const ORPHANED_MS_MAX = 40;
+export const HEARTBEAT_INTERVAL_MS = 100;
+export const MIN_ELECTION_TIMEOUT_MS = 600;
+const MAX_ELECTION_TIMEOUT_MS = 1_200;
 /**
- * What was sent and not acknowledged is sent again, each time after twice as long: a follower that is only slow becomes
- * slower by it, and one that misses something says so itself.
+ * Unit of the election delay after the connection to the leader breaks. Each member waits half a
+ * unit longer than the previous one in id order, plus jitter, so that they do not all run at once.
+ */
+export const FAST_ELECTION_DELAY_MS = 40;
+/**
+ * Initial delay before resending unacknowledged accepts. It doubles on each attempt, so that
+ * resends do not overload a slow follower. Recovery from loss does not depend on it, since a
+ * follower reports a gap as soon as it sees one.
  */
 export const RESEND_MS = 300;
-export const RESEND_MS_MAX = 4_800;
-export const HELLO_MS = 200;
-/** At most so much in one message, unless one value alone is larger. */
-export const MESSAGE_BYTES_MAX = 1 << 20;
-/** At most so many slots in one message, however small they are. */
-export const MESSAGE_SLOTS_MAX = 1024;
-/** How far a follower may be behind what was sent to it. */
-export const SLOTS_IN_FLIGHT_MAX = 256;
+export const MAX_RESEND_MS = 4_800;
+export const HELLO_INTERVAL_MS = 200;
+/** Maximum payload per message, unless a single value is larger. */
+export const MAX_MESSAGE_BYTES = 1 << 20;
+/** Maximum entries per message. */
+export const MAX_MESSAGE_SLOTS = 1024;
+/** Maximum unacknowledged slots in flight to one follower. */
+export const MAX_SLOTS_IN_FLIGHT = 256;
 
-export interface Member {
-  /** Of the life that the member is in, as far as it is known; 0 if nothing is. */
-  life: number;
-  /** The latest that we had given out when we learnt of that life: answers to later ones are newer news. */
-  ticket: number;
-  standing: Standing;
-  ensemble: number | undefined;
+export interface PeerInfo {
+  /** The peer's current incarnation, or 0 if unknown. */
+  incarnation: number;
+  /**
+   * The value of `lastHelloSeq` when this incarnation was recorded. Only a response to a later
+   * hello can replace the incarnation.
+   */
+  helloSeq: number;
+  memberState: MemberState;
+  ensembleId: number | undefined;
   promise: BallotPromise;
   last: number;
   commit: number;
-  leads: boolean;
-  /** It told us, knowing of this life of ours, and counts nothing of an earlier one. */
-  knowsUs: boolean;
+  isLeader: boolean;
+  /** The peer has recorded our current incarnation and ignores messages from earlier ones. */
+  knowsOurIncarnation: boolean;
 }
 
-/** What the leader knows of a follower. Slots up to `match` are durably accepted there. */
+/** Replication progress of one follower. It has durably accepted all slots up to `match`. */
 export interface Progress {
   match: number;
   next: number;
-  /** When it last got further, had everything, or was sent something again after it stood still. */
-  movedMs: number;
-  /** It is sent what it has not acknowledged if it has stood still for so long. */
+  /**
+   * Start of the resend timer: when the follower last advanced, was up to date, or was resent
+   * entries.
+   */
+  lastProgressMs: number;
+  /** Current resend delay. */
   resendMs: number;
-  /** When a gap was last gone back for, and to where. */
+  /** When `next` was last rewound for a gap, and the slot that the follower reported. */
   rewoundMs: number;
   rewoundTo: number;
-  /** The `commit` that it was last told. */
-  toldCommit: number;
-  /** Its own time when it sent the latest acknowledgement. */
+  /** The last commit index sent to the follower. */
+  sentCommit: number;
+  /** Send time of the follower's latest heartbeat acknowledgement, on the follower's clock. */
   echoMs: number;
 }
 
-export interface RowTransfer {
-  /** The log is needed from this slot on: the rows are of the one before it, or a later one. */
-  readonly heldFrom: number;
-  /** Undefined while the rows are on their way. */
-  heldUntilMs: number | undefined;
+export interface SnapshotTransfer {
+  /** First log slot to retain. The snapshot covers at least all earlier slots. */
+  readonly pinnedFrom: number;
+  /** Undefined while the transfer is in progress. */
+  pinnedUntilMs: number | undefined;
 }
 
-export interface HeartbeatRound {
+export interface PendingHeartbeat {
   readonly sequence: number;
   readonly sentMs: number;
   readonly acknowledged: Set<NodeId>;
 }
 
-export interface Leading {
+export interface LeaderRole {
   readonly type: "leader";
   readonly round: number;
-  /** Until an election's time after this, it need not have been backed: its beginning, later by what it stood still. */
-  judgedFromMs: number;
-  /** Our own log is durable up to here. */
+  /**
+   * Earliest start of the timeout after which a leader without a quorum steps down. It begins as
+   * the election time and is moved forward by the length of any process stall.
+   */
+  quorumCheckFromMs: number;
+  /** The leader's own log is durable up to this slot. */
   durableTo: number;
   readonly followers: Map<NodeId, Progress>;
   sequence: number;
-  readonly heartbeats: HeartbeatRound[];
+  readonly heartbeats: PendingHeartbeat[];
   heartbeatDueMs: number;
-  /** A majority acknowledged a heartbeat of this number, which was sent at that time. */
+  /** Sequence number and send time of the latest heartbeat that a quorum acknowledged. */
   confirmedSequence: number;
-  backedAtMs: number;
+  quorumConfirmedMs: number;
 }
 
-export interface Candidate {
+export interface CandidateRole {
   readonly type: "candidate";
   readonly round: number;
-  /** `commit` as it was told in the prepare: what is promised begins after it. */
-  readonly base: number;
+  /** The commit index sent in the prepare. Promised entries start after it. */
+  readonly preparedCommit: number;
   readonly sinceMs: number;
   readonly promises: Map<NodeId, readonly LogEntry[]>;
 }
@@ -117,62 +137,76 @@ export interface Candidate {
 export type Role =
   | { readonly type: "follower" }
   | { readonly type: "preCandidate"; readonly round: number; readonly granted: Set<NodeId> }
-  | Candidate
-  | Leading;
+  | CandidateRole
+  | LeaderRole;
 
 export interface ConsensusState {
   readonly self: NodeId;
-  /** In increasing order, ourselves included. */
+  /** All member ids including `self`, ascending. */
   readonly members: readonly NodeId[];
   readonly others: readonly NodeId[];
   readonly majority: number;
-  readonly life: number;
-  /** For an ensemble that this member forms. */
-  readonly freshEnsemble: number;
-  /** Those that an operator said to form an ensemble without. They join later, as if they had lost their disks. */
+  readonly incarnation: number;
+  /** The random id to use if this member bootstraps the ensemble. */
+  readonly newEnsembleId: number;
+  /**
+   * Members that the operator excluded from bootstrap. They join later as if they had lost their
+   * disks.
+   */
   readonly absent: ReadonlySet<NodeId>;
   readonly prng: Prng;
 
-  ensemble: number | undefined;
-  standing: Standing;
+  ensembleId: number | undefined;
+  memberState: MemberState;
   promise: BallotPromise;
   readonly log: Log;
-  /** Everything up to here is chosen, and in the log or already in the rows. */
+  /** The commit index: all slots up to it are chosen, and are in the log or the snapshot. */
   commit: number;
-  /** Of that round's leader we hold the values up to `to`. */
+  /** This member holds the values proposed in `round` up to slot `to`. */
   accepting: { round: number; to: number };
   role: Role;
 
-  readonly heard: Map<NodeId, Member>;
-  /** How many hellos of this life asked for an answer. */
-  tickets: number;
+  readonly peers: Map<NodeId, PeerInfo>;
+  /** Sequence number of the last hello request sent by this incarnation. */
+  lastHelloSeq: number;
   leader: NodeId | undefined;
-  leaderHeardMs: number;
+  leaderContactMs: number;
   electionDueMs: number;
-  /** At this time, by our clock, a majority stood behind the leader that we follow. */
-  backedAtMs: number;
+  /** The latest local time at which the leader is known to have had a quorum. */
+  quorumConfirmedMs: number;
   helloDueMs: number;
-  /** Where we asked for chosen entries, not to ask again for each hint. */
+  /** Earliest time for the next fetch request. */
   fetchDueMs: number;
-  /** Rejoining: what the others may have chosen with our help before we lost our disk. */
+  /** While rejoining: upper bounds on the slot and promise that the lost disk may have held. */
   rejoinTarget: { readonly slot: number; readonly promise: BallotPromise } | undefined;
-  /** Rows to members for which the log does not reach back to what they need: on their way, or there since a while. */
-  readonly transfers: Map<NodeId, RowTransfer>;
-  /** Of those, which failed, and when they are tried again. */
+  /** Outgoing snapshot transfers that are in progress or still pin the log. */
+  readonly transfers: Map<NodeId, SnapshotTransfer>;
+  /** Retry times of failed transfers. */
   readonly failedTransfers: Map<NodeId, number>;
-  /** The rows on the disk, or on their way there, are of this slot. Set by whoever writes them. */
-  rowsSlot: number;
-  /** A rejoining member needs the log to reach this slot: a leader without work proposes something empty. */
+  /**
+   * Slot of the on-disk snapshot, including checkpoints not yet durable. Updated by
+   * replica/replica.ts.
+   */
+  snapshotSlot: number;
+  /**
+   * The slot that a rejoining member needs the log to reach. An idle leader appends no-ops up to
+   * it.
+   */
   wantedSlot: number;
-  /** The tree as of a slot, for heartbeats to tell. Set by whoever applies. */
+  /**
+   * The last applied slot and its state digest, sent in heartbeats. Updated by replica/replica.ts.
+   */
   applied: { slot: number; digest: number };
-  /** Where the leader of this round stood when we first heard its heartbeat. */
+  /**
+   * The slot to apply before serving clients: the commit index in the first heartbeat of
+   * `catchUpRound`.
+   */
   catchUpSlot: number;
-  heartbeatRound: number;
-  /** What the leader last told of its own. */
+  catchUpRound: number;
+  /** The applied slot and digest from the leader's last heartbeat. */
   leaderApplied: { slot: number; digest: number };
-  /** When the next line may be logged about what makes no sense. */
-  complaintDueMs: number;
+  /** Earliest time to log the next invalid message. */
+  errorLogDueMs: number;
 }
 
 export type ConsensusEvent =
@@ -182,10 +216,10 @@ export type ConsensusEvent =
       readonly message: ConsensusMessage;
       readonly payload: Uint8Array;
     }
-  /** Our own log or promise of that round became durable. */
+  /** This member's own promise or log entries of `round` became durable. */
   | { readonly type: "durable"; readonly round: number; readonly to: number }
   | { readonly type: "linkChanged"; readonly node: NodeId; readonly isUp: boolean }
-  /** The rows as of `slot` have reached that member, or it failed (undefined). */
+  /** A snapshot transfer ended. `slot` is the snapshot's slot, or undefined on failure. */
   | { readonly type: "transferEnded"; readonly node: NodeId; readonly slot: number | undefined };
 
 export type ConsensusEffect =
@@ -195,14 +229,16 @@ export type ConsensusEffect =
       readonly message: ConsensusMessage;
       readonly payload?: readonly Uint8Array[];
     }
-  /** Comes back as the event. */
+  /** Fed back as a `durable` event. */
   | { readonly type: "durable"; readonly round: number; readonly to: number }
-  /** Send the rows to a member that the log no longer reaches. Ends in `transferEnded`. */
+  /**
+   * Send a snapshot to a member that is behind the start of the log. Results in `transferEnded`.
+   */
   | { readonly type: "transfer"; readonly node: NodeId }
   | FatalEffect
   | LogEffect;
 
-/** This member must not go on with the store, or the program, that it has. */
+/** The process must exit: its configuration, version or store is unusable. */
 export interface FatalEffect {
   readonly type: "fatal";
   readonly code: "CONFIG_INVALID" | "PROGRAM_OUTDATED" | "STORE_CORRUPT";
@@ -216,91 +252,95 @@ export interface LogEffect {
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
-/** Where functions put what they want done: a list of these effects, or of these and others. */
+/** A sink for effects. Callers may pass an array of a wider effect type. */
 export interface Effects {
   push(...effects: (ConsensusEffect | Persist<ConsensusEffect>)[]): unknown;
 }
 
-/** What a start found on the disk. */
-export interface Recovered {
+/** The Paxos state read from disk at startup. */
+export interface RecoveredConsensus {
   readonly identity: Identity | undefined;
   readonly promise: BallotPromise | undefined;
   /** In order, without gaps. */
   readonly entries: readonly { readonly slot: number; readonly entry: LogEntry }[];
-  /** The slot of which the rows are. */
+  /** The slot of the on-disk snapshot. */
   readonly applied: number;
 }
 
 export function createConsensus(options: {
   readonly self: NodeId;
   readonly members: readonly NodeId[];
-  readonly life: number;
+  readonly incarnation: number;
   readonly seed: number;
-  readonly freshEnsemble: number;
+  readonly newEnsembleId: number;
   readonly absent?: readonly NodeId[];
-  readonly recovered: Recovered;
+  readonly recovered: RecoveredConsensus;
   readonly nowMs: number;
 }): ConsensusState {
   const { self, members, recovered, nowMs } = options;
-  assert(members.includes(self), `member ${self} is one of ${members.join(", ")}`);
-  assert(new Set(members).size === members.length, "every member once");
+  assert(members.includes(self), `member ${self} is not among the members ${members.join(", ")}`);
+  assert(new Set(members).size === members.length, "duplicate member id");
   const { absent = [] } = options;
-  assert(!absent.includes(self), "a member that is there is not absent");
+  assert(!absent.includes(self), "a member cannot exclude itself from bootstrap");
   const { identity, applied } = recovered;
   const promise = recovered.promise ?? { round: 0, node: 0 };
   const prng = createPrng(options.seed);
-  // So that members that start together do not all stand; whoever is alone has nobody to let go first.
-  const electionDelayMs = members.length === 1 ? 0 : randomBetween(prng, 1, ELECTION_MS_MIN);
+  // Stagger the first election of members that start together. A single member need not wait.
+  const electionDelayMs =
+    members.length === 1 ? 0 : randomBetween(prng, 1, MIN_ELECTION_TIMEOUT_MS);
   const log = recoverLog(recovered);
   return {
     self,
     members: [...members].sort((left, right) => left - right),
     others: members.filter((member) => member !== self),
     majority: Math.floor(members.length / 2) + 1,
-    life: options.life,
-    freshEnsemble: options.freshEnsemble,
+    incarnation: options.incarnation,
+    newEnsembleId: options.newEnsembleId,
     absent: new Set(absent),
     prng,
-    ensemble: identity?.ensemble,
-    standing: identity?.standing ?? "empty",
+    ensembleId: identity?.ensembleId,
+    memberState: identity?.memberState ?? "empty",
     promise,
     log,
     commit: applied,
     accepting: { round: 0, to: applied },
     role: { type: "follower" },
-    heard: new Map(),
-    tickets: 0,
+    peers: new Map(),
+    lastHelloSeq: 0,
     leader: undefined,
-    leaderHeardMs: Number.NEGATIVE_INFINITY,
+    leaderContactMs: Number.NEGATIVE_INFINITY,
     electionDueMs: nowMs + electionDelayMs,
-    backedAtMs: Number.NEGATIVE_INFINITY,
+    quorumConfirmedMs: Number.NEGATIVE_INFINITY,
     helloDueMs: nowMs,
     fetchDueMs: nowMs,
     rejoinTarget: undefined,
     transfers: new Map(),
     failedTransfers: new Map(),
-    rowsSlot: applied,
+    snapshotSlot: applied,
     wantedSlot: 0,
     applied: { slot: applied, digest: 0 },
     catchUpSlot: Number.POSITIVE_INFINITY,
-    heartbeatRound: 0,
+    catchUpRound: 0,
     leaderApplied: { slot: 0, digest: 0 },
-    complaintDueMs: Number.NEGATIVE_INFINITY,
+    errorLogDueMs: Number.NEGATIVE_INFINITY,
   };
 }
 
-function recoverLog({ entries, applied }: Recovered): Log {
+function recoverLog({ entries, applied }: RecoveredConsensus): Log {
   const [first] = entries;
   const log = new Log(first === undefined ? applied + 1 : first.slot);
-  assert(log.first <= applied + 1, `the log begins at ${log.first}, the rows end at ${applied}`);
+  assert(
+    log.first <= applied + 1,
+    `the log starts at slot ${log.first}, leaving a gap after the snapshot at slot ${applied}`,
+  );
   for (const { slot, entry } of entries) log.put(slot, entry);
-  // A log that ends before the rows do is all behind them.
+  // The snapshot covers the whole log.
   if (log.last < applied) log.restart(applied + 1);
   return log;
 }
 
 export function isAcceptor(state: ConsensusState): boolean {
-  return state.standing === "acceptor";
+  return state.memberState === "acceptor";
 }
 
 export function send(
@@ -314,42 +354,47 @@ export function send(
   );
 }
 
-/** The member as it last told of itself. */
-export function memberOf(state: ConsensusState, node: NodeId): Member {
-  let member = state.heard.get(node);
-  if (member === undefined) {
-    member = {
-      life: 0,
-      ticket: 0,
-      standing: "empty",
-      ensemble: undefined,
+/** Returns the last reported state of a peer, creating an empty record if needed. */
+export function getPeer(state: ConsensusState, node: NodeId): PeerInfo {
+  let peer = state.peers.get(node);
+  if (peer === undefined) {
+    peer = {
+      incarnation: 0,
+      helloSeq: 0,
+      memberState: "empty",
+      ensembleId: undefined,
       promise: { round: 0, node: 0 },
       last: 0,
       commit: 0,
-      leads: false,
-      knowsUs: false,
+      isLeader: false,
+      knowsOurIncarnation: false,
     };
-    state.heard.set(node, member);
+    state.peers.set(node, peer);
   }
-  return member;
+  return peer;
 }
 
-export function progressOf(leading: Leading, node: NodeId): Progress {
-  return present(leading.followers.get(node), `the progress of member ${node}`);
+export function progressOf(role: LeaderRole, node: NodeId): Progress {
+  return assertDefined(role.followers.get(node), `the progress of member ${node}`);
 }
 
 export function restartElectionTimer(state: ConsensusState, nowMs: number): void {
-  state.electionDueMs = nowMs + randomBetween(state.prng, ELECTION_MS_MIN, ELECTION_MS_MAX);
+  state.electionDueMs =
+    nowMs + randomBetween(state.prng, MIN_ELECTION_TIMEOUT_MS, MAX_ELECTION_TIMEOUT_MS);
 }
 
 export function becomeFollower(state: ConsensusState, nowMs: number): void {
   const { role } = state;
-  if (role.type === "leader") state.backedAtMs = Math.max(state.backedAtMs, role.backedAtMs);
+  if (role.type === "leader")
+    state.quorumConfirmedMs = Math.max(state.quorumConfirmedMs, role.quorumConfirmedMs);
   state.role = { type: "follower" };
   restartElectionTimer(state, nowMs);
 }
 
-/** Values that came as one payload, one behind the other. Undefined if the sizes do not fit it. */
+/**
+ * Splits a payload of concatenated values. Returns undefined if the sizes do not add up to its
+ * length.
+ */
 export function splitPayload(
   sizes: readonly number[],
   payload: Uint8Array,

@@ -1,77 +1,82 @@
 /**
- * Whether what another member says can be meant. Members do not lie, so this is no defence: it keeps a bug or a bad memory
- * over there from ending the process here, from being written down here, and from never being seen. What makes no sense
- * is dropped, as if it had got lost, and said.
+ * Sanity checks on messages from other members. This is not Byzantine fault tolerance: it keeps a
+ * peer's bug or memory corruption from crashing this process, being persisted here, or going
+ * unnoticed. An invalid message is logged and dropped.
  *
- * Only what a message says by itself, or against what this member knows for certain, is looked at. What contradicts the
- * safety of the protocol (two leaders of a round, two values chosen in a slot) stays an assertion: nothing may go on then.
+ * Violations of Paxos safety (two leaders in one round, two values chosen in one slot) are not
+ * handled here. They remain fatal assertions.
  */
 import {
   type ConsensusMessage,
   type ConsensusState,
   type LogEffect,
+  MAX_ROUND,
+  type MessageOf,
   type NodeId,
-  ROUND_MAX,
 } from "./state.ts";
 
-type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage & { readonly type: Type };
+/**
+ * Highest slot accepted from a peer. It leaves headroom for slots to grow and remain safe integers.
+ */
+const MAX_SLOT = 2 ** 52;
+/** How far beyond the local log a rejoining member can plausibly need the log to reach. */
+const MAX_WANTED_SLOTS_AHEAD = 4_096;
+/** Minimum interval between log lines about invalid messages. */
+export const ERROR_LOG_INTERVAL_MS = 1_000;
 
-/** Slots are counted on, and have to stay exact numbers. */
-const SLOT_MAX = 2 ** 52;
-/** A rejoining member wants the log to reach what others have accepted; that is never so far ahead of what we have. */
-const WANTED_AHEAD_MAX = 4_096;
-/** A member that makes no sense may go on with it at any rate. */
-export const COMPLAINT_MS = 1_000;
-
-/** Undefined if it may be meant. */
-export function nonsenseIn(
+/** Returns a description of the problem, or undefined if the message is valid. */
+export function validateMessage(
   state: ConsensusState,
   { message, payload }: { readonly message: ConsensusMessage; readonly payload: Uint8Array },
   nowMs: number,
 ): string | undefined {
-  const general = numbersOutOfRange(message);
-  if (general !== undefined) return general;
+  const rangeProblem = validateRanges(message);
+  if (rangeProblem !== undefined) return rangeProblem;
   switch (message.type) {
     case "hello":
-      return nonsenseInHello(message);
+      return validateHello(message);
     case "promised":
-      return nonsenseInEntries(message.accepted, payload);
+      return validateEntries(message.accepted, payload);
     case "chosen":
-      return nonsenseInEntries(message.entries, payload);
+      return validateEntries(message.entries, payload);
     case "accept":
-      if (message.prev > SLOT_MAX) return `a value in slot ${message.prev}`;
-      return nonsenseInSizes(message.sizes, payload);
+      if (message.prev > MAX_SLOT) return `slot ${message.prev} is out of range`;
+      return validateSizes(message.sizes, payload);
     case "accepted":
-      return nonsenseInAccepted(state, message);
+      return validateAccepted(state, message);
     case "heartbeat":
-      return nonsenseInHeartbeat(state, message, nowMs);
+      return validateHeartbeat(state, message, nowMs);
     case "heartbeatAck":
-      return Number.isFinite(message.sentMs) ? undefined : `sent at ${message.sentMs} ms`;
+      return Number.isFinite(message.sentMs)
+        ? undefined
+        : `send time ${message.sentMs} is not finite`;
     case "fetch":
-      return nonsenseInFetch(state, message);
+      return validateFetch(state, message);
     default:
       return undefined;
   }
 }
 
-/** Says who sent nonsense, and which: now and then, however much comes. */
-export function complain(
+/** Logs an invalid message, rate-limited. */
+export function logInvalidMessage(
   state: ConsensusState,
-  { node, what }: { readonly node: NodeId; readonly what: string },
+  { node, problem }: { readonly node: NodeId; readonly problem: string },
   nowMs: number,
   out: { push(effect: LogEffect): unknown },
 ): void {
-  if (nowMs < state.complaintDueMs) return;
-  state.complaintDueMs = nowMs + COMPLAINT_MS;
-  const message = `mon.${node} sent what makes no sense, and it is dropped: ${what}`;
+  if (nowMs < state.errorLogDueMs) return;
+  state.errorLogDueMs = nowMs + ERROR_LOG_INTERVAL_MS;
+  const message = `dropped an invalid message from mon.${node}: ${problem}`;
   out.push({ type: "log", level: "error", message, fields: {} });
 }
 
-function numbersOutOfRange(message: ConsensusMessage): string | undefined {
-  if ("round" in message && message.round > ROUND_MAX) return `round ${message.round}`;
+function validateRanges(message: ConsensusMessage): string | undefined {
+  if ("round" in message && message.round > MAX_ROUND)
+    return `round ${message.round} is out of range`;
   const promised = promisedRound(message);
-  if (promised > ROUND_MAX) return `a promise of round ${promised}`;
-  if ("commit" in message && message.commit > SLOT_MAX) return `slot ${message.commit} is chosen`;
+  if (promised > MAX_ROUND) return `promised round ${promised} is out of range`;
+  if ("commit" in message && message.commit > MAX_SLOT)
+    return `commit index ${message.commit} is out of range`;
   return undefined;
 }
 
@@ -80,55 +85,56 @@ function promisedRound(message: ConsensusMessage): number {
   return "promised" in message ? message.promised : 0;
 }
 
-function nonsenseInHello({ standing, ensemble, last }: MessageOf<"hello">): string | undefined {
-  if (last > SLOT_MAX) return `its log ends at slot ${last}`;
-  if ((standing === "empty") === (ensemble === undefined)) return undefined;
-  return `${standing} in ${ensemble === undefined ? "no ensemble" : `ensemble ${ensemble}`}`;
+function validateHello({ memberState, ensembleId, last }: MessageOf<"hello">): string | undefined {
+  if (last > MAX_SLOT) return `last slot ${last} is out of range`;
+  if ((memberState === "empty") === (ensembleId === undefined)) return undefined;
+  return `member state ${memberState} contradicts ensemble id ${ensembleId ?? "none"}`;
 }
 
-function nonsenseInEntries(
+function validateEntries(
   entries: readonly { readonly round: number; readonly size: number }[],
   payload: Uint8Array,
 ): string | undefined {
-  const late = entries.find(({ round }) => round > ROUND_MAX);
-  if (late !== undefined) return `a value of round ${late.round}`;
-  return nonsenseInSizes(
+  const invalid = entries.find(({ round }) => round > MAX_ROUND);
+  if (invalid !== undefined) return `entry round ${invalid.round} is out of range`;
+  return validateSizes(
     entries.map(({ size }) => size),
     payload,
   );
 }
 
-function nonsenseInSizes(sizes: readonly number[], payload: Uint8Array): string | undefined {
+function validateSizes(sizes: readonly number[], payload: Uint8Array): string | undefined {
   const sum = sizes.reduce((bytes, size) => bytes + size, 0);
   if (sum === payload.byteLength) return undefined;
-  return `values of ${sum} bytes in ${payload.byteLength}`;
+  return `value sizes total ${sum} bytes, but the payload has ${payload.byteLength}`;
 }
 
-/** Nobody holds what was never proposed. */
-function nonsenseInAccepted(
+/** A follower cannot have accepted a slot that was never proposed. */
+function validateAccepted(
   { role, log }: ConsensusState,
   { round, to }: MessageOf<"accepted">,
 ): string | undefined {
   if (role.type !== "leader" || round !== role.round || to <= log.last) return undefined;
-  return `it holds slot ${to}, while the last one is ${log.last}`;
+  return `acknowledged slot ${to} is beyond the last slot ${log.last}`;
 }
 
-/** An echo is of our own clock, and what was before now. */
-function nonsenseInHeartbeat(
-  { life }: ConsensusState,
+/** `echoMs` is a past reading of this member's own clock, so it cannot be in the future. */
+function validateHeartbeat(
+  { incarnation }: ConsensusState,
   heartbeat: MessageOf<"heartbeat">,
   nowMs: number,
 ): string | undefined {
-  const { backedMs, echoMs } = heartbeat;
-  if (heartbeat.life !== life || (echoMs <= nowMs && backedMs >= 0)) return undefined;
-  return `it was backed ${backedMs} ms before ${echoMs}, and now is ${nowMs}`;
+  const { quorumAgeMs, echoMs } = heartbeat;
+  if (heartbeat.incarnation !== incarnation || (echoMs <= nowMs && quorumAgeMs >= 0))
+    return undefined;
+  return `invalid timing: quorum age ${quorumAgeMs} ms, echo ${echoMs}, now ${nowMs}`;
 }
 
-function nonsenseInFetch(
+function validateFetch(
   { log }: ConsensusState,
   { from, want }: MessageOf<"fetch">,
 ): string | undefined {
-  if (from < 1) return "it wants slot 0, which there is not";
-  if (want <= log.last + WANTED_AHEAD_MAX) return undefined;
-  return `it wants slot ${want}, while the last one is ${log.last}`;
+  if (from < 1) return "requested slot 0, but slots start at 1";
+  if (want <= log.last + MAX_WANTED_SLOTS_AHEAD) return undefined;
+  return `wanted slot ${want} is too far beyond the last slot ${log.last}`;
 }

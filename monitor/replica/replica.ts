@@ -1,77 +1,80 @@
 /**
- * A member's copy of the machine: makes batches while it leads, applies what is chosen, writes the machine's rows down
- * behind it. Taking all of them from another member, where the log does not reach, is receiving.ts's.
+ * One member's replica of the state machine. It batches entries while leading, applies chosen
+ * batches, and checkpoints the result.
  *
- * The log comes first and the rows follow lazily: a batch is acknowledged when the log has it. Rows that changed go to
- * the disk every CHECKPOINT_MS, together with the slot that they are of and the removal of the log behind it, in one
- * batch: a crash finds rows of exactly one slot, and the log from there.
+ * A batch is acknowledged once it is chosen in the log. The on-disk snapshot follows lazily: every
+ * CHECKPOINT_INTERVAL_MS, one atomic write stores the dirty records and applied slot and trims the
+ * log. After a crash the store holds a snapshot of exactly one slot and the log that follows it.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { Persist, Tick } from "../../cluster/runtime/core.ts";
-import { ENTRY_BYTES_MAX } from "../message/limits.ts";
+import { MAX_ENTRY_BYTES } from "../message/limits.ts";
 import { renewRound } from "../paxos/election.ts";
 import { propose } from "../paxos/leader.ts";
-import { trimLog } from "../paxos/learner.ts";
-import { decide, stepConsensus } from "../paxos/paxos.ts";
-import { logHeldFrom } from "../paxos/snapshot-transfers.ts";
+import { firstPinnedSlot, trimLog } from "../paxos/learner.ts";
+import type { Log } from "../paxos/log.ts";
+import { advanceLeader, stepConsensus } from "../paxos/paxos.ts";
 import type { ConsensusEffect, ConsensusEvent, ConsensusState } from "../paxos/state.ts";
-import type { Machine } from "./machine.ts";
 import {
-  type ReceivingEffect,
-  type ReceivingState,
-  type RowsReceived,
-  rowsReceived,
-} from "./receiving.ts";
-import { rowWrite } from "./rows.ts";
-import { LOG_SLOTS_KEPT, trimPoint } from "./trimming.ts";
+  receiveSnapshotChunk,
+  type SnapshotChunkEvent,
+  type SnapshotEffect,
+  type SnapshotState,
+} from "./snapshot-transfer.ts";
+import type { StateMachine } from "./state-machine.ts";
+import { snapshotWrite } from "./storage.ts";
 
-const CHECKPOINT_MS = 100;
-/** Then rows are written without waiting. */
-const DIRTY_ROWS_MAX = 20_000;
+const CHECKPOINT_INTERVAL_MS = 100;
+/** Above this many dirty records, checkpoint immediately. */
+const MAX_DIRTY_RECORDS = 20_000;
 /**
- * So much is applied since the rows were written, at most. After a start all of it counts as merely accepted, and a
- * promise carries it in one message: whatever the disk can do in CHECKPOINT_MS, it must fit there.
+ * Above this many bytes applied since the last checkpoint, checkpoint immediately. After a restart
+ * these entries count as accepted but not committed, so they must fit into one promise message.
  */
-export const UNWRITTEN_BYTES_MAX = 4 << 20;
-const UNWRITTEN_SLOTS_MAX = 1_024;
-/** Further batches wait until one of these is chosen, and grow meanwhile. */
-const BATCHES_IN_FLIGHT_MAX = 8;
-export const BYTES_IN_FLIGHT_MAX = 3 << 20;
-export const BATCH_BYTES_MAX = 512 << 10;
-export const BATCH_ENTRIES_MAX = 4_096;
-/** Beyond it, entries are refused. */
-export const PENDING_BYTES_MAX = 32 << 20;
+export const MAX_BYTES_SINCE_CHECKPOINT = 4 << 20;
+const MAX_SLOTS_SINCE_CHECKPOINT = 1_024;
+/**
+ * Maximum batches proposed but not yet chosen. Meanwhile, entries accumulate into larger batches.
+ */
+const MAX_BATCHES_IN_FLIGHT = 8;
+export const MAX_BYTES_IN_FLIGHT = 3 << 20;
+export const MAX_BATCH_BYTES = 512 << 10;
+export const MAX_BATCH_ENTRIES = 4_096;
+/** Maximum size of the entries waiting for a batch. Further entries are rejected. */
+export const MAX_PENDING_BYTES = 32 << 20;
 
-export interface ReplicaState<Entry> extends ReceivingState {
-  readonly machine: Machine<Entry>;
+export interface ReplicaState<Entry> extends SnapshotState {
+  readonly stateMachine: StateMachine<Entry>;
   readonly logSlotsKept: number;
-  /** What was chosen behind `applied` is for a newer program than this. */
+  /** The slot after `applied` needs a newer version of Kelp. */
   isOutdated: boolean;
-  /** Entries that wait for a batch, with their sizes. */
+  /** Entries waiting for a batch. */
   pending: { readonly entry: Entry; readonly bytes: number }[];
   pendingBytes: number;
-  isFlushPlanned: boolean;
-  /** Of the leadership that `index` counts batches in; 0 if we do not lead. */
+  isFlushScheduled: boolean;
+  /** The round that this member leads, or 0. `index` counts the batches proposed in it. */
   epoch: number;
   index: number;
   /** Wall clock minus monotonic clock. */
   wallOffsetMs: number;
   checkpointDueMs: number;
-  /** Of the batches that we proposed, in bytes; -1 before the first. */
+  /** Sizes of proposed batches in bytes, or -1 before the first. */
   readonly proposalSizes: { last: number; min: number; max: number };
 }
 
 export type ReplicaEvent =
   | ConsensusEvent
-  /** What was asked for by `flushSoon`. */
+  /** The result of a `flushSoon` effect. */
   | { readonly type: "flush" }
   | { readonly type: "wallClock"; readonly offsetMs: number }
-  | RowsReceived;
+  | SnapshotChunkEvent;
 
 export type ReplicaEffect =
   | ConsensusEffect
-  | ReceivingEffect
-  /** Comes back as `flush` after the events that wait already, so that they share a batch. */
+  | SnapshotEffect
+  /**
+   * Queues a `flush` event behind the events already waiting, so that their entries share a batch.
+   */
   | { readonly type: "flushSoon" };
 
 export interface ReplicaEffects {
@@ -80,31 +83,31 @@ export interface ReplicaEffects {
 
 export function createReplica<Entry>(options: {
   readonly consensus: ConsensusState;
-  readonly machine: Machine<Entry>;
+  readonly stateMachine: StateMachine<Entry>;
   readonly generation: number;
   readonly nextGeneration: number;
   readonly wallOffsetMs: number;
   readonly nowMs: number;
   readonly logSlotsKept?: number;
 }): ReplicaState<Entry> {
-  const { consensus, machine } = options;
+  const { consensus, stateMachine } = options;
   const applied = consensus.commit;
-  consensus.applied = { slot: applied, digest: machine.digest() };
+  consensus.applied = { slot: applied, digest: stateMachine.digest() };
   return {
     consensus,
-    machine,
+    stateMachine,
     logSlotsKept: options.logSlotsKept ?? LOG_SLOTS_KEPT,
     applied,
     isOutdated: false,
     digests: new Map(),
     pending: [],
     pendingBytes: 0,
-    isFlushPlanned: false,
+    isFlushScheduled: false,
     epoch: 0,
     index: 0,
     wallOffsetMs: options.wallOffsetMs,
-    unwrittenBytes: 0,
-    checkpointDueMs: options.nowMs + CHECKPOINT_MS,
+    bytesSinceCheckpoint: 0,
+    checkpointDueMs: options.nowMs + CHECKPOINT_INTERVAL_MS,
     generation: options.generation,
     nextGeneration: options.nextGeneration,
     receiving: undefined,
@@ -120,21 +123,21 @@ export function stepReplica<Entry>(
   const out: (ReplicaEffect | Persist<ReplicaEffect>)[] = [];
   switch (event.type) {
     case "flush":
-      state.isFlushPlanned = false;
-      makeBatches(state, nowMs, out);
-      decide(state.consensus, out);
+      state.isFlushScheduled = false;
+      proposePendingEntries(state, nowMs, out);
+      advanceLeader(state.consensus, out);
       break;
     case "wallClock":
       state.wallOffsetMs = event.offsetMs;
       break;
-    case "rowsReceived":
-      rowsReceived(state, event, nowMs, out);
+    case "snapshotChunk":
+      receiveSnapshotChunk(state, event, nowMs, out);
       break;
     default:
       out.push(...stepConsensus(state.consensus, event, nowMs));
       break;
   }
-  follow(state, nowMs, out);
+  applyAndPropose(state, nowMs, out);
   if (event.type === "tick") maybeCheckpoint(state, nowMs, out);
   return out;
 }
@@ -143,44 +146,54 @@ export function isLeader<Entry>({ consensus }: ReplicaState<Entry>): boolean {
   return consensus.role.type === "leader";
 }
 
-/** False if we do not lead, too much waits, or it is larger than any batch may be: nothing happens then. */
+/**
+ * Queues an entry for the next batch. Returns false if not leading, the queue is full, or the entry
+ * is too large.
+ */
 export function submitEntry<Entry>(
   state: ReplicaState<Entry>,
   { entry, bytes }: { readonly entry: Entry; readonly bytes: number },
   out: ReplicaEffects,
 ): boolean {
-  if (!isLeader(state) || bytes > ENTRY_BYTES_MAX) return false;
-  if (state.pendingBytes + bytes > PENDING_BYTES_MAX) return false;
+  if (!isLeader(state) || bytes > MAX_ENTRY_BYTES) return false;
+  if (state.pendingBytes + bytes > MAX_PENDING_BYTES) return false;
   state.pending.push({ entry, bytes });
   state.pendingBytes += bytes;
-  if (!state.isFlushPlanned) {
-    state.isFlushPlanned = true;
+  if (!state.isFlushScheduled) {
+    state.isFlushScheduled = true;
     out.push({ type: "flushSoon" });
   }
   return true;
 }
 
-/** What follows from the state of the consensus: applies, and proposes if there is room. */
-function follow<Entry>(state: ReplicaState<Entry>, nowMs: number, out: ReplicaEffects): void {
+/** Applies newly chosen batches and proposes more if the in-flight window allows. */
+function applyAndPropose<Entry>(
+  state: ReplicaState<Entry>,
+  nowMs: number,
+  out: ReplicaEffects,
+): void {
   const { consensus } = state;
-  followRole(state, nowMs, out);
-  // A batch may be chosen as soon as it is proposed, if the ensemble is one member.
+  syncWithRole(state, nowMs, out);
+  // In a single-member ensemble, a batch can be chosen as soon as it is proposed.
   const before = state.applied;
   applyChosen(state, nowMs, out);
   compareDigests(state, out);
   if (state.applied > before) {
-    if (!state.isFlushPlanned) makeBatches(state, nowMs, out);
+    if (!state.isFlushScheduled) proposePendingEntries(state, nowMs, out);
     if (isCheckpointUrgent(state)) checkpoint(state, nowMs, out);
   }
   const { role, log, commit, wantedSlot } = consensus;
   if (role.type === "leader" && wantedSlot > log.last && commit === log.last) {
     proposeBatch(state, [], nowMs, out);
   }
-  decide(consensus, out);
+  advanceLeader(consensus, out);
 }
 
-/** A new leader begins with an empty batch: when it is chosen, so is everything before it (M2). */
-function followRole<Entry>(state: ReplicaState<Entry>, nowMs: number, out: ReplicaEffects): void {
+/**
+ * Resets the batch state after a role change. A new leader first proposes an empty batch. Once that
+ * is chosen, so are all earlier slots (invariant M2).
+ */
+function syncWithRole<Entry>(state: ReplicaState<Entry>, nowMs: number, out: ReplicaEffects): void {
   const { role } = state.consensus;
   if (role.type !== "leader") {
     state.epoch = 0;
@@ -195,64 +208,72 @@ function followRole<Entry>(state: ReplicaState<Entry>, nowMs: number, out: Repli
 }
 
 function applyChosen<Entry>(state: ReplicaState<Entry>, nowMs: number, out: ReplicaEffects): void {
-  const { consensus, machine, digests } = state;
+  const { consensus, stateMachine, digests } = state;
   if (state.applied === consensus.commit || state.isOutdated) return;
-  let isVoid = false;
+  let sawUndecodable = false;
   while (state.applied < consensus.commit) {
     const slot = state.applied + 1;
     const entry = consensus.log.entry(slot);
-    assert(entry !== undefined, `slot ${slot} is chosen and in the log`);
-    const unreadable = machine.apply(slot, entry.value);
-    if (unreadable?.isNewer) {
-      becomeOutdated(state, { slot, reason: unreadable.reason }, out);
+    assert(entry !== undefined, `chosen slot ${slot} is missing from the log`);
+    const failure = stateMachine.apply(slot, entry.value);
+    if (failure?.isNewer) {
+      haltOnNewerFormat(state, { slot, reason: failure.reason }, out);
       break;
     }
-    if (unreadable !== undefined) {
-      isVoid = true;
-      const message = `slot ${slot} is no batch and counts for nothing: ${unreadable.reason}`;
+    if (failure !== undefined) {
+      sawUndecodable = true;
+      const message = `cannot decode slot ${slot}; treating it as a no-op: ${failure.reason}`;
       out.push({ type: "log", level: "error", message, fields: { ...entry } });
     }
     state.applied = slot;
-    state.unwrittenBytes += entry.value.byteLength;
-    digests.set(slot, machine.digest());
+    state.bytesSinceCheckpoint += entry.value.byteLength;
+    digests.set(slot, stateMachine.digest());
     digests.delete(slot - LOG_SLOTS_KEPT);
   }
-  consensus.applied = { slot: state.applied, digest: machine.digest() };
-  // If it was ours, what we made after it does not follow on anything (M2): only a new round has a first batch.
-  if (isVoid && consensus.role.type === "leader") renewRound(consensus, nowMs, out);
+  consensus.applied = { slot: state.applied, digest: stateMachine.digest() };
+  // If this leader proposed the undecodable value, its batch index is missing, so its later batches
+  // are rejected as out of sequence (invariant M2). Only a new round restarts the sequence.
+  if (sawUndecodable && consensus.role.type === "leader") renewRound(consensus, nowMs, out);
 }
 
-/** The slot means something, and others know what: to go on without it would be to have another tree. */
-function becomeOutdated<Entry>(
+/**
+ * Stops this member. Upgraded members apply the slot, so skipping it would make the states diverge.
+ */
+function haltOnNewerFormat<Entry>(
   state: ReplicaState<Entry>,
   { slot, reason }: { readonly slot: number; readonly reason: string },
   out: ReplicaEffects,
 ): void {
   state.isOutdated = true;
-  const why = `a newer version of Kelp wrote slot ${slot}: ${reason}`;
-  out.push({ type: "fatal", code: "PROGRAM_OUTDATED", reason: why });
+  const message = `a newer version of Kelp wrote slot ${slot}: ${reason}`;
+  out.push({ type: "fatal", code: "PROGRAM_OUTDATED", reason: message });
 }
 
-/** Two members that applied the same slots and differ have a bug or a bad memory between them (M5). */
+/** Different digests for the same slot indicate a bug or memory corruption (invariant M5). */
 function compareDigests<Entry>(
   { consensus, digests }: ReplicaState<Entry>,
   out: ReplicaEffects,
 ): void {
   const { slot, digest } = consensus.leaderApplied;
-  const own = digests.get(slot);
-  if (own === undefined || own === digest || consensus.role.type === "leader") return;
-  const reason = `the tree as of slot ${slot} differs from the leader's`;
+  const localDigest = digests.get(slot);
+  if (localDigest === undefined || localDigest === digest || consensus.role.type === "leader")
+    return;
+  const reason = `the state digest at slot ${slot} differs from the leader's`;
   out.push({ type: "fatal", code: "STORE_CORRUPT", reason });
 }
 
-function makeBatches<Entry>(state: ReplicaState<Entry>, nowMs: number, out: ReplicaEffects): void {
+function proposePendingEntries<Entry>(
+  state: ReplicaState<Entry>,
+  nowMs: number,
+  out: ReplicaEffects,
+): void {
   const { consensus } = state;
   while (state.pending.length > 0 && consensus.role.type === "leader") {
     const inFlight = bytesInFlight(consensus);
     if (inFlight === undefined) return;
     const { count, bytes } = nextBatch(state);
-    // One that is larger than all that may be in flight goes alone.
-    if (inFlight > 0 && inFlight + bytes > BYTES_IN_FLIGHT_MAX) return;
+    // A batch larger than the whole window is sent alone.
+    if (inFlight > 0 && inFlight + bytes > MAX_BYTES_IN_FLIGHT) return;
     const entries = state.pending.slice(0, count).map(({ entry }) => entry);
     state.pending = state.pending.slice(count);
     state.pendingBytes -= bytes;
@@ -260,21 +281,21 @@ function makeBatches<Entry>(state: ReplicaState<Entry>, nowMs: number, out: Repl
   }
 }
 
-/** Undefined if there are as many batches as may be. */
+/** Returns undefined if the in-flight window is full. */
 function bytesInFlight({ log, commit }: ConsensusState): number | undefined {
-  if (log.last - commit >= BATCHES_IN_FLIGHT_MAX) return undefined;
+  if (log.last - commit >= MAX_BATCHES_IN_FLIGHT) return undefined;
   let bytes = 0;
   for (let slot = commit + 1; slot <= log.last; slot++) {
     bytes += log.entry(slot)?.value.byteLength ?? 0;
   }
-  return bytes < BYTES_IN_FLIGHT_MAX ? bytes : undefined;
+  return bytes < MAX_BYTES_IN_FLIGHT ? bytes : undefined;
 }
 
 function nextBatch<Entry>({ pending }: ReplicaState<Entry>): { count: number; bytes: number } {
   let count = 0;
   let bytes = 0;
   for (const { bytes: size } of pending) {
-    if (count >= BATCH_ENTRIES_MAX || (count > 0 && bytes + size > BATCH_BYTES_MAX)) break;
+    if (count >= MAX_BATCH_ENTRIES || (count > 0 && bytes + size > MAX_BATCH_BYTES)) break;
     bytes += size;
     count += 1;
   }
@@ -289,13 +310,16 @@ function proposeBatch<Entry>(
 ): void {
   const { epoch, index } = state;
   const wallMs = Math.floor(nowMs + state.wallOffsetMs);
-  const value = state.machine.encode({ epoch, index, wallMs }, entries);
+  const value = state.stateMachine.encode({ epoch, index, wallMs }, entries);
   state.index += 1;
-  noteSize(state.proposalSizes, value.byteLength);
+  recordProposalSize(state.proposalSizes, value.byteLength);
   propose(state.consensus, value, out);
 }
 
-function noteSize(sizes: { last: number; min: number; max: number }, bytes: number): void {
+function recordProposalSize(
+  sizes: { last: number; min: number; max: number },
+  bytes: number,
+): void {
   sizes.min = sizes.last < 0 ? bytes : Math.min(sizes.min, bytes);
   sizes.max = Math.max(sizes.max, bytes);
   sizes.last = bytes;
@@ -303,9 +327,9 @@ function noteSize(sizes: { last: number; min: number; max: number }, bytes: numb
 
 function isCheckpointUrgent<Entry>(state: ReplicaState<Entry>): boolean {
   return (
-    state.machine.dirtyCount > DIRTY_ROWS_MAX ||
-    state.unwrittenBytes > UNWRITTEN_BYTES_MAX ||
-    state.applied - state.consensus.rowsSlot > UNWRITTEN_SLOTS_MAX
+    state.stateMachine.dirtyCount > MAX_DIRTY_RECORDS ||
+    state.bytesSinceCheckpoint > MAX_BYTES_SINCE_CHECKPOINT ||
+    state.applied - state.consensus.snapshotSlot > MAX_SLOTS_SINCE_CHECKPOINT
   );
 }
 
@@ -314,19 +338,71 @@ function maybeCheckpoint<Entry>(
   nowMs: number,
   out: ReplicaEffects,
 ): void {
-  if (nowMs < state.checkpointDueMs || state.applied === state.consensus.rowsSlot) return;
+  if (nowMs < state.checkpointDueMs || state.applied === state.consensus.snapshotSlot) return;
   checkpoint(state, nowMs, out);
 }
 
 function checkpoint<Entry>(state: ReplicaState<Entry>, nowMs: number, out: ReplicaEffects): void {
-  const { consensus, machine, applied, generation } = state;
-  state.checkpointDueMs = nowMs + CHECKPOINT_MS;
-  const rows = machine.takeRows(applied).map((write) => rowWrite(generation, write));
-  consensus.rowsSlot = applied;
-  state.unwrittenBytes = 0;
+  const { consensus, stateMachine, applied, generation } = state;
+  state.checkpointDueMs = nowMs + CHECKPOINT_INTERVAL_MS;
+  const writes = stateMachine
+    .takeCheckpoint(applied)
+    .map((write) => snapshotWrite(generation, write));
+  consensus.snapshotSlot = applied;
+  state.bytesSinceCheckpoint = 0;
   const { log } = consensus;
-  const heldFrom = logHeldFrom(consensus);
-  const trimTo = trimPoint(log, { applied, slotsKept: state.logSlotsKept, heldFrom });
+  const pinnedFrom = firstPinnedSlot(consensus);
+  const trimTo = findTrimPoint(log, { applied, slotsKept: state.logSlotsKept, pinnedFrom });
   const trimmed = trimTo >= log.first ? trimLog(consensus, trimTo) : [];
-  out.push({ type: "persist", writes: [...rows, ...trimmed], then: [] });
+  out.push({ type: "persist", writes: [...writes, ...trimmed], then: [] });
+}
+
+// Log retention. A member that is slightly behind catches up from the log; one that is further
+// behind needs a snapshot. A transfer in progress pins more of the log, because otherwise steady
+// writes would force its receiver through one snapshot after another.
+
+interface LogRetention {
+  readonly slots: number;
+  readonly bytes: number;
+}
+
+const LOG_SLOTS_KEPT = 2_000;
+export const LOG_BYTES_KEPT = 16 << 20;
+/**
+ * Maximum log that snapshot transfers can pin. A receiver that falls further behind needs another
+ * snapshot.
+ */
+export const MAX_PINNED_LOG: LogRetention = { slots: 100_000, bytes: 64 << 20 };
+/** Maximum slots trimmed per checkpoint. A backlog left by a transfer is trimmed over several. */
+export const MAX_TRIM_SLOTS = 8_192;
+
+/**
+ * Returns the last slot that can be trimmed, given a snapshot at `applied`. A result below
+ * `log.first` means none.
+ */
+export function findTrimPoint(
+  log: Log,
+  options: {
+    readonly applied: number;
+    readonly slotsKept: number;
+    /** First slot pinned by a transfer, or infinity. */
+    readonly pinnedFrom: number;
+  },
+): number {
+  const { applied, slotsKept, pinnedFrom } = options;
+  const kept = { slots: slotsKept, bytes: LOG_BYTES_KEPT };
+  const limit = Math.min(applied, log.first - 1 + MAX_TRIM_SLOTS);
+  const unpinnedPoint = findRetentionPoint(log, kept, Math.min(limit, pinnedFrom - 1));
+  return Math.max(unpinnedPoint, findRetentionPoint(log, MAX_PINNED_LOG, limit));
+}
+
+/** The lowest trim point that leaves the log within the retention limits, capped at `limit`. */
+function findRetentionPoint(log: Log, { slots, bytes }: LogRetention, limit: number): number {
+  let point = log.first - 1;
+  let left = log.bytes;
+  while (point < limit && (log.last - point > slots || left > bytes)) {
+    point += 1;
+    left -= log.entry(point)?.value.byteLength ?? 0;
+  }
+  return point;
 }

@@ -1,9 +1,8 @@
-/** What every write needs to know about the request that it is part of, and what it asks of nodes. */
+/** Path lookup and permission checks shared by reads and writes. */
 
 import { type Acl, OPEN_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
-import { pathProblem } from "../../cluster/zookeeper/protocol/path.ts";
-import { aclSize, fixupAcl, isAllowed } from "./acl.ts";
-import { OPEN_ACL_ID } from "./acl-table.ts";
+import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
+import { aclSize, fixupAcl, isAllowed, OPEN_ACL_ID } from "./acl.ts";
 import type { Identity } from "./batch.ts";
 import type { Transaction } from "./mutation.ts";
 import type { SessionId } from "./session-table.ts";
@@ -13,12 +12,15 @@ import { ACL, type ZnodeId } from "./znode.ts";
 export interface WriteContext extends Transaction {
   readonly session: SessionId;
   readonly identities: readonly Identity[];
-  /** What the ACLs that it gives to nodes may still have in all. */
+  /** Remaining budget, in bytes, for the ACLs that this request assigns (see `aclBudget`). */
   aclBytesLeft: number;
 }
 
-/** The list as a node keeps it, or undefined if it is no valid one, or the last of too much. */
-export function aclFor(
+/**
+ * Validates and expands an ACL. Returns undefined if it is invalid or exceeds the request's ACL
+ * budget.
+ */
+export function resolveAcl(
   { settings }: Tree,
   context: WriteContext,
   list: readonly Acl[],
@@ -36,20 +38,23 @@ export function mayAccess(
 ): boolean {
   const { settings, acls, znodes } = tree;
   const acl = znodes.int(id, ACL);
-  if (acl === OPEN_ACL_ID) return true; // Almost every node's, and what nothing needs to be asked of.
+  if (acl === OPEN_ACL_ID) return true; // Fast path: most znodes are open.
   return isAllowed(acls.get(acl).list, { perm, identities, settings });
 }
 
 export function isValidPath(path: string): boolean {
-  return pathProblem(path) === undefined;
+  return validatePath(path) === undefined;
 }
 
-/** ZooKeeper's root has a second name, the empty one. */
+/** As in ZooKeeper, the empty path also names the root. */
 export function findZnode({ znodes }: Tree, path: string): ZnodeId | undefined {
   return znodes.find(path === "" ? "/" : path);
 }
 
-/** What comes before the last slash, if the path has one and no character 0. */
+/**
+ * Returns the part before the last slash, or undefined if there is no slash or the path contains
+ * NUL.
+ */
 export function parentPathOf(path: string): string | undefined {
   const slash = path.lastIndexOf("/");
   return slash < 0 || path.includes("\0") ? undefined : path.slice(0, slash);

@@ -1,47 +1,33 @@
 /**
- * Who may do what. Schemes are those that Apache ZooKeeper has without further configuration:
- * world, auth, digest, ip and, as an identity only, super. Where it is strange, so is this: an
- * empty list allows everything, and what a scheme takes for a valid id follows from how Java splits
- * texts and reads numbers.
+ * Access control lists, with the schemes that Apache ZooKeeper enables by default: world, auth,
+ * digest, ip and (as an identity only) super.
+ *
+ * ZooKeeper's quirks are reproduced: an empty list allows everything, and id validation follows
+ * Java's String.split and Integer.parseInt.
  */
-import {
-  type Acl,
-  digestId,
-  type Id,
-  OPEN_ACL,
-  PERMS,
-} from "../../cluster/zookeeper/protocol/acl.ts";
+
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
+import { type Acl, type Id, OPEN_ACL, PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
 import type { Identity } from "./batch.ts";
-import { isAddressPattern, matchesAddress } from "./ip-pattern.ts";
+import { Hasher } from "./digest.ts";
 import type { TreeSettings } from "./settings.ts";
 
 /**
- * What a node's ACL may have, or it is INVALIDACL. Each access looks through the list, each row of a
- * node has all of it, and one entry for "auth" becomes as many as the client has identities.
+ * Limits on one znode's ACL; exceeding them is INVALIDACL. Every access scans the list, every
+ * snapshot record contains it, and each "auth" entry expands to all of the client's identities.
  */
-export const ACL_COUNT_MAX = 256;
-export const ACL_SIZE_MAX = 64 << 10;
+export const MAX_ACL_ENTRIES = 256;
+export const MAX_ACL_BYTES = 64 << 10;
 
-/** Of all ACLs that one request gives to nodes: what one node may have, and so much for each byte of the request. */
+/** ACL bytes that a request may assign per request byte, in addition to MAX_ACL_BYTES. */
 const ACL_BYTES_PER_BYTE = 4;
 
 /**
- * A multi names "auth" in a few bytes for each node that it makes, and each of them gets all that the client has
- * authenticated as, in memory once and in its row every time.
+ * Limits the total size of the ACLs that one request assigns. Otherwise a small multi could expand
+ * "auth" into a large ACL on each of many znodes.
  */
-export function aclBytesMax(requestBytes: number): number {
-  return ACL_SIZE_MAX + ACL_BYTES_PER_BYTE * requestBytes;
-}
-
-const SUPER: Identity = { scheme: "super", id: "" };
-
-/** Whom a client that sends these credentials under the scheme "digest" is from then on. */
-export function digestIdentities(credentials: string, settings: TreeSettings): Identity[] {
-  const id = digestId(credentials);
-  const identity = { scheme: "digest", id };
-  return settings.superDigest !== "" && settings.superDigest === id
-    ? [SUPER, identity]
-    : [identity];
+export function aclBudget(requestBytes: number): number {
+  return MAX_ACL_BYTES + ACL_BYTES_PER_BYTE * requestBytes;
 }
 
 export interface AccessRequest {
@@ -63,19 +49,19 @@ export function isAllowed(list: readonly Acl[], request: AccessRequest): boolean
 }
 
 /**
- * The list as a node keeps it: every entry once, and "auth" replaced by those whom the client has
- * authenticated as. Undefined if it is no valid one.
+ * Removes duplicates and expands "auth" to the client's digest identities, like ZooKeeper's
+ * fixupACL. Returns undefined if the list is invalid.
  */
 export function fixupAcl(
   list: readonly Acl[],
   identities: readonly Identity[],
   settings: TreeSettings,
 ): readonly Acl[] | undefined {
-  // Almost every request has this one, and the table of ACLs knows it by identity.
+  // Fast path: AclTable recognizes the OPEN_ACL object without hashing it.
   if (isOpen(list)) return OPEN_ACL;
   const fixed: Acl[] = [];
   const unique = withoutDuplicates(list);
-  if (unique.length > ACL_COUNT_MAX) return undefined;
+  if (unique.length > MAX_ACL_ENTRIES) return undefined;
   for (const acl of unique) {
     if (acl.id.scheme === "auth") {
       const authenticated = identities.filter(({ scheme }) => scheme === "digest");
@@ -94,10 +80,10 @@ export function aclSize(list: readonly Acl[]): number {
 }
 
 function isTooLarge(list: readonly Acl[]): boolean {
-  return list.length > ACL_COUNT_MAX || aclSize(list) > ACL_SIZE_MAX;
+  return list.length > MAX_ACL_ENTRIES || aclSize(list) > MAX_ACL_BYTES;
 }
 
-/** Only administrators see the hashes of passwords. */
+/** Masks password hashes, for clients without the ADMIN permission. */
 export function withoutHashes(list: readonly Acl[]): Acl[] {
   return list.map(({ perms, id: { scheme, id } }) => ({
     perms,
@@ -129,7 +115,10 @@ function isValid({ scheme, id }: Id, settings: TreeSettings): boolean {
   return scheme === "ip" && isAddressPattern(id, settings);
 }
 
-/** Two parts, where Java's split does not count empty ones at the end: "a:b:" has two. */
+/**
+ * Requires two colon-separated parts. Java's split ignores trailing empty parts, so "a:b:" is
+ * valid.
+ */
 function isDigestId(id: string): boolean {
   return /^[^:]*:[^:]+:*$/.test(id);
 }
@@ -138,4 +127,182 @@ function matches(identity: Identity, { scheme, id }: Id, settings: TreeSettings)
   if (identity.scheme !== scheme) return false;
   if (scheme === "digest") return identity.id === id;
   return scheme === "ip" && matchesAddress(identity.id, id, settings);
+}
+
+// ACL interning. Most znodes share a few ACLs, so each distinct list is stored once with a
+// reference count, as in ZooKeeper's ReferenceCountedACLCache.
+
+export type AclId = number;
+/** The id of world:anyone with all permissions, which is always present. */
+export const OPEN_ACL_ID: AclId = 0;
+
+/**
+ * Bytes charged per ACL entry. It affects replicated results, so a change needs a new
+ * `RULES_VERSION`.
+ */
+const ACL_ENTRY_OVERHEAD = 128;
+
+/**
+ * Bytes charged to the quota for each znode with this ACL. Every znode's snapshot record holds a
+ * copy.
+ */
+export function aclCost(list: readonly Acl[]): number {
+  return list.length * ACL_ENTRY_OVERHEAD + aclSize(list);
+}
+
+export interface AclEntry {
+  readonly list: readonly Acl[];
+  /** Content hash for the tree digest. Ids cannot be used, because they differ between members. */
+  readonly hashA: number;
+  readonly hashB: number;
+}
+
+interface CountedEntry extends AclEntry {
+  readonly key: string;
+  refCount: number;
+}
+
+export class AclTable {
+  readonly #entries: (CountedEntry | undefined)[] = [];
+  readonly #idsByKey = new Map<string, AclId>();
+  readonly #free: AclId[] = [];
+  readonly #hasher = new Hasher();
+  #totalCost = 0;
+
+  constructor() {
+    this.acquire(OPEN_ACL);
+  }
+
+  /** Number of distinct ACLs. */
+  get count(): number {
+    return this.#idsByKey.size;
+  }
+
+  /** Sum of `aclCost` over all references. */
+  get totalCost(): number {
+    return this.#totalCost;
+  }
+
+  get(id: AclId): AclEntry {
+    return assertDefined(this.#entries[id], "the ACL table entry");
+  }
+
+  /** Interns an ACL and adds a reference to it. */
+  acquire(list: readonly Acl[]): AclId {
+    const key = list === OPEN_ACL ? OPEN_KEY : aclKey(list);
+    const found = this.#idsByKey.get(key);
+    const id = found ?? this.#free.pop() ?? this.#entries.length;
+    if (found === undefined) {
+      this.#idsByKey.set(key, id);
+      this.#entries[id] = this.#createEntry(list, key);
+    }
+    assertDefined(this.#entries[id], "the ACL table entry").refCount += 1;
+    this.#totalCost += aclCost(list);
+    return id;
+  }
+
+  /** Drops a reference. */
+  release(id: AclId): void {
+    const entry = assertDefined(this.#entries[id], "the ACL table entry");
+    entry.refCount -= 1;
+    this.#totalCost -= aclCost(entry.list);
+    if (entry.refCount > 0) return;
+    assert(id !== OPEN_ACL_ID, "the open ACL must always keep a reference");
+    this.#idsByKey.delete(entry.key);
+    this.#entries[id] = undefined;
+    this.#free.push(id);
+  }
+
+  #createEntry(list: readonly Acl[], key: string): CountedEntry {
+    const hasher = this.#hasher;
+    hasher.reset();
+    hasher.text(key);
+    hasher.finish();
+    return { list, key, hashA: hasher.a, hashB: hasher.b, refCount: 0 };
+  }
+}
+
+const OPEN_KEY = aclKey(OPEN_ACL);
+
+/** Includes the lengths so that distinct lists have distinct keys. */
+function aclKey(list: readonly Acl[]): string {
+  let key = "";
+  for (const { perms, id } of list) {
+    key += `${perms} ${id.scheme.length} ${id.id.length} ${id.scheme}${id.id}`;
+  }
+  return key;
+}
+
+// Ids of the "ip" scheme: an address or a CIDR prefix such as "10.0.0.0/8". Apache ZooKeeper 3.8
+// supports only IPv4. IPv6 is parsed as in later versions, without zones or embedded IPv4.
+const IPV4_PARTS = 4;
+const IPV6_PARTS = 8;
+
+export interface AddressOptions {
+  readonly ipv6Acls: boolean;
+}
+
+export function isAddressPattern(pattern: string, options: AddressOptions): boolean {
+  return parsePattern(pattern, options) !== undefined;
+}
+
+export function matchesAddress(address: string, pattern: string, options: AddressOptions): boolean {
+  const wanted = parsePattern(pattern, options);
+  const bytes = parseAddress(address, options);
+  if (wanted === undefined || bytes === undefined) return false;
+  return bytes.length === wanted.bytes.length && samePrefix(bytes, wanted.bytes, wanted.bitCount);
+}
+
+interface Pattern {
+  readonly bytes: readonly number[];
+  readonly bitCount: number;
+}
+
+function parsePattern(pattern: string, options: AddressOptions): Pattern | undefined {
+  const slash = pattern.indexOf("/");
+  const bytes = parseAddress(slash < 0 ? pattern : pattern.slice(0, slash), options);
+  if (bytes === undefined) return undefined;
+  const maxBits = bytes.length * 8;
+  if (slash < 0) return { bytes, bitCount: maxBits };
+  const bitCount = parseInteger(pattern.slice(slash + 1));
+  if (bitCount === undefined || bitCount < 0 || bitCount > maxBits) return undefined;
+  return { bytes, bitCount };
+}
+
+function parseAddress(text: string, { ipv6Acls }: AddressOptions): readonly number[] | undefined {
+  return text.includes(":") ? (ipv6Acls ? parseIpv6(text) : undefined) : parseIpv4(text);
+}
+
+function parseIpv4(text: string): readonly number[] | undefined {
+  const parts = text.split(".").map(parseInteger);
+  if (parts.length !== IPV4_PARTS) return undefined;
+  const bytes = parts.filter((part) => part !== undefined && part >= 0 && part <= 0xff);
+  return bytes.length === IPV4_PARTS ? (bytes as number[]) : undefined;
+}
+
+function parseIpv6(text: string): readonly number[] | undefined {
+  const halves = text.split("::");
+  if (halves.length > 2) return undefined;
+  const [before = [], after = []] = halves.map((half) => (half === "" ? [] : half.split(":")));
+  const missing = IPV6_PARTS - before.length - after.length;
+  if (halves.length === 1 ? missing !== 0 : missing <= 0) return undefined;
+  const parts = [...before, ...new Array<string>(missing).fill("0"), ...after];
+  if (!parts.every((part) => /^[0-9a-f]{1,4}$/i.test(part))) return undefined;
+  return parts.flatMap((part) => {
+    const value = Number.parseInt(part, 16);
+    return [value >> 8, value & 0xff];
+  });
+}
+
+/** Like Java's Integer.parseInt: allows a sign but no whitespace. */
+function parseInteger(text: string): number | undefined {
+  return /^[+-]?\d{1,10}$/.test(text) ? Number(text) : undefined;
+}
+
+function samePrefix(left: readonly number[], right: readonly number[], bitCount: number): boolean {
+  return left.every((byte, index) => {
+    const bitsHere = Math.min(Math.max(bitCount - index * 8, 0), 8);
+    const mask = 0xff & ~(0xff >> bitsHere);
+    return (byte & mask) === ((right[index] as number) & mask);
+  });
 }

@@ -1,14 +1,16 @@
 /**
- * What one slot of the log carries: requests, not their results, in the order in which they take
- * effect. Whatever two members could see differently (time, who a client is, whether a session is
- * over) has been decided by then and stands in the batch.
+ * The contents of one log slot, and the outcome of applying it.
+ *
+ * A batch holds requests in execution order. Unlike ZooKeeper's transactions, it does not hold
+ * their results. Everything nondeterministic (the time, client identities, session expiry) is
+ * resolved before proposing and recorded in the batch (invariant M5).
  *
  *   ┌────────────┬───────────┬───────────┬────────────┬───────────────┐
  *   │ version u8 │ epoch u53 │ index u53 │ wallMs u53 │ list of Entry │
  *   └────────────┴───────────┴───────────┴────────────┴───────────────┘
  *
- * `epoch` is the ballot round of the leader that made it, `index` counts that leader's batches from
- * 0, `wallMs` is its clock.
+ * `epoch` is the proposing leader's round, `index` counts its batches from 0, and `wallMs` is its
+ * wall clock.
  */
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import {
@@ -25,60 +27,71 @@ import {
   union,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import type { Acl } from "../../cluster/zookeeper/protocol/acl.ts";
+import type { ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
+import type { SessionId } from "./session-table.ts";
 import { treeSettings, treeSettingsV1 } from "./settings.ts";
 
-export const BATCH_ENTRY_COUNT_MAX = 65_536;
-/** A client has one for its address and one for each time it sent credentials. */
-export const IDENTITY_COUNT_MAX = 256;
-export const PASSWORD_SIZE = 16;
-/** An epoch is the upper part of a zxid, which has to stay an exact number. */
-export const EPOCH_MAX = 2 ** 21 - 1;
-export const COUNTER_MAX = 2 ** 32 - 1;
+export const MAX_ENCODED_ENTRIES = 65_536;
+/** Maximum identities per client. It has one for its address and one per set of credentials. */
+export const MAX_IDENTITIES = 256;
+const PASSWORD_SIZE = 16;
+/**
+ * Highest allowed epoch. The epoch is the upper half of a zxid, which must remain a safe integer.
+ */
+export const MAX_EPOCH = 2 ** 21 - 1;
+export const MAX_ZXID_COUNTER = 2 ** 32 - 1;
 
 const identity = record({ scheme: str, id: str });
 export type Identity = TypeOf<typeof identity>;
 
-/** What these take in an entry. */
+/** Encoded size of the identities in an entry. */
 export function identityBytes(identities: readonly Identity[]): number {
   let bytes = 0;
   for (const { scheme, id } of identities) bytes += 8 + utf8Size(scheme) + utf8Size(id);
   return bytes;
 }
 
-const epoch = checked(u53, (raw) => (raw <= EPOCH_MAX ? raw : undefined));
+const epoch = checked(u53, (raw) => (raw <= MAX_EPOCH ? raw : undefined));
 const timeoutMs = checked(u32, (raw) => (raw > 0 ? raw : undefined));
 const password = checked(bytes, (raw) => (raw.byteLength === PASSWORD_SIZE ? raw : undefined));
 
-/** Where a session is served: a number that a process draws at its start, and a count in it. */
-const place = { server: u53, connection: u32 };
+/** Identifies a client connection: the server's random process id and its connection counter. */
+const CONNECTION_FIELDS = { server: u53, connection: u32 };
 
 /**
- * - request: a client's write. `sequence` counts what its connection forwards, from 1; `body` is
- *   the request as the client encoded it.
- * - createSession: the session's id is the zxid that this entry takes.
- * - attachSession: a session moves to another connection, and its requests count from 1 again. `from`
- *   is the connection that it moves away from, as its new server sees it: one that comes late, or
- *   again, must not take the session back from where it went meanwhile.
- * - expireSession: as if the session had closed itself.
- * - reap: removes a container without children or a node that has outlived itself, if it still is.
- * - settings: replaces all of them.
+ * - request: a client write. `sequence` numbers the connection's writes from 1, and `body` is the
+ *   request as the client encoded it.
+ * - createSession: the entry's zxid becomes the session id.
+ * - attachSession: moves a session to a new connection and restarts its sequence. `from` is the
+ *   previous connection as the new server saw it, so that a delayed or duplicate entry cannot move
+ *   the session back.
+ * - expireSession: has the same effect as closeSession.
+ * - reap: removes an empty container or expired TTL znode, if it still qualifies.
+ * - settings: replaces the tree settings.
  */
 const ENTRIES = {
   request: {
     id: 1,
     body: record({
       session: u53,
-      ...place,
+      ...CONNECTION_FIELDS,
       sequence: u53,
-      identities: list(identity, { max: IDENTITY_COUNT_MAX }),
+      identities: list(identity, { max: MAX_IDENTITIES }),
       op: i32,
       body: bytes,
     }),
   },
-  createSession: { id: 2, body: record({ ...place, timeoutMs, password }) },
+  createSession: { id: 2, body: record({ ...CONNECTION_FIELDS, timeoutMs, password }) },
   attachSession: {
     id: 3,
-    body: record({ session: u53, ...place, timeoutMs, password, from: record(place) }),
+    body: record({
+      session: u53,
+      ...CONNECTION_FIELDS,
+      timeoutMs,
+      password,
+      from: record(CONNECTION_FIELDS),
+    }),
   },
   expireSession: { id: 4, body: record({ session: u53 }) },
   reap: { id: 5, body: record({ path: str, kind: oneOf("container", "ttl") }) },
@@ -95,12 +108,55 @@ const entryV1 = union({
 });
 const batchV1 = versioned(
   1,
-  record({ ...HEADER, entries: list(entryV1, { max: BATCH_ENTRY_COUNT_MAX }) }),
+  record({ ...HEADER, entries: list(entryV1, { max: MAX_ENCODED_ENTRIES }) }),
 );
 
 export const batch = versioned(
   2,
-  record({ ...HEADER, entries: list(entry, { max: BATCH_ENTRY_COUNT_MAX }) }),
+  record({ ...HEADER, entries: list(entry, { max: MAX_ENCODED_ENTRIES }) }),
   { previous: batchV1, migrate: (old) => old },
 );
 export type Batch = TypeOf<typeof batch>;
+
+// Results of applying a batch, from which the server responds to clients and fires watches.
+
+export type TriggerType = "nodeCreated" | "nodeDeleted" | "nodeDataChanged" | "nodeChildrenChanged";
+
+/**
+ * A change that may fire watches on `path`. A client receives the event only if it may read the
+ * znode. ZooKeeper has checked this since CVE-2024-23944, because a recursive watch would otherwise
+ * reveal names that the client cannot list.
+ */
+export interface Trigger {
+  readonly type: TriggerType;
+  readonly path: string;
+  readonly zxid: number;
+  /** The znode's ACL, or its last ACL if it was deleted. */
+  readonly acl: readonly Acl[];
+}
+
+export interface Outcome {
+  /**
+   * - done: the entry was applied, or failed with `error`.
+   * - repeat: a duplicate, which was ignored. The original result is not available.
+   * - skip: ignored because earlier requests of its connection are missing; the server must resend
+   *   them in order. For attachSession: the session has moved, and the server must retry with the
+   *   new `from`.
+   */
+  readonly kind: "done" | "repeat" | "skip";
+  /** The zxid for the reply header: the entry's own, or the latest one if it consumed none. */
+  readonly zxid: number;
+  readonly error: ErrorCode;
+  /** The encoded reply body. Absent on error. */
+  readonly response?: Uint8Array | undefined;
+  /** The session that the entry refers to, if any. */
+  readonly session?: SessionId | undefined;
+  readonly triggers: readonly Trigger[];
+}
+
+/** A rejected batch changes nothing (invariant M2). Any other batch has one outcome per entry. */
+export type BatchOutcome =
+  | { readonly isRejected: true }
+  | { readonly isRejected: false; readonly outcomes: readonly Outcome[] };
+
+export const NO_TRIGGERS: readonly Trigger[] = [];

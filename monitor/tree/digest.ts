@@ -1,12 +1,11 @@
 /**
- * The running digest: the sum, modulo 2^64, of a hash for every znode and every session. A change
- * takes out the hash of what was and adds that of what is, so it costs the same in a large tree as
- * in a small one, and the sum depends only on what is there, not on how it came to be.
+ * The incremental tree digest, like ZooKeeper's AdHash: the sum of a hash of every znode and
+ * session. A change subtracts the old hash and adds the new one, so its cost is independent of the
+ * tree's size, and the sum depends only on the current contents.
  *
- * A hash has two lanes of 32 bits, which is what JavaScript multiplies exactly and fast. They mix
- * as MurmurHash3 does, with different constants. It finds members that differ by a bug or by
- * damage; against somebody who looks for collisions it is no defence, and need be none: only what
- * all members apply alike gets into it.
+ * A hash has two 32-bit lanes, which JavaScript multiplies exactly and quickly. Each is mixed as in
+ * MurmurHash3, with its own constants. The digest detects divergence caused by bugs or corruption.
+ * It need not resist deliberate collisions, because all members apply the same input.
  */
 const TWO_TO_32 = 2 ** 32;
 
@@ -30,7 +29,7 @@ export class Hasher {
     this.b = (Math.imul((b << 17) | (b >>> 15), 5) + 0x561ccd1b) | 0;
   }
 
-  /** Any whole number that is exact. */
+  /** Hashes a safe integer. */
   number(value: number): void {
     this.word(value | 0); // Takes the value modulo 2^32.
     this.word(Math.floor(value / TWO_TO_32) | 0);
@@ -48,12 +47,15 @@ export class Hasher {
   bytes(value: Uint8Array): void {
     const size = value.byteLength;
     this.word(size);
-    const whole = size & ~3;
-    this.#words(new DataView(value.buffer, value.byteOffset, whole));
-    for (let index = whole; index < size; index++) this.word(value[index] as number);
+    const alignedSize = size & ~3;
+    this.#words(new DataView(value.buffer, value.byteOffset, alignedSize));
+    for (let index = alignedSize; index < size; index++) this.word(value[index] as number);
   }
 
-  /** `word` for each, but with the lanes in variables, which takes a third less: data may have megabytes. */
+  /**
+   * Equivalent to calling `word` repeatedly. Keeping the lanes in locals is a third faster on large
+   * data.
+   */
   #words(view: DataView): void {
     let a = this.a | 0;
     let b = this.b | 0;
@@ -72,7 +74,7 @@ export class Hasher {
     this.b = b;
   }
 
-  /** Spreads the last words over all bits; without it similar things have similar hashes. */
+  /** Applies the final avalanche, without which similar inputs have similar hashes. */
   finish(): void {
     this.a = finalMix(this.a ^ Math.imul(this.b, 0x5bd1e995));
     this.b = finalMix(this.b ^ Math.imul(this.a, 0x1b873593));

@@ -1,30 +1,29 @@
 /**
- * The order in which Apache ZooKeeper lists children and removes a session's ephemeral nodes: that
- * of a java.util.HashSet of their names or paths. No client should rely on it, but with it every
- * answer can be compared with ZooKeeper's as it is, and every member of Kelp has the same.
+ * Reproduces the order in which Apache ZooKeeper lists children and removes ephemeral znodes: the
+ * iteration order of a java.util.HashSet. Clients should not rely on it, but it lets tests compare
+ * responses with ZooKeeper's directly, and it is the same on every member.
  *
- * A HashSet is a table of buckets, a power of two of them, doubled when it is more than three
- * quarters full and never made smaller. Iteration goes through the buckets, and in one bucket in
- * order of insertion. (Buckets that Java turns into trees are not imitated; hashes of real names do
- * not collide that much.)
+ * A HashSet has a power-of-two number of buckets, doubles when more than three quarters full, and
+ * never shrinks. Iteration is by bucket, then by insertion order. Treeified buckets are not
+ * reproduced, since real names rarely collide that much.
  */
 import { assert } from "../../cluster/base/assert.ts";
 
-/** Capacities are kept as their binary logarithm. */
-export const CHILDREN_LOG_MIN = 3;
-export const EPHEMERALS_LOG_MIN = 4;
-const CONCURRENT_LOG_MIN = 4;
-export const CAPACITY_LOG_MAX = 28;
-/** Bucket and position together are one exact number. */
+/** Capacities are stored as base-2 logarithms. */
+export const MIN_CHILDREN_LOG2 = 3;
+export const MIN_EPHEMERALS_LOG2 = 4;
+const MIN_CONCURRENT_LOG2 = 4;
+const MAX_CAPACITY_LOG2 = 28;
+/** Bucket and position are packed into one safe integer. */
 const POSITION_LIMIT = 2 ** 24;
 
-/** String.hashCode, spread as HashMap does before it picks a bucket. */
+/** Java's String.hashCode, followed by HashMap's bit spreading. */
 export function javaHash(text: string, from = 0): number {
   const hash = textHash(text, from);
   return hash ^ (hash >>> 16);
 }
 
-/** That of ZooKeeper's record of a scheme and an id, spread in the same way. */
+/** The hashCode of ZooKeeper's Id record, followed by HashMap's bit spreading. */
 export function javaIdHash({
   scheme,
   id,
@@ -45,39 +44,42 @@ function textHash(text: string, from: number): number {
   return hash;
 }
 
-/** The capacity after the set has grown to `count`; one of 0 stands for the initial one. */
-export function grownLog(log: number, count: number, logMin: number): number {
-  let grown = Math.max(log, logMin);
-  while (count > 0.75 * (1 << grown) && grown < CAPACITY_LOG_MAX) grown += 1;
+/**
+ * The capacity of a set after it grows to `count` elements. An input of 0 means the initial
+ * capacity.
+ */
+export function grownCapacityLog2(log2: number, count: number, minLog2: number): number {
+  let grown = Math.max(log2, minLog2);
+  while (count > 0.75 * (1 << grown) && grown < MAX_CAPACITY_LOG2) grown += 1;
   return grown;
 }
 
-/** That of a ConcurrentHashMap, which is doubled already when it is three quarters full. */
-export function concurrentLog(count: number): number {
-  let log = CONCURRENT_LOG_MIN;
-  while (count >= 0.75 * 2 ** log) log += 1;
-  return log;
+/** The capacity of a ConcurrentHashMap, which doubles at exactly three quarters full. */
+export function concurrentCapacityLog2(count: number): number {
+  let log2 = MIN_CONCURRENT_LOG2;
+  while (count >= 0.75 * 2 ** log2) log2 += 1;
+  return log2;
 }
 
-/** The capacity of a copy of a set of this size, which may be smaller than that of the set. */
-export function cloneLog(count: number): number {
-  const least = Math.floor(count / 0.75 + 1);
-  let log = 0;
-  while (2 ** log < least) log += 1;
-  return log;
+/** The capacity of a cloned set, which can be smaller than the original's. */
+export function cloneCapacityLog2(count: number): number {
+  const minCapacity = Math.floor(count / 0.75 + 1);
+  let log2 = 0;
+  while (2 ** log2 < minCapacity) log2 += 1;
+  return log2;
 }
 
 /**
- * The positions 0 to hashes.length - 1, which are in order of insertion, in the order in which a
- * HashSet of that capacity iterates over them.
+ * Given hashes in insertion order, returns their indexes in the iteration order of a HashSet with
+ * the given capacity.
  */
-export function iterationOrder(hashes: Int32Array, log: number): Uint32Array {
+export function iterationOrder(hashes: Int32Array, log2: number): Uint32Array {
   const count = hashes.length;
-  assert(log <= CAPACITY_LOG_MAX, "a capacity is bounded");
-  assert(count < POSITION_LIMIT, "positions fit beside their bucket");
-  // A table that was once much larger is mostly empty: there a sort is cheaper than a walk.
+  assert(log2 <= MAX_CAPACITY_LOG2, "hash set capacity is too large");
+  assert(count < POSITION_LIMIT, "too many elements to order");
+  // Sort rather than walk the buckets: a table that was once large is mostly empty.
   const keys = new Float64Array(count);
-  const mask = 2 ** log - 1;
+  const mask = 2 ** log2 - 1;
   for (let at = 0; at < count; at++) {
     keys[at] = ((hashes[at] as number) & mask) * POSITION_LIMIT + at;
   }

@@ -1,21 +1,26 @@
 /**
- * The only ways in which a tree changes. They check nothing: whoever calls has made sure that
- * ZooKeeper's rules allow it. They keep what hangs on it right: the digest, the rows to write, the
- * indexes, what a multi may have to undo, and the list of what watches wait for.
+ * The primitive tree mutations. Callers validate first. These functions maintain the derived state:
+ * the digest, the dirty set, the owner indexes, the undo log of a multi and the watch triggers.
  */
 
-import type { AclId } from "./acl-table.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { AclId } from "./acl.ts";
+import type { Trigger } from "./batch.ts";
 import { addHash, subtractHash } from "./digest.ts";
-import { CHILDREN_LOG_MIN, grownLog } from "./java-order.ts";
-import type { Trigger } from "./outcome.ts";
-import { dropOwner, noteOwner } from "./ownership.ts";
-import { packBytes, packedSize } from "./packed-bytes.ts";
+import {
+  cloneCapacityLog2,
+  grownCapacityLog2,
+  iterationOrder,
+  javaHash,
+  MIN_CHILDREN_LOG2,
+} from "./java-order.ts";
+import type { Session } from "./session-table.ts";
 import type { Tree } from "./state.ts";
 import {
   ACL,
   AVERSION,
   CHILD_COUNT,
-  CHILDREN_LOG,
+  CHILDREN_LOG2,
   CTIME,
   CVERSION,
   CZXID,
@@ -26,23 +31,26 @@ import {
   MZXID,
   NEXT,
   NO_ZNODE,
+  OP_INDEX,
   OWNER,
+  ownerKind,
   PARENT,
-  PART,
   PATH_HASH_A,
   PATH_HASH_B,
   PREVIOUS,
   PZXID,
+  packBytes,
+  packedSize,
   VERSION,
   type ZnodeId,
 } from "./znode.ts";
 
-/** What all changes of one transaction share. */
+/** State shared by all changes made under one zxid. */
 export interface Transaction {
   readonly zxid: number;
   readonly wallMs: number;
-  /** Counts the parts of a multi from 0. */
-  part: number;
+  /** Index of the current operation within a multi. */
+  opIndex: number;
   readonly triggers: Trigger[];
 }
 
@@ -50,43 +58,43 @@ export interface NewZnode {
   readonly path: string;
   readonly parent: ZnodeId;
   readonly data: Uint8Array | undefined;
-  /** Taken for this node. */
+  /** A reference already acquired for this znode. */
   readonly acl: AclId;
   readonly owner: number;
 }
 
 export function createZnode(tree: Tree, transaction: Transaction, node: NewZnode): ZnodeId {
   const { znodes } = tree;
-  const { zxid, wallMs, part, triggers } = transaction;
+  const { zxid, wallMs, opIndex, triggers } = transaction;
   const { parent } = node;
   beforeChange(tree, parent);
-  keepLinks(tree, znodes.int(parent, LAST_CHILD));
+  saveForUndo(tree, znodes.int(parent, LAST_CHILD));
   const id = addZnode(tree, node);
   znodes.setDouble(id, CZXID, zxid);
   znodes.setDouble(id, MZXID, zxid);
   znodes.setDouble(id, PZXID, zxid);
   znodes.setDouble(id, CTIME, wallMs);
   znodes.setDouble(id, MTIME, wallMs);
-  znodes.setInt(id, PART, part);
-  tree.undo?.moves.push({ id, isCreation: true });
-  noteOwner(tree, id);
+  znodes.setInt(id, OP_INDEX, opIndex);
+  tree.undo?.changes.push({ id, isCreation: true });
+  indexOwner(tree, id);
   afterChange(tree, id);
   countCreation(tree, parent, zxid);
   afterChange(tree, parent);
-  triggers.push(triggerAt(tree, id, { type: "nodeCreated", zxid }));
-  triggers.push(triggerAt(tree, parent, { type: "nodeChildrenChanged", zxid }));
+  triggers.push(buildTrigger(tree, id, { type: "nodeCreated", zxid }));
+  triggers.push(buildTrigger(tree, parent, { type: "nodeChildrenChanged", zxid }));
   return id;
 }
 
-/** The node with its links and hashes, without a stat. The digest does not have it yet. */
+/** Allocates and links a znode. The caller sets its Stat fields and then calls `afterChange`. */
 export function addZnode(tree: Tree, { path, parent, data, acl, owner }: NewZnode): ZnodeId {
   const { znodes, hasher } = tree;
   const id = znodes.allocate(path);
   if (parent !== NO_ZNODE) {
     znodes.link(id, parent);
-    const log = znodes.int(parent, CHILDREN_LOG);
+    const capacityLog2 = znodes.int(parent, CHILDREN_LOG2);
     const count = znodes.int(parent, CHILD_COUNT);
-    znodes.setInt(parent, CHILDREN_LOG, grownLog(log, count, CHILDREN_LOG_MIN));
+    znodes.setInt(parent, CHILDREN_LOG2, grownCapacityLog2(capacityLog2, count, MIN_CHILDREN_LOG2));
   }
   hasher.reset();
   hasher.text(path);
@@ -104,14 +112,14 @@ export function deleteZnode(tree: Tree, { zxid, triggers }: Transaction, id: Zno
   const path = znodes.pathOf(id);
   const parent = znodes.int(id, PARENT);
   beforeChange(tree, parent);
-  keepLinks(tree, znodes.int(id, PREVIOUS));
-  keepLinks(tree, znodes.int(id, NEXT));
+  saveForUndo(tree, znodes.int(id, PREVIOUS));
+  saveForUndo(tree, znodes.int(id, NEXT));
   beforeChange(tree, id);
-  triggers.push(triggerAt(tree, id, { type: "nodeDeleted", zxid }));
-  triggers.push(triggerAt(tree, parent, { type: "nodeChildrenChanged", zxid }));
-  dropOwner(tree, id);
+  triggers.push(buildTrigger(tree, id, { type: "nodeDeleted", zxid }));
+  triggers.push(buildTrigger(tree, parent, { type: "nodeChildrenChanged", zxid }));
+  unindexOwner(tree, id);
   znodes.unlink(id);
-  znodes.forget(id);
+  znodes.unindex(id);
   tree.dataSize -= path.length + packedSize(znodes.data(id));
   tree.removedPaths.add(path);
   znodes.setDouble(parent, PZXID, Math.max(zxid, znodes.double(parent, PZXID)));
@@ -120,7 +128,7 @@ export function deleteZnode(tree: Tree, { zxid, triggers }: Transaction, id: Zno
     tree.acls.release(znodes.int(id, ACL));
     znodes.free(id);
   } else {
-    undo.moves.push({ id, isCreation: false });
+    undo.changes.push({ id, isCreation: false });
   }
 }
 
@@ -142,10 +150,13 @@ export function changeData(
   znodes.setDouble(id, MZXID, zxid);
   znodes.setDouble(id, MTIME, wallMs);
   afterChange(tree, id);
-  triggers.push(triggerAt(tree, id, { type: "nodeDataChanged", zxid }));
+  triggers.push(buildTrigger(tree, id, { type: "nodeDataChanged", zxid }));
 }
 
-/** Takes over the one use of the new ACL. No part of a multi does this. */
+/**
+ * Takes ownership of the caller's reference to `acl`. Not undoable, since a multi cannot contain
+ * setACL.
+ */
 export function changeAcl(tree: Tree, id: ZnodeId, acl: AclId, aversion: number): void {
   const { znodes } = tree;
   beforeChange(tree, id);
@@ -155,7 +166,7 @@ export function changeAcl(tree: Tree, id: ZnodeId, acl: AclId, aversion: number)
   afterChange(tree, id);
 }
 
-function triggerAt(
+function buildTrigger(
   { znodes, acls }: Tree,
   id: ZnodeId,
   { type, zxid }: Pick<Trigger, "type" | "zxid">,
@@ -163,14 +174,14 @@ function triggerAt(
   return { type, path: znodes.pathOf(id), zxid, acl: acls.get(znodes.int(id, ACL)).list };
 }
 
-/** Takes the node as it was out of the digest. */
-export function beforeChange(tree: Tree, id: ZnodeId): void {
-  keepLinks(tree, id);
+/** Saves the znode for rollback and removes it from the digest. */
+function beforeChange(tree: Tree, id: ZnodeId): void {
+  saveForUndo(tree, id);
   hashZnode(tree, id);
   subtractHash(tree.sum, tree.hasher);
 }
 
-/** Puts the node as it is into the digest. */
+/** Adds the znode to the digest and marks it dirty. */
 export function afterChange(tree: Tree, id: ZnodeId): void {
   hashZnode(tree, id);
   addHash(tree.sum, tree.hasher);
@@ -178,8 +189,8 @@ export function afterChange(tree: Tree, id: ZnodeId): void {
 }
 
 /**
- * As a signed int of 32 bits, the count of creations ends at its maximum: ZooKeeper then leaves it
- * and the pzxid as they are.
+ * Increments the parent's child creation count. As in ZooKeeper, it saturates at 2^31 - 1, after
+ * which pzxid also stops changing.
  */
 function countCreation({ znodes }: Tree, parent: ZnodeId, zxid: number): void {
   const cversion = znodes.int(parent, CVERSION);
@@ -189,7 +200,7 @@ function countCreation({ znodes }: Tree, parent: ZnodeId, zxid: number): void {
   znodes.setDouble(parent, PZXID, zxid);
 }
 
-function keepLinks({ undo, znodes }: Tree, id: ZnodeId): void {
+function saveForUndo({ undo, znodes }: Tree, id: ZnodeId): void {
   if (undo === undefined || id === NO_ZNODE || undo.images.has(id)) return;
   undo.images.set(id, znodes.image(id));
 }
@@ -215,7 +226,118 @@ function hashZnode({ znodes, acls, hasher }: Tree, id: ZnodeId): void {
   hasher.word(hashB);
   for (let field = CZXID; field <= OWNER; field++) hasher.number(znodes.double(id, field));
   for (let field = VERSION; field <= AVERSION; field++) hasher.word(znodes.int(id, field));
-  hasher.word(znodes.int(id, PART));
-  hasher.word(znodes.int(id, CHILDREN_LOG));
+  hasher.word(znodes.int(id, OP_INDEX));
+  hasher.word(znodes.int(id, CHILDREN_LOG2));
   hasher.finish();
+}
+
+// Ephemeral znodes of a session.
+
+/**
+ * Returns a session's ephemeral znodes in ZooKeeper's order. ZooKeeper iterates over a clone of its
+ * HashSet, which has a minimal table and is filled in the original's iteration order.
+ */
+export function listEphemerals({ znodes }: Tree, session: Session): ZnodeId[] {
+  const byAge = [...session.ephemerals].sort((left, right) => znodes.compareAge(left, right));
+  const inSet = sortByHashSetOrder(byAge, session.ephemeralsLog2);
+  return sortByHashSetOrder(inSet, cloneCapacityLog2(inSet.length));
+
+  function sortByHashSetOrder(ids: readonly ZnodeId[], capacityLog2: number): ZnodeId[] {
+    const hashes = Int32Array.from(ids, (id) => javaHash(znodes.pathOf(id)));
+    return Array.from(iterationOrder(hashes, capacityLog2), (at) => ids[at] as ZnodeId);
+  }
+}
+
+/** Deletes a session and its ephemeral znodes, which never have children. */
+export function endSession(tree: Tree, transaction: Transaction, session: Session): void {
+  for (const id of listEphemerals(tree, session)) deleteZnode(tree, transaction, id);
+  tree.sessions.remove(session);
+}
+
+// Rollback. The operations of a multi are applied one at a time. If one fails, the undo log
+// restores the tree exactly, including sibling order.
+
+export function beginMulti(tree: Tree): void {
+  tree.undo = {
+    sum: { ...tree.sum },
+    dataSize: tree.dataSize,
+    images: new Map(),
+    changes: [],
+    ephemeralsCapacities: new Map(),
+  };
+}
+
+/** Frees the deleted znodes, which were kept in case of a rollback. */
+export function commitMulti(tree: Tree): void {
+  const { changes } = assertDefined(tree.undo, "the undo log");
+  tree.undo = undefined;
+  for (const { id, isCreation } of changes) {
+    if (isCreation) continue;
+    tree.acls.release(tree.znodes.int(id, ACL));
+    tree.znodes.free(id);
+  }
+}
+
+export function rollBackMulti(tree: Tree): void {
+  const { changes, images, ephemeralsCapacities, sum, dataSize } = assertDefined(
+    tree.undo,
+    "the undo log",
+  );
+  const { znodes, acls, sessions } = tree;
+  tree.undo = undefined;
+  for (const { id, isCreation } of changes.toReversed()) {
+    if (isCreation) {
+      unindexOwner(tree, id);
+      znodes.unindex(id);
+    } else {
+      znodes.reindex(id);
+      indexOwner(tree, id);
+    }
+  }
+  for (const image of images.values()) znodes.restore(image);
+  for (const [session, capacityLog2] of ephemeralsCapacities)
+    sessions.setEphemeralsLog2(session, capacityLog2);
+  // Ids of deleted znodes are not reused during a multi, so freeing the created ones cannot affect
+  // a restored one.
+  for (const { id, isCreation } of changes) {
+    if (!isCreation) continue;
+    acls.release(znodes.int(id, ACL));
+    znodes.free(id);
+  }
+  tree.dataSize = dataSize;
+  tree.sum.a = sum.a;
+  tree.sum.b = sum.b;
+}
+
+// Indexes of ephemeral, container and TTL znodes, so that removing them needs no tree scan.
+
+export function indexOwner(tree: Tree, id: ZnodeId): void {
+  const owner = tree.znodes.double(id, OWNER);
+  const kind = ownerKind(owner);
+  if (kind === "container") tree.containers.add(id);
+  else if (kind === "ttl") tree.ttls.add(id);
+  else if (kind === "session") {
+    const session = assertDefined(tree.sessions.find(owner), "the session of an ephemeral node");
+    saveEphemeralsCapacity(tree, session);
+    tree.sessions.addEphemeral(session, id);
+    tree.ephemeralCount += 1;
+  }
+}
+
+export function unindexOwner(tree: Tree, id: ZnodeId): void {
+  const owner = tree.znodes.double(id, OWNER);
+  const kind = ownerKind(owner);
+  if (kind === "container") tree.containers.delete(id);
+  else if (kind === "ttl") tree.ttls.delete(id);
+  else if (kind === "session") {
+    assertDefined(tree.sessions.find(owner), "the session of an ephemeral node").ephemerals.delete(
+      id,
+    );
+    tree.ephemeralCount -= 1;
+  }
+}
+
+function saveEphemeralsCapacity({ undo }: Tree, session: Session): void {
+  if (undo === undefined || undo.ephemeralsCapacities.has(session)) return;
+  undo.ephemeralsCapacities.set(session, session.ephemeralsLog2);
 }

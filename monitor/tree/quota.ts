@@ -1,8 +1,8 @@
 /**
- * The size limit of the tree, and capacity reserved for the cluster's own daemons.
+ * The size limit of the znode tree, and capacity reserved for the cluster's own daemons.
  *
  * The limit and the cluster's identity are replicated settings, and usage depends only on the
- * tree's contents, so all members refuse the same writes. A write that does not grow the tree
+ * tree's contents, so all members reject the same writes. A write that does not grow the tree
  * always succeeds, even above the limit.
  */
 import type { Identity } from "./batch.ts";

@@ -1,9 +1,9 @@
-/** Reads: what a client sees of the tree as it is. They change nothing. */
+/** ZooKeeper's read operations on the znode tree. */
 import { encode, type TypeOf } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
 import {
   type MultiOp,
   type MultiResult,
@@ -23,51 +23,71 @@ import {
   getDataRequest,
   getEphemeralsRequest,
   getEphemeralsResponse,
-} from "../../cluster/zookeeper/protocol/node-records.ts";
-import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
+  OPCODES,
+  type Stat,
+} from "../../cluster/zookeeper/protocol/records.ts";
 import { findZnode, mayAccess } from "./access.ts";
 import { withoutHashes } from "./acl.ts";
 import type { Identity } from "./batch.ts";
-import { childNames, descendantCount } from "./children.ts";
-import { ephemeralsOf } from "./ephemerals.ts";
-import { unpackBytes } from "./packed-bytes.ts";
+import { iterationOrder, javaHash } from "./java-order.ts";
+import { listEphemerals } from "./mutation.ts";
 import type { SessionId } from "./session-table.ts";
-import { statOf } from "./stat.ts";
 import type { Tree } from "./state.ts";
-import { ACL, ROOT, type ZnodeId } from "./znode.ts";
+import {
+  ACL,
+  AVERSION,
+  CHILD_COUNT,
+  CHILDREN_LOG2,
+  CTIME,
+  CVERSION,
+  CZXID,
+  MTIME,
+  MZXID,
+  OWNER,
+  PZXID,
+  packedSize,
+  ROOT,
+  statOwner,
+  unpackBytes,
+  VERSION,
+  type ZnodeId,
+} from "./znode.ts";
 
 /**
- * Beyond it a multiRead answers MARSHALLINGERROR: one packet can name a large node thousands of
- * times. No client of ZooKeeper takes so large an answer unless it is told to.
+ * Maximum multiRead response size; a larger one fails with MARSHALLINGERROR. Without it, one
+ * request could name a large znode thousands of times. ZooKeeper clients reject responses this
+ * large by default anyway.
  */
-export const MULTI_READ_BYTES_MAX = 16 << 20;
-/** What a part has beside its data or names: header, lengths and Stat. */
-const PART_OVERHEAD = 96;
+export const MAX_MULTI_READ_BYTES = 16 << 20;
+/** Size of one multiRead result excluding its data or names: header, lengths and Stat. */
+const RESULT_OVERHEAD = 96;
 
 export interface ReadRequest {
   readonly op: number;
-  /** As the client encoded it. */
+  /** The request body as the client encoded it. */
   readonly body: Uint8Array;
   readonly identities: readonly Identity[];
-  /** Whose ephemeral nodes getEphemerals lists. */
+  /** The caller's session, for getEphemerals. */
   readonly session: SessionId;
 }
 
 /**
- * What the read leaves behind if it asked to: `data` and `child` stand at a node that is there,
- * `exist` at one that is not. A data watch and an exist watch are fired by the same triggers.
+ * The watch that a read registers: `data` and `child` on an existing znode, `exist` on a missing
+ * one. The same triggers fire data and exist watches.
  */
-export interface WatchSet {
+export interface WatchRegistration {
   readonly kind: "data" | "exist" | "child";
   readonly path: string;
 }
 
 export interface ReadOutcome {
   readonly error: ErrorCode;
-  /** The body of the reply; errors have none. */
+  /** The encoded reply body. Absent on error. */
   readonly response?: Uint8Array | undefined;
-  readonly watch?: WatchSet | undefined;
-  /** Nodes that were looked at, where neither the request nor the answer bounds them. */
+  readonly watch?: WatchRegistration | undefined;
+  /**
+   * Number of znodes visited, for reads whose cost is not bounded by the request or response size.
+   */
   readonly visitedCount?: number;
 }
 
@@ -105,7 +125,7 @@ function dispatch(tree: Tree, request: ReadRequest, input: Reader): ReadOutcome 
 
 type PathAndWatch = TypeOf<typeof existsRequest>;
 
-/** The only read that asks no ACL. */
+/** The only read without an ACL check. */
 function exists(tree: Tree, { path, watch }: PathAndWatch): ReadOutcome {
   if (path.includes("\0")) return { error: ERRORS.BADARGUMENTS };
   const id = findZnode(tree, path);
@@ -117,14 +137,14 @@ function exists(tree: Tree, { path, watch }: PathAndWatch): ReadOutcome {
 }
 
 function getData(tree: Tree, request: ReadRequest, { path, watch }: PathAndWatch): ReadOutcome {
-  const found = readable(tree, request, path);
+  const found = findReadable(tree, request, path);
   if (found.error !== ERRORS.OK) return found;
   const response = tree.replies.dataAndStat(tree, found.id);
   return { error: ERRORS.OK, response, watch: watch ? { kind: "data", path } : undefined };
 }
 
 function getChildren(tree: Tree, request: ReadRequest, { path, watch }: PathAndWatch): ReadOutcome {
-  const found = readable(tree, request, path);
+  const found = findReadable(tree, request, path);
   if (found.error !== ERRORS.OK) return found;
   const response = encode(getChildrenResponse, { children: childNames(tree, found.id) });
   return { error: ERRORS.OK, response, watch: watch ? { kind: "child", path } : undefined };
@@ -135,14 +155,14 @@ function getChildren2(
   request: ReadRequest,
   { path, watch }: PathAndWatch,
 ): ReadOutcome {
-  const found = readable(tree, request, path);
+  const found = findReadable(tree, request, path);
   if (found.error !== ERRORS.OK) return found;
   const children = childNames(tree, found.id);
   const response = encode(getChildren2Response, { children, stat: statOf(tree, found.id) });
   return { error: ERRORS.OK, response, watch: watch ? { kind: "child", path } : undefined };
 }
 
-/** Whoever may read a node sees its ACL, but hashes of passwords only who may change it. */
+/** READ or ADMIN permission shows the ACL, but only ADMIN shows password hashes. */
 function getAcl(tree: Tree, request: ReadRequest, { path }: { path: string }): ReadOutcome {
   const id = findZnode(tree, path);
   if (id === undefined) return { error: ERRORS.NONODE };
@@ -155,22 +175,22 @@ function getAcl(tree: Tree, request: ReadRequest, { path }: { path: string }): R
   return { error: ERRORS.OK, response: encode(getACLResponse, { acl, stat: statOf(tree, id) }) };
 }
 
-/** All of the session if the prefix is empty or "/"; ZooKeeper trims it, but only to see that. */
+/** An empty or "/" prefix matches everything. ZooKeeper trims the prefix only for that test. */
 function getEphemerals(
   tree: Tree,
   { session: id }: ReadRequest,
   { prefixPath }: { prefixPath: string },
 ): ReadOutcome {
   const session = tree.sessions.find(id);
-  const ids = session === undefined ? [] : ephemeralsOf(tree, session);
+  const ids = session === undefined ? [] : listEphemerals(tree, session);
   const paths = ids.map((ephemeral) => tree.znodes.pathOf(ephemeral));
-  const isWhole = ["", "/"].includes(javaTrim(prefixPath));
-  const ephemerals = isWhole ? paths : paths.filter((path) => path.startsWith(prefixPath));
+  const matchesAll = ["", "/"].includes(javaTrim(prefixPath));
+  const ephemerals = matchesAll ? paths : paths.filter((path) => path.startsWith(prefixPath));
   const response = encode(getEphemeralsResponse, { ephemerals });
   return { error: ERRORS.OK, response, visitedCount: paths.length };
 }
 
-/** Without characters up to the space at both ends. (A pattern for that takes the square of the time.) */
+/** Java's String.trim. A regular expression would take quadratic time. */
 function javaTrim(text: string): string {
   const SPACE = 0x20;
   let start = 0;
@@ -185,55 +205,103 @@ function getAllChildrenNumber(
   request: ReadRequest,
   { path }: { path: string },
 ): ReadOutcome {
-  const found = readable(tree, request, path);
+  const found = findReadable(tree, request, path);
   if (found.error !== ERRORS.OK) return found;
-  // Under its empty name ZooKeeper's root is a descendant of itself.
+  // ZooKeeper counts the root as its own descendant when it is addressed by the empty path.
   const totalNumber = descendantCount(tree, found.id) + (path === "" ? 1 : 0);
   const response = encode(getAllChildrenNumberResponse, { totalNumber });
   return { error: ERRORS.OK, response, visitedCount: found.id === ROOT ? 0 : totalNumber };
 }
 
-function multiRead(tree: Tree, request: ReadRequest, parts: readonly MultiOp[]): ReadOutcome {
+function multiRead(tree: Tree, request: ReadRequest, ops: readonly MultiOp[]): ReadOutcome {
   const results: MultiResult[] = [];
   let bytes = 0;
-  let visitedCount = parts.length;
-  for (const part of parts) {
-    if (part.type !== "getData" && part.type !== "getChildren") {
+  let visitedCount = ops.length;
+  for (const op of ops) {
+    if (op.type !== "getData" && op.type !== "getChildren") {
       return { error: ERRORS.MARSHALLINGERROR };
     }
-    const result = readPart(tree, request, part);
-    bytes += sizeOf(result);
+    const result = executeReadOp(tree, request, op);
+    bytes += resultSize(result);
     if (result.type === "getChildren") visitedCount += result.children.length;
-    if (bytes > MULTI_READ_BYTES_MAX) return { error: ERRORS.MARSHALLINGERROR, visitedCount };
+    if (bytes > MAX_MULTI_READ_BYTES) return { error: ERRORS.MARSHALLINGERROR, visitedCount };
     results.push(result);
   }
   return { error: ERRORS.OK, response: encode(multiResponse, results), visitedCount };
 }
 
-type ReadPart = Extract<MultiOp, { readonly type: "getData" | "getChildren" }>;
+type ReadOp = Extract<MultiOp, { readonly type: "getData" | "getChildren" }>;
 
-/** Whether it asks for a watch is not looked at. */
-function readPart(tree: Tree, request: ReadRequest, { type, path }: ReadPart): MultiResult {
-  const found = readable(tree, request, path);
+/** As in ZooKeeper, the watch flag is ignored. */
+function executeReadOp(tree: Tree, request: ReadRequest, { type, path }: ReadOp): MultiResult {
+  const found = findReadable(tree, request, path);
   if (found.error !== ERRORS.OK) return { type: "error", err: found.error };
   if (type === "getChildren") return { type, children: childNames(tree, found.id) };
   const data = unpackBytes(tree.znodes.data(found.id));
   return { type, data, stat: statOf(tree, found.id) };
 }
 
-function sizeOf(result: MultiResult): number {
-  if (result.type === "getData") return PART_OVERHEAD + (result.data?.byteLength ?? 0);
-  if (result.type !== "getChildren") return PART_OVERHEAD;
-  return result.children.reduce((sum, name) => sum + 4 + name.length, PART_OVERHEAD);
+function resultSize(result: MultiResult): number {
+  if (result.type === "getData") return RESULT_OVERHEAD + (result.data?.byteLength ?? 0);
+  if (result.type !== "getChildren") return RESULT_OVERHEAD;
+  return result.children.reduce((sum, name) => sum + 4 + name.length, RESULT_OVERHEAD);
 }
 
-type Readable =
+type ReadLookup =
   | { readonly error: typeof ERRORS.OK; readonly id: ZnodeId }
   | { readonly error: Exclude<ErrorCode, 0> };
 
-function readable(tree: Tree, { identities }: ReadRequest, path: string): Readable {
+function findReadable(tree: Tree, { identities }: ReadRequest, path: string): ReadLookup {
   const id = findZnode(tree, path);
   if (id === undefined) return { error: ERRORS.NONODE };
   if (!mayAccess(tree, id, { identities, perm: PERMS.READ })) return { error: ERRORS.NOAUTH };
   return { error: ERRORS.OK, id };
+}
+
+export function statOf({ znodes, settings }: Tree, id: ZnodeId): Stat {
+  const numChildren = znodes.int(id, CHILD_COUNT);
+  return {
+    czxid: znodes.double(id, CZXID),
+    mzxid: znodes.double(id, MZXID),
+    ctime: znodes.double(id, CTIME),
+    mtime: znodes.double(id, MTIME),
+    version: znodes.int(id, VERSION),
+    // Clients see creations plus deletions, and deletions = creations - numChildren.
+    cversion: (znodes.int(id, CVERSION) * 2 - numChildren) | 0,
+    aversion: znodes.int(id, AVERSION),
+    ephemeralOwner: statOwner(znodes.double(id, OWNER), settings),
+    dataLength: packedSize(znodes.data(id)),
+    numChildren,
+    pzxid: znodes.double(id, PZXID),
+  };
+}
+
+/** Names of the children, in ZooKeeper's order. */
+export function childNames({ znodes }: Tree, parent: ZnodeId): string[] {
+  const count = znodes.int(parent, CHILD_COUNT);
+  if (count === 0) return [];
+  const nameStart = parent === ROOT ? 1 : znodes.pathOf(parent).length + 1;
+  const paths: string[] = [];
+  const hashes = new Int32Array(count);
+  for (const id of znodes.children(parent)) {
+    const path = znodes.pathOf(id);
+    hashes[paths.length] = javaHash(path, nameStart);
+    paths.push(path);
+  }
+  const order = iterationOrder(hashes, znodes.int(parent, CHILDREN_LOG2));
+  return Array.from(order, (at) => (paths[at] as string).slice(nameStart));
+}
+
+/** Excludes the znode itself. */
+export function descendantCount({ znodes }: Tree, root: ZnodeId): number {
+  if (root === ROOT) return znodes.count - 1;
+  let count = 0;
+  const stack = [root];
+  for (let id = stack.pop(); id !== undefined; id = stack.pop()) {
+    for (const child of znodes.children(id)) {
+      count += 1;
+      if (znodes.int(child, CHILD_COUNT) > 0) stack.push(child);
+    }
+  }
+  return count;
 }

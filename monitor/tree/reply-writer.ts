@@ -1,11 +1,9 @@
 /**
- * Writes the replies that have a Stat, which are most of all replies, straight from the columns:
- * what the declared records of cluster/zookeeper write, in a quarter of the time. (A record costs a
- * call for each field and an object to take them from, a buffer its copy, and a session id a
- * bigint.) A test holds the two against each other.
+ * Encodes the most common replies, those containing a Stat, directly from the znode columns. The
+ * output equals that of the Jute codecs in cluster/zookeeper, as a test verifies, in a quarter of
+ * the time: it avoids intermediate objects, copies and bigints.
  */
-import { isEphemeral, NO_OWNER, ttlOf } from "./owner.ts";
-import { type PackedBytes, packedSize } from "./packed-bytes.ts";
+
 import type { TreeSettings } from "./settings.ts";
 import {
   AVERSION,
@@ -13,25 +11,32 @@ import {
   CTIME,
   CVERSION,
   CZXID,
+  isEphemeral,
   MTIME,
   MZXID,
+  NO_OWNER,
   OWNER,
+  type PackedBytes,
   PZXID,
+  packedSize,
+  ttlOf,
   VERSION,
   type ZnodeId,
   type ZnodeTable,
 } from "./znode.ts";
 
 const TWO_TO_32 = 2 ** 32;
-/** Replies are handed out as parts of these, and one that is kept keeps no more than this alive. */
+/**
+ * Size of the buffers that replies are sliced from. A retained reply keeps its whole slab alive.
+ */
 const SLAB_SIZE = 16 * 1024;
 const STAT_SIZE = 68;
 const SIZE_BYTES = 4;
 const NULL_SIZE = -1;
-/** The upper half of what a time to live looks like as a session id. */
+/** The upper 32 bits that mark a TTL in ephemeralOwner. */
 const TTL_UPPER_BITS = 0xff00_0000;
 
-/** What of a tree a Stat shows. */
+/** The parts of the tree that a Stat is computed from. */
 interface StatSource {
   readonly znodes: ZnodeTable;
   readonly settings: TreeSettings;
@@ -108,7 +113,7 @@ export class ReplyWriter {
     this.#at += 4;
   }
 
-  /** Not below zero. */
+  /** Writes a non-negative 64-bit integer. */
   #long(value: number): void {
     this.#view.setUint32(this.#at, value / TWO_TO_32);
     this.#view.setUint32(this.#at + 4, value); // Takes the value modulo 2^32.

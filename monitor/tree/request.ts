@@ -1,25 +1,39 @@
-/** A client's write: from the body of its request to that of its reply. */
+/** Decodes a client's write request, applies it and encodes the reply. */
 import { encode, type TypeOf } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
-import { multiRequest, multiResponse } from "../../cluster/zookeeper/protocol/multi-records.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
+import {
+  type MultiOp,
+  type MultiResult,
+  multiRequest,
+  multiResponse,
+} from "../../cluster/zookeeper/protocol/multi-records.ts";
 import {
   checkVersionRequest,
   createRequest,
   createResponse,
   createTTLRequest,
   deleteRequest,
+  OPCODES,
   setACLRequest,
   setDataRequest,
-} from "../../cluster/zookeeper/protocol/node-records.ts";
-import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
+} from "../../cluster/zookeeper/protocol/records.ts";
 import type { WriteContext } from "./access.ts";
-import { applyCreate, type CreateCommand, NO_TTL } from "./create.ts";
-import { applyDelete } from "./delete.ts";
-import { applyMulti } from "./multi.ts";
-import { applyCheck, applySetAcl, applySetData, type Found } from "./set.ts";
+import { beginMulti, commitMulti, rollBackMulti } from "./mutation.ts";
+import { statOf } from "./read.ts";
 import type { Tree } from "./state.ts";
+import {
+  applyCheck,
+  applyCreate,
+  applyDelete,
+  applySetAcl,
+  applySetData,
+  type CreateCommand,
+  createMode,
+  NO_TTL,
+  type ZnodeResult,
+} from "./write.ts";
 
 export interface Reply {
   readonly error: ErrorCode;
@@ -28,7 +42,7 @@ export interface Reply {
 
 export const DONE: Reply = { error: ERRORS.OK };
 
-/** Everything but closeSession, which is about the session and not the tree. */
+/** Handles every write except closeSession. */
 export function applyRequest(
   tree: Tree,
   context: WriteContext,
@@ -37,7 +51,7 @@ export function applyRequest(
   try {
     return dispatch(tree, context, { op, input: new Reader(body) });
   } catch (error) {
-    // Only decoding throws this, and it comes before any change.
+    // Only decoding throws CodecError, and it precedes any change.
     if (error instanceof CodecError) return { error: ERRORS.MARSHALLINGERROR };
     throw error;
   }
@@ -45,24 +59,24 @@ export function applyRequest(
 
 interface Request {
   readonly op: number;
-  /** As in ZooKeeper, what comes after the request in its body is not looked at. */
+  /** As in ZooKeeper, trailing bytes after the request are ignored. */
   readonly input: Reader;
 }
 
 function dispatch(tree: Tree, context: WriteContext, { op, input }: Request): Reply {
   switch (op) {
     case OPCODES.create:
-      return create(tree, context, plain(createRequest.decode(input)));
+      return create(tree, context, toCreateCommand(createRequest.decode(input)));
     case OPCODES.create2:
-      return create2(tree, context, plain(createRequest.decode(input)));
+      return create2(tree, context, toCreateCommand(createRequest.decode(input)));
     case OPCODES.createContainer:
       return create2(tree, context, {
         ...createRequest.decode(input),
         ttl: NO_TTL,
-        makes: "container",
+        kind: "container",
       });
     case OPCODES.createTTL:
-      return create2(tree, context, { ...createTTLRequest.decode(input), makes: "ttl" });
+      return create2(tree, context, { ...createTTLRequest.decode(input), kind: "ttl" });
     case OPCODES.delete:
       return { error: applyDelete(tree, context, deleteRequest.decode(input)) };
     case OPCODES.setData:
@@ -70,18 +84,18 @@ function dispatch(tree: Tree, context: WriteContext, { op, input }: Request): Re
     case OPCODES.setACL:
       return withStat(tree, applySetAcl(tree, context, setACLRequest.decode(input)));
     case OPCODES.check:
-      // One that succeeds alone, outside of a multi, takes a zxid and is never answered by ZooKeeper
-      // 3.8, which fails to encode the answer: a client would wait for ever. Here it is answered.
+      // ZooKeeper 3.8 fails to encode the reply to a successful check outside a multi, and never
+      // responds. Kelp does respond.
       return { error: applyCheck(tree, context, checkVersionRequest.decode(input)).error };
     case OPCODES.multi:
       return multi(tree, context, multiRequest.decode(input));
     case OPCODES.deleteContainer:
-      // ZooKeeper takes the whole packet for the path, and with its header that is never a valid
-      // one; good, for a leader that asks this of itself asks no ACL.
+      // ZooKeeper treats the whole packet as the path, which is never valid. Clients must not
+      // succeed here, because this internal operation bypasses ACLs.
       return { error: ERRORS.BADARGUMENTS };
     case OPCODES.createSession:
-      // ZooKeeper says so to an empty body. To any other it answers with a second handshake among the
-      // replies, which no client can make sense of.
+      // ZooKeeper returns this error for an empty body. For any other body it sends a second
+      // connect response, which no client can parse.
       return { error: ERRORS.MARSHALLINGERROR };
     case OPCODES.reconfig:
       return { error: ERRORS.RECONFIGDISABLED };
@@ -90,8 +104,8 @@ function dispatch(tree: Tree, context: WriteContext, { op, input }: Request): Re
   }
 }
 
-function plain({ path, data, acl, flags }: TypeOf<typeof createRequest>): CreateCommand {
-  return { path, data, acl, flags, ttl: NO_TTL, makes: "ordinary" };
+function toCreateCommand({ path, data, acl, flags }: TypeOf<typeof createRequest>): CreateCommand {
+  return { path, data, acl, flags, ttl: NO_TTL, kind: "ordinary" };
 }
 
 function create(tree: Tree, context: WriteContext, command: CreateCommand): Reply {
@@ -107,13 +121,100 @@ function create2(tree: Tree, context: WriteContext, command: CreateCommand): Rep
   return { error: ERRORS.OK, response: tree.replies.pathAndStat(tree, created.id) };
 }
 
-function withStat(tree: Tree, found: Found): Reply {
+function withStat(tree: Tree, found: ZnodeResult): Reply {
   if (found.error !== ERRORS.OK) return found;
   return { error: ERRORS.OK, response: tree.replies.stat(tree, found.id) };
 }
 
-function multi(tree: Tree, context: WriteContext, parts: TypeOf<typeof multiRequest>): Reply {
-  const results = applyMulti(tree, context, parts);
+function multi(tree: Tree, context: WriteContext, ops: TypeOf<typeof multiRequest>): Reply {
+  const results = applyMulti(tree, context, ops);
   if (results === undefined) return { error: ERRORS.MARSHALLINGERROR };
   return { error: ERRORS.OK, response: encode(multiResponse, results) };
+}
+
+// multi: an atomic sequence of operations, each of which sees the effects of the previous ones. If
+// one fails, the reply header still says OK and every operation gets an error result: 0 before the
+// failed one, and RUNTIMEINCONSISTENCY after it.
+
+/** Returns undefined for a malformed multi, which ZooKeeper reports as MARSHALLINGERROR. */
+function applyMulti(
+  tree: Tree,
+  context: WriteContext,
+  ops: readonly MultiOp[],
+): readonly MultiResult[] | undefined {
+  const runners = ops.map(prepareMultiOp);
+  if (!runners.every((runOp) => runOp !== undefined)) return undefined;
+  const triggerCount = context.triggers.length;
+  const results: MultiResult[] = [];
+  beginMulti(tree);
+  for (const runOp of runners) {
+    context.opIndex = results.length;
+    const result = runOp(tree, context);
+    if (typeof result === "number") {
+      rollBackMulti(tree);
+      context.triggers.length = triggerCount;
+      if (result === ERRORS.MARSHALLINGERROR) return undefined;
+      return failedResults(ops.length, results.length, result);
+    }
+    results.push(result);
+  }
+  commitMulti(tree);
+  return results;
+}
+
+type MultiOpRunner = (tree: Tree, context: WriteContext) => MultiResult | ErrorCode;
+
+function prepareMultiOp(op: MultiOp): MultiOpRunner | undefined {
+  switch (op.type) {
+    case "create":
+    case "create2":
+    case "createContainer":
+    case "createTTL":
+      return prepareCreateOp(op);
+    case "delete":
+      return (tree, context) => applyDelete(tree, context, op) || { type: "delete" };
+    case "setData":
+      return (tree, context) => {
+        const found = applySetData(tree, context, op);
+        if (found.error !== ERRORS.OK) return found.error;
+        return { type: "setData", stat: statOf(tree, found.id) };
+      };
+    case "check":
+      return (tree, context) => applyCheck(tree, context, op).error || { type: "check" };
+    case "getData":
+    case "getChildren":
+      return undefined;
+  }
+}
+
+type CreateOp = Extract<MultiOp, { readonly flags: number }>;
+
+/**
+ * Inside a multi, the flags decide the kind of znode, not the opcode. Only container and TTL
+ * creates return a Stat; create2 does not.
+ */
+function prepareCreateOp(op: CreateOp): MultiOpRunner {
+  const mode = createMode(op.flags);
+  const hasTtl = mode?.hasTtl === true;
+  // ZooKeeper detects this only on reaching the operation, so an earlier failure takes precedence.
+  if (hasTtl && op.type !== "createTTL") return () => ERRORS.MARSHALLINGERROR;
+  const kind = hasTtl ? "ttl" : mode?.isContainer === true ? "container" : "ordinary";
+  const ttl = hasTtl && op.type === "createTTL" ? op.ttl : NO_TTL;
+  const { path, data, acl, flags } = op;
+  const command: CreateCommand = { path, data, acl, flags, ttl, kind };
+  return (tree, context) => {
+    const created = applyCreate(tree, context, command);
+    if (created.error !== ERRORS.OK) return created.error;
+    const createdPath = tree.znodes.pathOf(created.id);
+    return kind === "ordinary"
+      ? { type: "create", path: createdPath }
+      : { type: "create2", path: createdPath, stat: statOf(tree, created.id) };
+  };
+}
+
+function failedResults(count: number, failedAt: number, error: ErrorCode): MultiResult[] {
+  return Array.from({ length: count }, (_, at) => ({
+    type: "error",
+    err: at < failedAt ? ERRORS.OK : at === failedAt ? error : ERRORS.RUNTIMEINCONSISTENCY,
+  }));
 }

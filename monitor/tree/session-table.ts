@@ -1,22 +1,22 @@
 /**
- * The sessions of an ensemble, as its log has made them. A session holds the connection that may
- * write in its name, and the number of that connection's last request: a request that comes twice
- * (its server could not know whether the leader that it sent it to got it into the log) takes
- * effect once, and none takes effect without those before it. When it is over is for the leader to
- * say. A session's size does not grow with its age; its ephemeral nodes are part of the tree.
+ * The replicated session table.
+ *
+ * Each session records the connection allowed to write for it and that connection's last sequence
+ * number, so that resent requests are applied once and in order (invariant M4). Deadlines are not
+ * replicated: the leader tracks them and proposes expiry.
  */
-import { assert, present } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { addHash, type DigestSum, type Hasher, subtractHash } from "./digest.ts";
-import { EPHEMERALS_LOG_MIN, grownLog } from "./java-order.ts";
+import { grownCapacityLog2, MIN_EPHEMERALS_LOG2 } from "./java-order.ts";
 import type { ZnodeId } from "./znode.ts";
 
-/** At it createSession answers SYSTEMERROR. */
-export const SESSION_COUNT_MAX = 1_000_000;
+/** Maximum sessions. At the limit, createSession fails with SYSTEMERROR. */
+export const MAX_SESSIONS = 1_000_000;
 
 export type SessionId = number;
 
-/** A connection: a number that a process drew at its start, and its count of connections. */
-export interface Place {
+/** Identifies a client connection: the server's random process id and its connection counter. */
+export interface ConnectionRef {
   readonly server: number;
   readonly connection: number;
 }
@@ -24,27 +24,30 @@ export interface Place {
 export interface Session {
   readonly id: SessionId;
   readonly password: Uint8Array;
-  /** Which connection asked for it, so that asking again gives the same. */
-  readonly maker: Place;
+  /** The connection that created the session, which makes createSession idempotent. */
+  readonly creator: ConnectionRef;
   timeoutMs: number;
   server: number;
   connection: number;
   lastSequence: number;
-  /** Of the HashSet that ZooKeeper has for the paths; see java-order.ts. 0 before the first. */
-  ephemeralsLog: number;
+  /**
+   * Log2 of the capacity of ZooKeeper's HashSet of the ephemeral paths (see java-order.ts), or 0 if
+   * the session has never had one.
+   */
+  ephemeralsLog2: number;
   readonly ephemerals: Set<ZnodeId>;
 }
 
 export class SessionTable {
   readonly #sessions = new Map<SessionId, Session>();
-  readonly #byMaker = new Map<string, Session>();
-  /** What each session has in the digest. */
+  readonly #byCreator = new Map<string, Session>();
+  /** Each session's contribution to the digest. */
   readonly #hashes = new Map<SessionId, DigestSum>();
   readonly #dirty = new Set<SessionId>();
   readonly #sum: DigestSum;
   readonly #hasher: Hasher;
 
-  /** Keeps its part of the tree's digest up to date in `sum`. */
+  /** Maintains the sessions' share of the tree digest in `sum`. */
   constructor(sum: DigestSum, hasher: Hasher) {
     this.#sum = sum;
     this.#hasher = hasher;
@@ -58,8 +61,8 @@ export class SessionTable {
     return this.#sessions.get(id);
   }
 
-  madeBy(maker: Place): Session | undefined {
-    return this.#byMaker.get(keyOf(maker));
+  findByCreator(creator: ConnectionRef): Session | undefined {
+    return this.#byCreator.get(connectionKey(creator));
   }
 
   all(): IterableIterator<Session> {
@@ -67,71 +70,77 @@ export class SessionTable {
   }
 
   add(session: Session): void {
-    assert(!this.#sessions.has(session.id), "a session's id is a zxid, and no two are the same");
+    assert(!this.#sessions.has(session.id), "duplicate session id");
     this.#sessions.set(session.id, session);
-    this.#byMaker.set(keyOf(session.maker), session);
+    this.#byCreator.set(connectionKey(session.creator), session);
     this.#hashes.set(session.id, { a: 0, b: 0 });
-    this.#changed(session);
+    this.#rehash(session);
   }
 
-  /** Its ephemeral nodes must be gone. */
+  /** The session's ephemeral znodes must already be deleted. */
   remove(session: Session): void {
-    assert(session.ephemerals.size === 0, "ephemeral nodes go before their session");
+    assert(
+      session.ephemerals.size === 0,
+      "cannot remove a session that still owns ephemeral znodes",
+    );
     subtractHash(this.#sum, this.#hashOf(session));
     this.#hashes.delete(session.id);
     this.#sessions.delete(session.id);
-    const makerKey = keyOf(session.maker);
-    if (this.#byMaker.get(makerKey) === session) this.#byMaker.delete(makerKey);
+    const creatorKey = connectionKey(session.creator);
+    if (this.#byCreator.get(creatorKey) === session) this.#byCreator.delete(creatorKey);
     this.#dirty.add(session.id);
   }
 
-  move(session: Session, { server, connection }: Place, timeoutMs: number): void {
+  move(session: Session, { server, connection }: ConnectionRef, timeoutMs: number): void {
     session.server = server;
     session.connection = connection;
     session.lastSequence = 0;
     session.timeoutMs = timeoutMs;
-    this.#changed(session);
+    this.#rehash(session);
   }
 
-  sequenceTo(session: Session, sequence: number): void {
+  setLastSequence(session: Session, sequence: number): void {
     session.lastSequence = sequence;
-    this.#changed(session);
+    this.#rehash(session);
   }
 
   addEphemeral(session: Session, id: ZnodeId): void {
     session.ephemerals.add(id);
     const { size } = session.ephemerals;
-    this.ephemeralsLogTo(session, grownLog(session.ephemeralsLog, size, EPHEMERALS_LOG_MIN));
+    this.setEphemeralsLog2(
+      session,
+      grownCapacityLog2(session.ephemeralsLog2, size, MIN_EPHEMERALS_LOG2),
+    );
   }
 
-  ephemeralsLogTo(session: Session, log: number): void {
-    if (log === session.ephemeralsLog) return;
-    session.ephemeralsLog = log;
-    this.#changed(session);
+  setEphemeralsLog2(session: Session, log2: number): void {
+    if (log2 === session.ephemeralsLog2) return;
+    session.ephemeralsLog2 = log2;
+    this.#rehash(session);
   }
 
-  /** The sessions that changed since the last call; those that are gone are not found any more. */
+  /** Returns the ids of sessions changed or removed since the last call. */
   takeDirty(): SessionId[] {
     const taken = [...this.#dirty];
     this.#dirty.clear();
     return taken;
   }
 
-  #changed(session: Session): void {
+  #rehash(session: Session): void {
     const hash = this.#hashOf(session);
     subtractHash(this.#sum, hash);
     const hasher = this.#hasher;
     hasher.reset();
-    hasher.word(ROW_MARK);
+    hasher.word(SESSION_HASH_TAG);
     hasher.number(session.id);
     hasher.bytes(session.password);
-    hasher.number(session.maker.server);
-    hasher.word(session.maker.connection);
+    hasher.number(session.creator.server);
+    hasher.word(session.creator.connection);
     hasher.number(session.timeoutMs);
     hasher.number(session.server);
     hasher.word(session.connection);
     hasher.number(session.lastSequence);
-    hasher.word(session.ephemeralsLog);
+    hasher.word(session.ephemeralsLog2);
     hasher.finish();
     hash.a = hasher.a;
     hash.b = hasher.b;
@@ -140,13 +149,13 @@ export class SessionTable {
   }
 
   #hashOf({ id }: Session): DigestSum {
-    return present(this.#hashes.get(id), "what a session has in the digest");
+    return assertDefined(this.#hashes.get(id), "the session's hash");
   }
 }
 
-/** So that a session and a node are never the same words. */
-const ROW_MARK = 0x73;
+/** Distinguishes session hashes from znode hashes. */
+const SESSION_HASH_TAG = 0x73;
 
-function keyOf({ server, connection }: Place): string {
+function connectionKey({ server, connection }: ConnectionRef): string {
   return `${server}:${connection}`;
 }

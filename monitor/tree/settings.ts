@@ -1,25 +1,25 @@
 /**
- * Options that change what a transaction does, so that they are part of the replicated state: a
- * member that read them from its own configuration could come to another result than the others.
- * The defaults are those of Apache ZooKeeper 3.8, but for `ipv6Acls`.
+ * Settings that affect the result of a transaction. They are replicated, because members reading
+ * them from their own zoo.cfg could diverge (invariant M5). The defaults match Apache ZooKeeper
+ * 3.8, except for `ipv6Acls`.
  */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { bool, bytes, optional, record, str, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
 
 const FIELDS_V1 = {
-  /** `user:hash` of whoever may do everything; nobody if empty. The hash is the digest scheme's. */
+  /** Digest identity (`user:hash`) of the super user, or empty for none. */
   superDigest: str,
-  /** No ACL is looked at, neither of what is read nor of what is changed. */
+  /** Disables all ACL checks. */
   skipAcl: bool,
-  /** Nodes with a time to live can be created; without it that answers UNIMPLEMENTED. */
+  /** Enables TTL znodes. Otherwise creating one fails with UNIMPLEMENTED. */
   extendedTypes: bool,
-  /** ACLs of the scheme "ip" may name IPv6 addresses, which 3.8 refuses and later ones take. */
+  /** Allows IPv6 addresses in "ip" ACLs, as ZooKeeper does after 3.8. */
   ipv6Acls: bool,
-  /** What clients read at /zookeeper/config. */
+  /** The contents of /zookeeper/config. */
   config: bytes,
 };
 
-/** The settings in version 1 of batches and of the meta row. */
+/** The settings in version 1 of batches and of the meta record. */
 export const treeSettingsV1 = record(FIELDS_V1);
 
 export const treeSettings = record({

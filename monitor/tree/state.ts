@@ -1,16 +1,29 @@
-/** The replicated state: plain data, changed in place, by applying batches and by loading rows. */
-import { AclTable } from "./acl-table.ts";
-import { COUNTER_MAX } from "./batch.ts";
+/**
+ * The replicated state: the znode tree and its sessions. Applying batches and loading snapshots
+ * mutate it in place.
+ */
+import { AclTable } from "./acl.ts";
+import { MAX_ZXID_COUNTER } from "./batch.ts";
 import { type DigestSum, Hasher } from "./digest.ts";
 import { ReplyWriter } from "./reply-writer.ts";
-import { SessionTable } from "./session-table.ts";
+import { type Session, SessionTable } from "./session-table.ts";
 import { DEFAULT_SETTINGS, type TreeSettings } from "./settings.ts";
-import type { UndoLog } from "./undo-log.ts";
-import { type ZnodeId, ZnodeTable } from "./znode.ts";
+import { type ZnodeId, type ZnodeImage, ZnodeTable } from "./znode.ts";
+
+/** The undo log of a multi. */
+export interface UndoLog {
+  readonly sum: Readonly<DigestSum>;
+  readonly dataSize: number;
+  /** Each znode as it was before its first change, including changes to its links. */
+  readonly images: Map<ZnodeId, ZnodeImage>;
+  /** Creations and deletions, in order. */
+  readonly changes: { readonly id: ZnodeId; readonly isCreation: boolean }[];
+  readonly ephemeralsCapacities: Map<Session, number>;
+}
 
 /**
- * What applying a batch means. It stands in the state, so that members of different versions do the
- * same until all of them know more.
+ * Version of the apply semantics. It is part of the replicated state, so that members running
+ * different releases behave identically until all are upgraded (invariant M5).
  */
 export const RULES_VERSION = 1;
 
@@ -23,20 +36,19 @@ export interface Tree {
   readonly sum: DigestSum;
   readonly hasher: Hasher;
   readonly replies: ReplyWriter;
-  /** Paths of nodes that were removed since rows were last taken, some of them made again since. */
+  /** Paths deleted since the last checkpoint. Some may have been created again. */
   readonly removedPaths: Set<string>;
-  /** Of all ephemeral nodes. */
   ephemeralCount: number;
-  /** Of all nodes: the lengths of their paths and of their data. */
+  /** Total length of all znode paths and data. */
   dataSize: number;
   settings: TreeSettings;
   epoch: number;
-  /** The index of the batch that may come next in this epoch. */
+  /** The expected index of the next batch in this epoch. */
   nextIndex: number;
   /** The lower half of the last zxid. */
   counter: number;
   rulesVersion: number;
-  /** While a multi is under way: how to take it back. */
+  /** Set while a multi is being applied. */
   undo: UndoLog | undefined;
 }
 
@@ -70,9 +82,9 @@ export function lastZxid({ epoch, counter }: Tree): number {
 }
 
 /**
- * How many zxids this epoch still has. A batch with more entries than that is void: its leader has
- * to start a new epoch before.
+ * The number of zxids left in this epoch. A batch with more entries is rejected, so the leader must
+ * start a new epoch in time.
  */
 export function zxidsLeft({ counter }: Tree): number {
-  return COUNTER_MAX - counter;
+  return MAX_ZXID_COUNTER - counter;
 }

@@ -1,19 +1,17 @@
 /**
- * The nodes that are there from the start. A fresh tree is that of a fresh Apache ZooKeeper: all of
- * a Stat is 0, except that /zookeeper/config got its ACL by a setACL that expects the version -1.
+ * The znodes present in a new tree, as in a new Apache ZooKeeper: all Stat fields are 0, except
+ * that /zookeeper/config has aversion -1.
  */
 
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { type Acl, OPEN_ACL, READ_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
 import { addZnode, afterChange, changeData, type Transaction } from "./mutation.ts";
-import { NO_OWNER } from "./owner.ts";
-import { unpackBytes } from "./packed-bytes.ts";
 import type { TreeSettings } from "./settings.ts";
 import type { Tree } from "./state.ts";
-import { AVERSION, NO_ZNODE, PART, type ZnodeId } from "./znode.ts";
+import { AVERSION, NO_OWNER, NO_ZNODE, OP_INDEX, unpackBytes, type ZnodeId } from "./znode.ts";
 
-/** Always there, and nobody can delete them. */
+/** These znodes cannot be deleted. */
 export const SYSTEM_PATHS = {
   root: "/",
   zookeeper: "/zookeeper",
@@ -33,7 +31,7 @@ export function addSystemNodes(tree: Tree): void {
       path,
       parent,
       data: EMPTY_BYTES,
-      acl: tree.acls.take(acl),
+      acl: tree.acls.acquire(acl),
       owner: NO_OWNER,
     });
   const root = add(SYSTEM_PATHS.root, NO_ZNODE, OPEN_ACL);
@@ -41,22 +39,22 @@ export function addSystemNodes(tree: Tree): void {
   const quota = add(SYSTEM_PATHS.quota, zookeeper, OPEN_ACL);
   const config = add(SYSTEM_PATHS.config, zookeeper, READ_ACL);
   tree.znodes.setInt(config, AVERSION, -1);
-  for (const [part, id] of [root, zookeeper, quota, config].entries()) {
-    tree.znodes.setInt(id, PART, part); // As if one transaction had made them in this order.
+  for (const [opIndex, id] of [root, zookeeper, quota, config].entries()) {
+    tree.znodes.setInt(id, OP_INDEX, opIndex); // As if one multi had created them in this order.
     afterChange(tree, id);
   }
 }
 
 /**
- * ZooKeeper's servers write their configuration into its node when they start, with the version -1
- * and the configuration's own version, 0 if it never changed, as zxid.
+ * Replaces the settings and updates /zookeeper/config as a starting ZooKeeper server does: with
+ * version -1, and with the configuration version (0 if never reconfigured) as the zxid.
  */
 export function applySettings(tree: Tree, transaction: Transaction, settings: TreeSettings): void {
-  // What was decoded is part of a batch, which is not to be kept for this.
+  // Copy, so that the decoded view does not keep the whole batch alive.
   const config = Uint8Array.from(settings.config);
   tree.settings = { ...settings, config };
-  const id = present(tree.znodes.find(SYSTEM_PATHS.config), "the node of the configuration");
-  const shown = unpackBytes(tree.znodes.data(id)) ?? EMPTY_BYTES;
-  if (equalBytes(shown, config)) return;
+  const id = assertDefined(tree.znodes.find(SYSTEM_PATHS.config), "the config znode");
+  const current = unpackBytes(tree.znodes.data(id)) ?? EMPTY_BYTES;
+  if (equalBytes(current, config)) return;
   changeData(tree, { ...transaction, zxid: CONFIG_ZXID }, id, { data: config, version: -1 });
 }

@@ -1,20 +1,36 @@
 /**
- * The replicated state machine: a tree of znodes and the sessions that use it. Members that apply
- * the same batches in the same order come to the same state, answer the same and have the same
- * digest, for nothing here looks at anything but the state and the batch.
+ * The replicated state machine: the znode tree and its sessions, like ZooKeeper's DataTree.
+ * Applying a batch reads only the state and the batch, so members that apply the same batches have
+ * the same state and digest (invariant M5).
  *
- * A batch counts only as the next one of the present epoch, or as the first one of a later epoch.
- * What a leader had in flight when it was replaced may survive in part; with this rule, what
- * survives of it is a prefix, and no client sees a later one of its requests done and an earlier
- * one lost.
+ * A batch is applied only if it is the next one of the current epoch or the first one of a later
+ * epoch. Any other batch is rejected. Paxos may keep an arbitrary subset of a deposed leader's
+ * in-flight batches; this rule reduces them to a prefix, so a client never sees a later request
+ * succeed and an earlier one lost (invariant M2).
  */
 import { assert } from "../../cluster/base/assert.ts";
-import { type Batch, type Entry, EPOCH_MAX } from "./batch.ts";
+import { equalBytes } from "../../cluster/base/bytes.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/records.ts";
+import type { WriteContext } from "./access.ts";
+import { aclBudget } from "./acl.ts";
+import {
+  type Batch,
+  type BatchOutcome,
+  type Entry,
+  type EntryOf,
+  MAX_EPOCH,
+  NO_TRIGGERS,
+  type Outcome,
+  type Trigger,
+} from "./batch.ts";
 import { addHash, toDigest } from "./digest.ts";
-import { applyEntry } from "./entry.ts";
-import type { BatchOutcome, Outcome } from "./outcome.ts";
-import { createState, type Tree, zxidsLeft } from "./state.ts";
-import { addSystemNodes } from "./system-nodes.ts";
+import { endSession } from "./mutation.ts";
+import { applyRequest, DONE, type Reply } from "./request.ts";
+import { type ConnectionRef, MAX_SESSIONS, type Session, type SessionId } from "./session-table.ts";
+import { createState, lastZxid, type Tree, zxidsLeft } from "./state.ts";
+import { addSystemNodes, applySettings } from "./system-nodes.ts";
+import { applyReap } from "./write.ts";
 
 export function createTree(): Tree {
   const tree = createState();
@@ -22,16 +38,18 @@ export function createTree(): Tree {
   return tree;
 }
 
-/** Told of each entry right after it was applied, before the next one is. */
+/** Called after each entry is applied and before the next one. */
 export type EntryObserver = (entry: Entry, outcome: Outcome) => void;
 
-/** Changes the tree. A batch is applied whole or, if it is void, not at all. */
+/**
+ * Applies all entries of a batch, or none if it is out of order or would exhaust the epoch's zxids.
+ */
 export function applyBatch(tree: Tree, batch: Batch, observe?: EntryObserver): BatchOutcome {
-  assert(batch.epoch <= EPOCH_MAX, `an epoch is at most ${EPOCH_MAX}: ${batch.epoch}`);
+  assert(batch.epoch <= MAX_EPOCH, `epoch ${batch.epoch} exceeds the maximum of ${MAX_EPOCH}`);
   const isNewEpoch = batch.epoch > tree.epoch;
-  if (!isInOrder(tree, batch)) return { isVoid: true };
-  // In a new epoch zxids start over, and no batch has as many entries as there are.
-  if (!isNewEpoch && batch.entries.length > zxidsLeft(tree)) return { isVoid: true };
+  if (!isInOrder(tree, batch)) return { isRejected: true };
+  // A new epoch resets the counter, and no single batch can exhaust it.
+  if (!isNewEpoch && batch.entries.length > zxidsLeft(tree)) return { isRejected: true };
   if (isNewEpoch) {
     tree.epoch = batch.epoch;
     tree.counter = 0;
@@ -42,7 +60,7 @@ export function applyBatch(tree: Tree, batch: Batch, observe?: EntryObserver): B
     observe?.(entry, outcome);
     return outcome;
   });
-  return { isVoid: false, outcomes };
+  return { isRejected: false, outcomes };
 }
 
 function isInOrder({ epoch, nextIndex }: Tree, batch: Batch): boolean {
@@ -50,11 +68,8 @@ function isInOrder({ epoch, nextIndex }: Tree, batch: Batch): boolean {
   return batch.epoch === epoch && batch.index === nextIndex;
 }
 
-/**
- * The same number for two trees means, but for a chance of one in 2^64, that they are the same and
- * go on alike.
- */
-export function digestOf({ sum, hasher, ...tree }: Tree): bigint {
+/** A 64-bit hash of the whole replicated state, for detecting divergence between members. */
+export function computeDigest({ sum, hasher, ...tree }: Tree): bigint {
   const { settings } = tree;
   hasher.reset();
   hasher.word(tree.rulesVersion);
@@ -63,17 +78,158 @@ export function digestOf({ sum, hasher, ...tree }: Tree): bigint {
   hasher.number(tree.counter);
   hasher.text(settings.superDigest);
   hasher.bytes(settings.config);
-  hasher.word(flagsOf([settings.skipAcl, settings.extendedTypes, settings.ipv6Acls]));
+  hasher.word(packFlags([settings.skipAcl, settings.extendedTypes, settings.ipv6Acls]));
   if (settings.quota !== undefined) {
     hasher.number(settings.quota.maxBytes);
     hasher.text(settings.quota.clusterDigest);
   }
   hasher.finish();
-  const whole = { ...sum };
-  addHash(whole, hasher);
-  return toDigest(whole);
+  const total = { ...sum };
+  addHash(total, hasher);
+  return toDigest(total);
 }
 
-function flagsOf(flags: readonly boolean[]): number {
+function packFlags(flags: readonly boolean[]): number {
   return flags.reduce((word, flag) => word * 2 + (flag ? 1 : 0), 0);
+}
+
+// Applying one entry.
+//
+// As in ZooKeeper, every write consumes a zxid, even if it fails; moving a session or changing
+// settings does not (invariant M3). A request is applied once, and only after all earlier requests
+// of its connection, so forwarding it again after a leader change is safe (invariant M4).
+
+export function applyEntry(tree: Tree, entry: Entry, { wallMs }: Batch): Outcome {
+  switch (entry.type) {
+    case "request":
+      return applyRequestEntry(tree, entry, wallMs);
+    case "createSession":
+      return createSession(tree, entry, wallMs);
+    case "attachSession":
+      return attachSession(tree, entry);
+    case "expireSession":
+      return expireSession(tree, entry, wallMs);
+    case "reap":
+      return runTransaction(tree, { ...NO_CLIENT, wallMs }, (context) => ({
+        error: applyReap(tree, context, entry),
+      }));
+    case "settings":
+      return replaceSettings(tree, entry, wallMs);
+  }
+}
+
+function applyRequestEntry(tree: Tree, entry: EntryOf<"request">, wallMs: number): Outcome {
+  const session = tree.sessions.find(entry.session);
+  const isAttached = session !== undefined && isAttachedTo(session, entry);
+  const sequenceGap = isAttached ? entry.sequence - session.lastSequence : 1;
+  if (sequenceGap < 1) return outcomeWithoutZxid(tree, entry, "repeat");
+  if (sequenceGap > 1) return outcomeWithoutZxid(tree, entry, "skip");
+  const { identities, body } = entry;
+  const aclBytesLeft = aclBudget(body.byteLength);
+  return runTransaction(
+    tree,
+    { wallMs, session: entry.session, identities, aclBytesLeft },
+    (context) => {
+      if (session === undefined) return { error: ERRORS.SESSIONEXPIRED };
+      if (!isAttached) return { error: ERRORS.SESSIONMOVED };
+      if (entry.op === OPCODES.closeSession) return closeSession(tree, context, session);
+      tree.sessions.setLastSequence(session, entry.sequence);
+      return applyRequest(tree, context, entry);
+    },
+  );
+}
+
+function createSession(tree: Tree, entry: EntryOf<"createSession">, wallMs: number): Outcome {
+  const existing = tree.sessions.findByCreator(entry);
+  if (existing !== undefined) return outcomeWithoutZxid(tree, { session: existing.id });
+  const { server, connection, timeoutMs, password } = entry;
+  const outcome = runTransaction(tree, { ...NO_CLIENT, wallMs }, ({ zxid }) => {
+    if (tree.sessions.count >= MAX_SESSIONS) return { error: ERRORS.SYSTEMERROR };
+    tree.sessions.add({
+      id: zxid,
+      password: Uint8Array.from(password),
+      creator: { server, connection },
+      timeoutMs,
+      server,
+      connection,
+      lastSequence: 0,
+      ephemeralsLog2: 0,
+      ephemerals: new Set(),
+    });
+    return DONE;
+  });
+  return outcome.error === ERRORS.OK ? { ...outcome, session: outcome.zxid } : outcome;
+}
+
+function attachSession(tree: Tree, entry: EntryOf<"attachSession">): Outcome {
+  const session = tree.sessions.find(entry.session);
+  if (session === undefined)
+    return { ...outcomeWithoutZxid(tree, entry), error: ERRORS.SESSIONEXPIRED };
+  if (!equalBytes(session.password, entry.password)) {
+    return { ...outcomeWithoutZxid(tree, entry), error: ERRORS.AUTHFAILED };
+  }
+  // A duplicate attach must not reset the session's request sequence.
+  if (isAttachedTo(session, entry)) return outcomeWithoutZxid(tree, entry);
+  // A session never moves back to an earlier connection, so a different `from` marks a stale
+  // attach.
+  if (!isAttachedTo(session, entry.from)) return outcomeWithoutZxid(tree, entry, "skip");
+  tree.sessions.move(session, entry, entry.timeoutMs);
+  return outcomeWithoutZxid(tree, entry);
+}
+
+function expireSession(tree: Tree, entry: EntryOf<"expireSession">, wallMs: number): Outcome {
+  return runTransaction(tree, { ...NO_CLIENT, wallMs, session: entry.session }, (context) => {
+    const session = tree.sessions.find(entry.session);
+    return session === undefined
+      ? { error: ERRORS.SESSIONEXPIRED }
+      : closeSession(tree, context, session);
+  });
+}
+
+function replaceSettings(tree: Tree, { settings }: EntryOf<"settings">, wallMs: number): Outcome {
+  const triggers: Trigger[] = [];
+  applySettings(tree, { zxid: lastZxid(tree), wallMs, opIndex: 0, triggers }, settings);
+  return { kind: "done", zxid: lastZxid(tree), error: ERRORS.OK, triggers };
+}
+
+type WriteSource = Pick<WriteContext, "wallMs" | "session" | "identities" | "aclBytesLeft">;
+const NO_CLIENT = { session: 0, identities: [], aclBytesLeft: 0 };
+
+/** Allocates a zxid and runs `apply` under it. */
+function runTransaction(
+  tree: Tree,
+  { wallMs, session, identities, aclBytesLeft }: WriteSource,
+  apply: (context: WriteContext) => Reply,
+): Outcome {
+  tree.counter += 1;
+  const triggers: Trigger[] = [];
+  const { error, response } = apply({
+    zxid: lastZxid(tree),
+    wallMs,
+    opIndex: 0,
+    triggers,
+    session,
+    identities,
+    aclBytesLeft,
+  });
+  const sessionId = session === NO_CLIENT.session ? undefined : session;
+  return { kind: "done", zxid: lastZxid(tree), error, response, session: sessionId, triggers };
+}
+
+/** The outcome of an entry that consumes no zxid. */
+function outcomeWithoutZxid(
+  tree: Tree,
+  { session }: { readonly session: SessionId },
+  kind: Outcome["kind"] = "done",
+): Outcome {
+  return { kind, zxid: lastZxid(tree), error: ERRORS.OK, session, triggers: NO_TRIGGERS };
+}
+
+function closeSession(tree: Tree, context: WriteContext, session: Session): Reply {
+  endSession(tree, context, session);
+  return DONE;
+}
+
+function isAttachedTo(session: Session, { server, connection }: ConnectionRef): boolean {
+  return session.server === server && session.connection === connection;
 }

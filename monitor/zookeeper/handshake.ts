@@ -1,13 +1,15 @@
 /**
- * How a connection gets its session: a connect request, an entry of the log that makes or moves the
- * session, and the answer when that is applied here. Until then nothing else of the client is looked
- * at. Only the log decides whether a session lives and a password is right, so a member that lags
- * behind cannot welcome a client whose session the others have expired (PROTOCOLS M7).
+ * The session handshake. A connect request becomes a createSession or attachSession entry, and the
+ * response is sent once that entry is applied locally. Other packets from the client wait until
+ * then.
+ *
+ * Only the log decides whether a session is alive and its password is correct, so a lagging member
+ * cannot accept a session that has expired (invariant M7).
  */
 import { encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { ERRORS } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
 import {
   type ConnectRequest,
   connectRequest,
@@ -15,42 +17,43 @@ import {
   NO_SESSION,
   PASSWORD_SIZE,
   PROTOCOL_VERSION,
-} from "../../cluster/zookeeper/protocol/session-records.ts";
-import type { Entry, EntryOf } from "../tree/batch.ts";
-import type { Outcome } from "../tree/outcome.ts";
-import type { Place, SessionId } from "../tree/session-table.ts";
+} from "../../cluster/zookeeper/protocol/records.ts";
+import type { Entry, EntryOf, Outcome } from "../tree/batch.ts";
+import type { ConnectionRef, SessionId } from "../tree/session-table.ts";
 import { lastZxid } from "../tree/state.ts";
-import { closeClient } from "./closing.ts";
+import { closeClient, resumeClient } from "./connection.ts";
 import { addressIdentity } from "./credentials.ts";
-import { writePlain } from "./output.ts";
-import { resumeClient } from "./room.ts";
+import { writeRaw } from "./output.ts";
 import type { Client, ServerState } from "./server-state.ts";
 
-const SIZE_SIZE = 4;
+const LENGTH_PREFIX_SIZE = 4;
 const NO_PASSWORD = new Uint8Array(PASSWORD_SIZE);
 
-/** The first packet of a client. */
+/** Handles a client's first packet. */
 export function startHandshake(state: ServerState, client: Client, packet: Uint8Array): void {
   const request = decodeRequest(packet);
   if (request === undefined) {
-    closeClient(state, client, { how: "destroy", why: "its first packet is no connect request" });
+    closeClient(state, client, {
+      how: "destroy",
+      reason: "the first packet is not a connect request",
+    });
     return;
   }
   const zxid = lastZxid(state.tree);
   if (request.lastZxidSeen > zxid) {
-    const why =
-      `it has seen zxid 0x${request.lastZxidSeen.toString(16)} and this server only ` +
-      `0x${zxid.toString(16)}; it must try another`;
-    closeClient(state, client, { how: "destroy", why });
+    const reason =
+      `the client has seen zxid 0x${request.lastZxidSeen.toString(16)}, but this server is at ` +
+      `0x${zxid.toString(16)}; the client must try another server`;
+    closeClient(state, client, { how: "destroy", reason });
     return;
   }
   state.counts.connectRequests += 1;
   client.timeoutMs = negotiateTimeout(state, request);
-  client.knowsReadOnly = request.readOnly !== undefined;
+  client.sentReadOnly = request.readOnly !== undefined;
   client.identities = [addressIdentity(client.address)];
-  const entry = entryFor(state, client, request);
+  const entry = buildSessionEntry(state, client, request);
   if (entry === undefined) {
-    refuse(state, client, "its session is unknown");
+    rejectSession(state, client, "invalid session id or password");
     return;
   }
   client.phase = "connecting";
@@ -58,7 +61,7 @@ export function startHandshake(state: ServerState, client: Client, packet: Uint8
   state.forwards.push(entry);
 }
 
-/** Its session has been made or moved to it, or not. */
+/** Completes the handshake with the outcome of its log entry. */
 export function finishHandshake(
   state: ServerState,
   client: Client,
@@ -70,37 +73,38 @@ export function finishHandshake(
   client.connecting = undefined;
   const session = outcome.session ?? 0;
   if (outcome.error !== ERRORS.OK || session === 0) {
-    refuse(state, client, `its session is refused (${outcome.error})`);
+    rejectSession(state, client, `session rejected with error ${outcome.error}`);
     return;
   }
   const earlier = state.bySession.get(session);
   if (earlier !== undefined && earlier !== client) {
-    closeClient(state, earlier, { how: "destroy", why: "its session came back as another" });
+    closeClient(state, earlier, { how: "destroy", reason: "session moved to a new connection" });
   }
   if (entry.type === "attachSession") state.counts.reattached += 1;
   client.session = session;
   client.phase = "open";
-  client.lastHeardMs = nowMs;
+  client.lastActivityMs = nowMs;
   client.isTouched = true;
   state.touched.push(session);
   state.bySession.set(session, client);
   const password =
     entry.type === "attachSession" || entry.type === "createSession" ? entry.password : NO_PASSWORD;
   writeResponse(state, client, password);
-  if (client.backlog.length > 0) state.waiting.add(client);
+  if (client.backlog.length > 0) state.backlogged.add(client);
   else resumeClient(state, client);
-  state.hasReleased = true;
+  state.hasFreedCapacity = true;
 }
 
 /**
- * Sessions are created before clients authenticate, so none can be reserved for the cluster.
- * Instead, new sessions get the minimum timeout while there are many, and abandoned ones expire
- * before they can fill the table. An existing session keeps its timeout: its locks depend on it.
+ * Chooses the session timeout. Sessions are created before clients authenticate, so no sessions can
+ * be reserved for the cluster's daemons. Instead, new sessions get the minimum timeout while the
+ * session count is high, so that abandoned ones expire before they can fill the table. An existing
+ * session keeps its timeout, because its locks depend on it.
  */
 function negotiateTimeout({ options, limits, tree }: ServerState, request: ConnectRequest): number {
   const { minSessionTimeoutMs, maxSessionTimeoutMs } = options;
   const timeoutMs = Math.min(Math.max(request.timeOut, minSessionTimeoutMs), maxSessionTimeoutMs);
-  if (tree.sessions.count < limits.longSessions) return timeoutMs;
+  if (tree.sessions.count < limits.minTimeoutSessionCount) return timeoutMs;
   if (request.sessionId === NO_SESSION) return minSessionTimeoutMs;
   return tree.sessions.find(Number(request.sessionId))?.timeoutMs ?? timeoutMs;
 }
@@ -114,51 +118,57 @@ function decodeRequest(packet: Uint8Array): ConnectRequest | undefined {
   }
 }
 
-/** Undefined if there can be no such session: its id is none of ours. */
-function entryFor(
+/** Returns undefined if the session id or password cannot be one that Kelp issued. */
+function buildSessionEntry(
   state: ServerState,
   client: Client,
   { sessionId, passwd }: ConnectRequest,
 ): Entry | undefined {
-  const place = { server: state.options.server, connection: client.id };
+  const connectionRef = { server: state.options.server, connection: client.id };
   const { timeoutMs } = client;
   if (sessionId === NO_SESSION) {
-    return { type: "createSession", ...place, timeoutMs, password: client.password };
+    return { type: "createSession", ...connectionRef, timeoutMs, password: client.password };
   }
   const session = Number(sessionId);
-  const isOurs = session > 0 && Number.isSafeInteger(session);
-  if (!isOurs || passwd?.byteLength !== PASSWORD_SIZE) return undefined;
-  // The packet is a part of what a socket handed over, all of which would be kept.
+  const isValidId = session > 0 && Number.isSafeInteger(session);
+  if (!isValidId || passwd?.byteLength !== PASSWORD_SIZE) return undefined;
+  // Copy, so that the password does not keep the socket buffer alive.
   const password = Uint8Array.from(passwd);
-  const from = connectionOf(state, session);
-  return { type: "attachSession", session, ...place, timeoutMs, password, from };
+  const from = currentConnection(state, session);
+  return { type: "attachSession", session, ...connectionRef, timeoutMs, password, from };
 }
 
-/** Where the session is. One that has not come here yet is nowhere; then the log says more. */
-function connectionOf({ tree }: ServerState, session: SessionId): Place {
+/**
+ * The connection that currently owns the session, or zeros if this member does not know the session
+ * yet.
+ */
+function currentConnection({ tree }: ServerState, session: SessionId): ConnectionRef {
   const { server, connection } = tree.sessions.find(session) ?? { server: 0, connection: 0 };
   return { server, connection };
 }
 
-/** The session had moved when its attachment was applied; by now this member knows where it is. */
-export function attachAgain(
+/**
+ * Retries an attachSession that was skipped because the session had moved. This member now knows
+ * its current connection.
+ */
+export function retryAttach(
   state: ServerState,
   client: Client,
   { from }: EntryOf<"attachSession">,
 ): void {
   const entry = client.connecting;
   if (entry?.type !== "attachSession") return;
-  // Of what was sent several times, one is answered.
+  // The entry may have been sent several times. Retry only once.
   if (entry.from.server !== from.server || entry.from.connection !== from.connection) return;
-  client.connecting = { ...entry, from: connectionOf(state, entry.session) };
+  client.connecting = { ...entry, from: currentConnection(state, entry.session) };
   state.forwards.push(client.connecting);
 }
 
-function refuse(state: ServerState, client: Client, why: string): void {
+function rejectSession(state: ServerState, client: Client, reason: string): void {
   client.session = 0;
   client.timeoutMs = 0;
   writeResponse(state, client, NO_PASSWORD);
-  closeClient(state, client, { how: "end", why });
+  closeClient(state, client, { how: "end", reason });
 }
 
 function writeResponse(state: ServerState, client: Client, passwd: Uint8Array): void {
@@ -167,10 +177,10 @@ function writeResponse(state: ServerState, client: Client, passwd: Uint8Array): 
     timeOut: client.timeoutMs,
     sessionId: BigInt(client.session),
     passwd,
-    readOnly: client.knowsReadOnly ? false : undefined,
+    readOnly: client.sentReadOnly ? false : undefined,
   });
-  const packet = new Uint8Array(SIZE_SIZE + body.byteLength);
+  const packet = new Uint8Array(LENGTH_PREFIX_SIZE + body.byteLength);
   new DataView(packet.buffer).setInt32(0, body.byteLength, false);
-  packet.set(body, SIZE_SIZE);
-  writePlain(state, client, packet);
+  packet.set(body, LENGTH_PREFIX_SIZE);
+  writeRaw(state, client, packet);
 }

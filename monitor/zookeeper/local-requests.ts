@@ -1,30 +1,36 @@
 /**
- * Requests that a server answers by itself, when their turn comes: reads of its tree, and what is
- * between it and the client alone, such as watches. Errors and the shape of the answers are those of
- * Apache ZooKeeper 3.8; a body that cannot be read answers MARSHALLINGERROR and costs nothing else.
+ * Requests that a server handles without the log: reads, and per-connection operations such as
+ * watch management. Errors and responses match Apache ZooKeeper 3.8. A malformed body gets
+ * MARSHALLINGERROR, and the connection stays open.
  */
 import { encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
-import { errorResponse } from "../../cluster/zookeeper/protocol/header-records.ts";
-import { syncRequest, syncResponse } from "../../cluster/zookeeper/protocol/node-records.ts";
-import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
-import { whoAmIResponse } from "../../cluster/zookeeper/protocol/session-records.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
 import {
   ADD_WATCH_MODES,
   addWatchRequest,
   checkWatchesRequest,
+  errorResponse,
+  OPCODES,
   removeWatchesRequest,
+  type SetWatches2,
   setWatches,
   setWatches2,
-} from "../../cluster/zookeeper/protocol/watch-records.ts";
-import type { Identity } from "../tree/batch.ts";
+  syncRequest,
+  syncResponse,
+  whoAmIResponse,
+  XIDS,
+} from "../../cluster/zookeeper/protocol/records.ts";
+import { findZnode } from "../tree/access.ts";
+import type { Identity, TriggerType } from "../tree/batch.ts";
 import { read } from "../tree/read.ts";
-import { userOf } from "./credentials.ts";
+import { MZXID, PZXID } from "../tree/znode.ts";
+import { closeClient } from "./connection.ts";
+import { formatUserName } from "./credentials.ts";
+import { encodeEvent, writeEvent, writeReply } from "./output.ts";
 import type { Client, ServerState } from "./server-state.ts";
-import { replayWatches } from "./set-watches.ts";
-import { watcherCodeOf } from "./watch-table.ts";
+import { parseWatcherType, type WatchKind } from "./watch-table.ts";
 
 export interface LocalRequest {
   readonly op: number;
@@ -32,37 +38,40 @@ export interface LocalRequest {
   readonly identities: readonly Identity[];
 }
 
-export interface LocalAnswer {
+export interface LocalResponse {
   readonly error: ErrorCode;
   readonly response?: Uint8Array | undefined;
 }
 
-const OK: LocalAnswer = { error: ERRORS.OK };
-const MALFORMED: LocalAnswer = { error: ERRORS.MARSHALLINGERROR };
-/** There is no room for the watch; without it the client would believe that it is told. */
-const THROTTLED: LocalAnswer = { error: ERRORS.THROTTLEDOP };
-const NO_WATCHER: LocalAnswer = { error: ERRORS.NOWATCHER };
-const WATCH_ADDED: LocalAnswer = {
+const OK: LocalResponse = { error: ERRORS.OK };
+const MALFORMED: LocalResponse = { error: ERRORS.MARSHALLINGERROR };
+/**
+ * The response at the watch limit. The request must fail, or the client would wait for an event
+ * that never comes.
+ */
+const THROTTLED: LocalResponse = { error: ERRORS.THROTTLEDOP };
+const NO_WATCHER: LocalResponse = { error: ERRORS.NOWATCHER };
+const WATCH_ADDED: LocalResponse = {
   error: ERRORS.OK,
   response: encode(errorResponse, { err: ERRORS.OK }),
 };
 
-export function answerLocally(
+export function executeLocal(
   state: ServerState,
   client: Client,
   request: LocalRequest,
-): LocalAnswer {
+): LocalResponse {
   if (request.op === OPCODES.ping) return OK;
-  if (!isAboutConnection(request.op)) return readTree(state, client, request);
+  if (!isConnectionOp(request.op)) return readTree(state, client, request);
   try {
-    return answerAboutConnection(state, client, request);
+    return executeConnectionOp(state, client, request);
   } catch (error) {
     if (error instanceof CodecError) return MALFORMED;
     throw error;
   }
 }
 
-function readTree(state: ServerState, client: Client, request: LocalRequest): LocalAnswer {
+function readTree(state: ServerState, client: Client, request: LocalRequest): LocalResponse {
   const { op, body, identities } = request;
   const outcome = read(state.tree, { op, body, identities, session: client.session });
   state.visits += outcome.visitedCount ?? 0;
@@ -72,22 +81,22 @@ function readTree(state: ServerState, client: Client, request: LocalRequest): Lo
   return state.watches.add(table, client.id, path) ? outcome : THROTTLED;
 }
 
-function isAboutConnection(op: number): boolean {
-  const isOfOldNumber = op >= OPCODES.checkWatches && op <= OPCODES.removeWatches;
-  return op >= OPCODES.setWatches || isOfOldNumber || op === OPCODES.sync;
+function isConnectionOp(op: number): boolean {
+  const isWatchOp = op >= OPCODES.checkWatches && op <= OPCODES.removeWatches;
+  return op >= OPCODES.setWatches || isWatchOp || op === OPCODES.sync;
 }
 
-function answerAboutConnection(
+function executeConnectionOp(
   state: ServerState,
   client: Client,
   request: LocalRequest,
-): LocalAnswer {
+): LocalResponse {
   const input = new Reader(request.body);
   switch (request.op) {
     case OPCODES.setWatches: {
-      const some = setWatches.decode(input);
-      const none = { persistentWatches: [], persistentRecursiveWatches: [] };
-      return replayWatches(state, client, { ...some, ...none }) ? OK : THROTTLED;
+      const watches = setWatches.decode(input);
+      const noPersistentWatches = { persistentWatches: [], persistentRecursiveWatches: [] };
+      return replayWatches(state, client, { ...watches, ...noPersistentWatches }) ? OK : THROTTLED;
     }
     case OPCODES.setWatches2:
       return replayWatches(state, client, setWatches2.decode(input)) ? OK : THROTTLED;
@@ -95,13 +104,13 @@ function answerAboutConnection(
       return addWatch(state, client, addWatchRequest.decode(input));
     case OPCODES.removeWatches: {
       const { path, type } = removeWatchesRequest.decode(input);
-      const code = watcherCodeOf(type);
+      const code = parseWatcherType(type);
       if (code === undefined) return MALFORMED;
       return state.watches.remove(code, client.id, path) ? OK : NO_WATCHER;
     }
     case OPCODES.checkWatches: {
       const { path, type } = checkWatchesRequest.decode(input);
-      const code = watcherCodeOf(type);
+      const code = parseWatcherType(type);
       if (code === undefined) return MALFORMED;
       return state.watches.contains(code, path) ? OK : NO_WATCHER;
     }
@@ -118,16 +127,65 @@ function addWatch(
   state: ServerState,
   client: Client,
   { path, mode }: { readonly path: string; readonly mode: number },
-): LocalAnswer {
+): LocalResponse {
   const isRecursive = mode === ADD_WATCH_MODES.persistentRecursive;
   if (!isRecursive && mode !== ADD_WATCH_MODES.persistent) return MALFORMED;
   return state.watches.addPersistent(client.id, path, isRecursive) ? WATCH_ADDED : THROTTLED;
 }
 
-function whoAmI(identities: readonly Identity[]): LocalAnswer {
+function whoAmI(identities: readonly Identity[]): LocalResponse {
   const clientInfo = identities.map((identity) => ({
     authScheme: identity.scheme,
-    user: userOf(identity),
+    user: formatUserName(identity),
   }));
   return { error: ERRORS.OK, response: encode(whoAmIResponse, { clientInfo }) };
+}
+
+// setWatches and setWatches2. A reconnecting client lists its watches and the last zxid it saw.
+// Watches on znodes that have changed since then fire immediately, in request order and before the
+// reply, and the rest are registered. No change can be missed in between, because the tree does not
+// change within a step.
+
+/** Returns false, and closes the connection, if the watch limit prevents restoring all watches. */
+function replayWatches(state: ServerState, client: Client, request: SetWatches2): boolean {
+  const { tree, watches } = state;
+  const { relativeZxid } = request;
+  let isComplete = true;
+  const restoreWatch = (kind: WatchKind, path: string, event: TriggerType | undefined): void => {
+    if (event !== undefined) writeEvent(state, client, encodeEvent(event, path));
+    else if (!watches.add(kind, client.id, path)) isComplete = false;
+  };
+  for (const path of request.dataWatches) {
+    const id = findZnode(tree, path);
+    const isChanged = id !== undefined && tree.znodes.double(id, MZXID) > relativeZxid;
+    const event = id === undefined ? "nodeDeleted" : isChanged ? "nodeDataChanged" : undefined;
+    restoreWatch("data", path, event);
+  }
+  for (const path of request.existWatches) {
+    restoreWatch("data", path, findZnode(tree, path) === undefined ? undefined : "nodeCreated");
+  }
+  for (const path of request.childWatches) {
+    const id = findZnode(tree, path);
+    const isChanged = id !== undefined && tree.znodes.double(id, PZXID) > relativeZxid;
+    const event = id === undefined ? "nodeDeleted" : isChanged ? "nodeChildrenChanged" : undefined;
+    restoreWatch("child", path, event);
+  }
+  for (const path of request.persistentWatches) {
+    if (!watches.addPersistent(client.id, path, false)) isComplete = false;
+  }
+  for (const path of request.persistentRecursiveWatches) {
+    if (!watches.addPersistent(client.id, path, true)) isComplete = false;
+  }
+  if (!isComplete && client.phase === "open") {
+    // Reply with the client's own zxid: a newer one would make its next replay miss events.
+    writeReply(state, client, {
+      xid: XIDS.setWatches,
+      zxid: relativeZxid,
+      error: ERRORS.THROTTLEDOP,
+      response: undefined,
+    });
+    const reason = "watch limit exceeded while restoring watches";
+    closeClient(state, client, { how: "end", reason, level: "warn" });
+  }
+  return isComplete;
 }

@@ -1,18 +1,16 @@
 /**
- * What a connection has asked for and has not been answered, in the order in which it asked. The
- * answers leave in that order: a read behind an unanswered write waits, and so sees the write.
- *
- * Requests enter at the end and leave at the front, so an array with a moving start is enough.
+ * Request classification, and the per-connection FIFO queue of pending requests. Responses are sent
+ * in request order, so a read queued behind a write sees that write.
  */
-import type { ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
+import type { ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/records.ts";
 import type { Identity } from "../tree/batch.ts";
-import { isHeavy } from "./heavy-reads.ts";
 
 /**
- * - write: goes through the log; answered by its outcome.
- * - sync: answered when this member has caught up with the leader.
- * - local: answered here, when its turn comes.
- * - settled: the answer is known and waits for its turn.
+ * - write: completes when its log entry is applied.
+ * - sync: completes when this member has caught up with the leader.
+ * - local: executed by this server when it reaches the front of the queue.
+ * - settled: completed; its response is sent once all earlier responses have been sent.
  */
 export type RequestKind = "write" | "sync" | "local" | "settled";
 
@@ -21,27 +19,27 @@ export interface PendingRequest {
   readonly xid: number;
   readonly op: number;
   readonly body: Uint8Array;
-  /** Who the client was when it asked. */
+  /** The client's identities when the request arrived. */
   readonly identities: readonly Identity[];
   readonly receivedMs: number;
-  /** Of a write: its number among those of its connection. */
+  /** For a write: its sequence number on this connection. */
   readonly sequence: number;
-  /** Of a write: it is on its way to the log. */
+  /** For a write: it has been forwarded to the leader. */
   isForwarded: boolean;
   /**
-   * What the answer's header shows; undefined for the tree's last one when the answer leaves, which
-   * never goes back from one answer to the next.
+   * The zxid for the reply header. Undefined means the tree's latest zxid at the time of the reply,
+   * which keeps zxids monotonic across replies.
    */
   readonly zxid: number | undefined;
-  /** The answer, once it is settled. */
+  /** The result, once the request has completed. */
   error: ErrorCode;
   response: Uint8Array | undefined;
-  /** The connection ends with this answer. */
+  /** The connection is closed after this response. */
   isLast: boolean;
 }
 
-const COMPACT_MIN = 64;
-/** What a request costs beside its body. */
+const MIN_COMPACT_OFFSET = 64;
+/** Memory charged per request in addition to its body. */
 export const REQUEST_OVERHEAD = 256;
 
 export function requestBytes({ body }: Pick<PendingRequest, "body">): number {
@@ -59,22 +57,22 @@ export class RequestQueue {
     return this.#requests.length - this.#start;
   }
 
-  /** What the requests hold, with what they cost beside their bodies. */
+  /** Memory charged for all queued requests. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Writes among them that are on their way or have come back. */
+  /** Number of queued writes that have been forwarded. */
   get forwardedCount(): number {
     return this.#forwardedCount;
   }
 
-  /** What those hold. */
+  /** Memory charged for the forwarded writes. */
   get forwardedBytes(): number {
     return this.#forwardedBytes;
   }
 
-  noteForwarded(request: PendingRequest): void {
+  markForwarded(request: PendingRequest): void {
     request.isForwarded = true;
     this.#forwardedCount += 1;
     this.#forwardedBytes += requestBytes(request);
@@ -100,33 +98,33 @@ export class RequestQueue {
     this.#requests[this.#start] = undefined;
     this.#start += 1;
     if (this.#start === this.#requests.length) this.clear();
-    else if (this.#start >= COMPACT_MIN && 2 * this.#start >= this.#requests.length) {
+    else if (this.#start >= MIN_COMPACT_OFFSET && 2 * this.#start >= this.#requests.length) {
       this.#requests = this.#requests.slice(this.#start);
       this.#start = 0;
     }
   }
 
-  /** The unanswered write with this number, if it is there. */
-  write(sequence: number): PendingRequest | undefined {
+  /** Finds the pending write with this sequence number. */
+  findWrite(sequence: number): PendingRequest | undefined {
     for (let index = this.#start; index < this.#requests.length; index++) {
       const request = this.#requests[index] as PendingRequest;
       if (request.kind !== "write") continue;
-      return request.sequence === sequence ? request : this.#laterWrite(index + 1, sequence);
+      return request.sequence === sequence ? request : this.#findLaterWrite(index + 1, sequence);
     }
     return undefined;
   }
 
-  /** The writes on their way, in order. */
-  forwarded(): PendingRequest[] {
+  /** The writes in flight, in order. */
+  forwardedWrites(): PendingRequest[] {
     return [...this].filter(({ kind, isForwarded }) => kind === "write" && isForwarded);
   }
 
-  /** The writes that are held back and may go: those before the first unanswered sync or heavy read. */
-  held(): PendingRequest[] {
+  /** The writes not yet forwarded that precede the first pending sync or expensive read. */
+  heldWrites(): PendingRequest[] {
     const held: PendingRequest[] = [];
     for (const request of this) {
       if (request.kind === "sync") break;
-      if (request.kind === "local" && isHeavy(request.op)) break;
+      if (request.kind === "local" && isExpensiveRead(request.op)) break;
       if (request.kind === "write" && !request.isForwarded) held.push(request);
     }
     return held;
@@ -146,12 +144,83 @@ export class RequestQueue {
     this.#forwardedBytes = 0;
   }
 
-  /** Writes get their outcomes in order, so it is hardly ever a later one that is asked for. */
-  #laterWrite(from: number, sequence: number): PendingRequest | undefined {
+  /** Slow path: writes almost always complete in order. */
+  #findLaterWrite(from: number, sequence: number): PendingRequest | undefined {
     for (let index = from; index < this.#requests.length; index++) {
       const request = this.#requests[index] as PendingRequest;
       if (request.kind === "write" && request.sequence === sequence) return request;
     }
     return undefined;
   }
+}
+
+// Routing by opcode.
+
+export type Route = "read" | "write" | "reconfig" | "close" | "sync" | "auth" | "sasl";
+
+const ROUTES: ReadonlyMap<number, Route> = new Map<number, Route>([
+  [OPCODES.create, "write"],
+  [OPCODES.create2, "write"],
+  [OPCODES.createContainer, "write"],
+  [OPCODES.createTTL, "write"],
+  [OPCODES.delete, "write"],
+  [OPCODES.setData, "write"],
+  [OPCODES.setACL, "write"],
+  [OPCODES.check, "write"],
+  [OPCODES.multi, "write"],
+  // Always rejected from clients, but ZooKeeper logs the failure as a transaction.
+  [OPCODES.deleteContainer, "write"],
+  [OPCODES.createSession, "write"],
+  [OPCODES.reconfig, "reconfig"],
+  [OPCODES.closeSession, "close"],
+  [OPCODES.sync, "sync"],
+  [OPCODES.auth, "auth"],
+  [OPCODES.sasl, "sasl"],
+  [OPCODES.ping, "read"],
+  [OPCODES.exists, "read"],
+  [OPCODES.getData, "read"],
+  [OPCODES.getACL, "read"],
+  [OPCODES.getChildren, "read"],
+  [OPCODES.getChildren2, "read"],
+  [OPCODES.getEphemerals, "read"],
+  [OPCODES.getAllChildrenNumber, "read"],
+  [OPCODES.multiRead, "read"],
+  [OPCODES.setWatches, "read"],
+  [OPCODES.setWatches2, "read"],
+  [OPCODES.addWatch, "read"],
+  [OPCODES.removeWatches, "read"],
+  [OPCODES.checkWatches, "read"],
+  [OPCODES.whoAmI, "read"],
+]);
+
+/** Returns undefined for an unknown opcode. */
+export function routeOf(op: number): Route | undefined {
+  return ROUTES.get(op);
+}
+
+/** Whether the operation goes through the log. */
+export function isWrite(op: number): boolean {
+  const route = ROUTES.get(op);
+  return route === "write" || route === "close" || route === "reconfig";
+}
+
+// Expensive reads visit many znodes for a small response, so output backpressure does not limit
+// them. One 64 KiB packet of them could block all clients and heartbeats for minutes. Their visits
+// are therefore counted, and reads over the budget wait for the next tick. The client's later
+// writes are held meanwhile, as they are behind a sync.
+
+export function isExpensiveRead(op: number): boolean {
+  return (
+    op === OPCODES.getEphemerals || op === OPCODES.getAllChildrenNumber || op === OPCODES.multiRead
+  );
+}
+
+interface VisitBudget {
+  readonly limits: { readonly visitsPerTick: number };
+  readonly visits: number;
+}
+
+/** Whether this operation must wait for the next tick's budget. */
+export function isReadThrottled({ limits, visits }: VisitBudget, op: number): boolean {
+  return visits >= limits.visitsPerTick && isExpensiveRead(op);
 }

@@ -1,239 +1,283 @@
 /**
- * The packets of a client with a session: taken up in order, answered in order. What can be answered
- * at once and has nothing before it never enters the queue.
+ * The request pipeline of a client with a session. Packets are processed in order, and responses
+ * are sent in the same order. A read bypasses the queue when nothing is pending before it.
  */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader, viewOf } from "../../cluster/wire/reader.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/error-codes.ts";
-import { reconfigRequest } from "../../cluster/zookeeper/protocol/node-records.ts";
-import { OPCODES } from "../../cluster/zookeeper/protocol/op-codes.ts";
-import { authPacket, getSASLRequest } from "../../cluster/zookeeper/protocol/session-records.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
+import {
+  authPacket,
+  getSASLRequest,
+  OPCODES,
+  reconfigRequest,
+} from "../../cluster/zookeeper/protocol/records.ts";
 import { lastZxid } from "../tree/state.ts";
-import { type Closing, closeClient } from "./closing.ts";
+import {
+  type CloseOptions,
+  canQueueRequest,
+  closeClient,
+  dequeueRequest,
+  enqueueRequest,
+  pauseClient,
+  resumeClient,
+  setBacklog,
+  touchSession,
+} from "./connection.ts";
 import { authenticate } from "./credentials.ts";
-import { forwardHeld, forwardNew } from "./forwards.ts";
-import { isHeavy, mustWait } from "./heavy-reads.ts";
-import { addLatency } from "./latency.ts";
-import { answerLocally } from "./local-requests.ts";
+import { forwardHeldWrites, forwardNewWrite, scheduleSync } from "./forwarding.ts";
+import { executeLocal } from "./local-requests.ts";
 import { isOutputFull, writeReply } from "./output.ts";
 import type { PendingRequest, RequestKind } from "./request-queue.ts";
-import {
-  hasRoom,
-  holdRequest,
-  keepBacklog,
-  noteAlive,
-  pauseClient,
-  releaseFirst,
-  resumeClient,
-} from "./room.ts";
-import { isWrite, routeOf } from "./routes.ts";
+import { isExpensiveRead, isReadThrottled, isWrite, routeOf } from "./request-queue.ts";
 import type { Client, ServerState } from "./server-state.ts";
+import { addLatency } from "./server-state.ts";
 
 const HEADER_SIZE = 8;
-const BACKLOG_VISITS_MAX = 256;
-/** ZooKeeper's answer to SASL where it is not enabled: a null token. */
+const MAX_BACKLOGS_PER_STEP = 256;
+/** ZooKeeper's response to SASL when it is disabled: a null token. */
 const NULL_BUFFER = new Uint8Array([0xff, 0xff, 0xff, 0xff]);
 
-interface Received {
+interface ParsedRequest {
   readonly xid: number;
   readonly op: number;
   readonly body: Uint8Array;
 }
 
-/** Takes up what there is room for. The rest waits in the client's backlog, and nothing is read. */
-export function takePackets(
+/**
+ * Processes packets until a limit is reached. The rest go to the client's backlog, and its socket
+ * is paused.
+ */
+export function processPackets(
   state: ServerState,
   client: Client,
   packets: readonly Uint8Array[],
   nowMs: number,
 ): void {
-  let taken = 0;
+  let processed = 0;
   if (client.backlog.length === 0 && client.phase === "open") {
-    taken = takeWhileRoom(state, client, packets, nowMs);
+    processed = processUntilFull(state, client, packets, nowMs);
   }
-  if (client.isDeaf || taken === packets.length) return;
-  keepBacklog(state, client, [...client.backlog, ...packets.slice(taken)]);
-  if (client.phase === "open") state.waiting.add(client);
+  if (client.ignoresInput || processed === packets.length) return;
+  setBacklog(state, client, [...client.backlog, ...packets.slice(processed)]);
+  if (client.phase === "open") state.backlogged.add(client);
   pauseClient(state, client);
 }
 
 /**
- * Goes on with the backlogs, since there may be room now: of so many clients in turn, so that a step
- * stays short however many wait.
+ * Resumes backlogged clients round-robin. The number visited is limited to keep each step short.
  */
-export function takeBacklogs(state: ServerState, nowMs: number): void {
-  let visits = Math.min(BACKLOG_VISITS_MAX, state.waiting.size);
-  if (visits < state.waiting.size) state.hasReleased = true; // The next step visits others.
-  for (const client of state.waiting) {
+export function processBacklogs(state: ServerState, nowMs: number): void {
+  let visits = Math.min(MAX_BACKLOGS_PER_STEP, state.backlogged.size);
+  if (visits < state.backlogged.size) state.hasFreedCapacity = true; // Continue in the next step.
+  for (const client of state.backlogged) {
     if (visits === 0) return;
     visits -= 1;
-    state.waiting.delete(client);
+    state.backlogged.delete(client);
     const { backlog } = client;
-    const taken = takeWhileRoom(state, client, backlog, nowMs);
-    if (client.isDeaf) {
-      keepBacklog(state, client, []);
+    const processed = processUntilFull(state, client, backlog, nowMs);
+    if (client.ignoresInput) {
+      setBacklog(state, client, []);
       continue;
     }
-    if (taken > 0) {
-      keepBacklog(state, client, backlog.slice(taken));
-      noteAlive(state, client, nowMs);
+    if (processed > 0) {
+      setBacklog(state, client, backlog.slice(processed));
+      touchSession(state, client, nowMs);
     }
-    if (client.backlog.length > 0) state.waiting.add(client);
+    if (client.backlog.length > 0) state.backlogged.add(client);
     else resumeClient(state, client);
   }
 }
 
-function takeWhileRoom(
+function processUntilFull(
   state: ServerState,
   client: Client,
   packets: readonly Uint8Array[],
   nowMs: number,
 ): number {
-  let taken = 0;
-  while (taken < packets.length && hasRoom(state, client) && !isOutputFull(state, client)) {
-    takePacket(state, client, packets[taken] as Uint8Array, nowMs);
-    taken += 1;
-    if (client.isDeaf) return packets.length;
+  let processed = 0;
+  while (
+    processed < packets.length &&
+    canQueueRequest(state, client) &&
+    !isOutputFull(state, client)
+  ) {
+    processPacket(state, client, packets[processed] as Uint8Array, nowMs);
+    processed += 1;
+    if (client.ignoresInput) return packets.length;
   }
-  return taken;
+  return processed;
 }
 
-function takePacket(state: ServerState, client: Client, packet: Uint8Array, nowMs: number): void {
+function processPacket(
+  state: ServerState,
+  client: Client,
+  packet: Uint8Array,
+  nowMs: number,
+): void {
   if (packet.byteLength < HEADER_SIZE) {
-    closeClient(state, client, { how: "destroy", why: "a packet is shorter than its header" });
+    closeClient(state, client, {
+      how: "destroy",
+      reason: "packet is shorter than the request header",
+    });
     return;
   }
   const xid = int32At(packet, 0);
   const op = int32At(packet, 4);
-  const received = { xid, op, body: viewOf(packet, HEADER_SIZE, packet.byteLength - HEADER_SIZE) };
+  const parsed = { xid, op, body: viewOf(packet, HEADER_SIZE, packet.byteLength - HEADER_SIZE) };
   switch (routeOf(op)) {
     case "read":
-      takeLocal(state, client, received, nowMs);
+      handleLocal(state, client, parsed, nowMs);
       return;
     case "write":
-      takeWrite(state, client, received, nowMs);
+      handleWrite(state, client, parsed, nowMs);
       return;
     case "reconfig":
-      takeReconfig(state, client, received, nowMs);
+      handleReconfig(state, client, parsed, nowMs);
       return;
     case "close":
-      takeWrite(state, client, { xid, op, body: EMPTY_BYTES }, nowMs);
-      client.isDeaf = true;
+      handleWrite(state, client, { xid, op, body: EMPTY_BYTES }, nowMs);
+      client.ignoresInput = true;
       return;
     case "sync":
-      takeSync(state, client, received, nowMs);
+      handleSync(state, client, parsed, nowMs);
       return;
     case "auth":
-      takeAuth(state, client, received, nowMs);
+      handleAuth(state, client, parsed, nowMs);
       return;
     case "sasl":
-      takeSasl(state, client, received, nowMs);
+      handleSasl(state, client, parsed, nowMs);
       return;
     case undefined:
-      takeUnknown(state, client, received, nowMs);
+      handleUnknown(state, client, parsed, nowMs);
       return;
   }
 }
 
-function takeLocal(state: ServerState, client: Client, received: Received, nowMs: number): void {
-  if (client.requests.length > 0 || mustWait(state, received.op)) {
-    holdRequest(state, client, pending("local", client, received, nowMs));
-    if (isHeavy(received.op)) client.heavyCount += 1;
-    if (client.requests.length === 1) state.heavy.add(client);
+function handleLocal(
+  state: ServerState,
+  client: Client,
+  parsed: ParsedRequest,
+  nowMs: number,
+): void {
+  if (client.requests.length > 0 || isReadThrottled(state, parsed.op)) {
+    enqueueRequest(state, client, createPendingRequest("local", client, parsed, nowMs));
+    if (isExpensiveRead(parsed.op)) client.expensiveReadCount += 1;
+    if (client.requests.length === 1) state.throttledReaders.add(client);
     return;
   }
-  const { error, response } = answerLocally(state, client, {
-    op: received.op,
-    body: received.body,
+  const { error, response } = executeLocal(state, client, {
+    op: parsed.op,
+    body: parsed.body,
     identities: client.identities,
   });
-  // Giving up the connection may be the answer.
+  // Executing the request may have closed the connection.
   if (client.phase !== "open") return;
   const zxid = lastZxid(state.tree);
-  writeReply(state, client, { xid: received.xid, zxid, error, response });
-  noteAnswer(state, client, { xid: received.xid, op: received.op, zxid, tookMs: 0, nowMs });
+  writeReply(state, client, { xid: parsed.xid, zxid, error, response });
+  recordResponse(state, client, { xid: parsed.xid, op: parsed.op, zxid, latencyMs: 0, nowMs });
 }
 
-function takeWrite(state: ServerState, client: Client, received: Received, nowMs: number): void {
+function handleWrite(
+  state: ServerState,
+  client: Client,
+  parsed: ParsedRequest,
+  nowMs: number,
+): void {
   client.sequence += 1;
-  const request = pending("write", client, received, nowMs);
-  holdRequest(state, client, request);
-  forwardNew(state, client, request);
-}
-
-/** The only write that takes no zxid, and does not reach the log, if nothing can be made of it. */
-function takeReconfig(state: ServerState, client: Client, received: Received, nowMs: number): void {
-  if (decoded(() => reconfigRequest.decode(new Reader(received.body))) !== undefined) {
-    takeWrite(state, client, received, nowMs);
-    return;
-  }
-  settle(state, client, received, { zxid: undefined, error: ERRORS.MARSHALLINGERROR, nowMs });
+  const request = createPendingRequest("write", client, parsed, nowMs);
+  enqueueRequest(state, client, request);
+  forwardNewWrite(state, client, request);
 }
 
 /**
- * As in ZooKeeper the connection ends with the answer, for client and server do not fit together,
- * and the session goes on. ZooKeeper answers at once, which can cost the answers to what was asked
- * before; here also this answer waits for its turn.
+ * As in ZooKeeper, a malformed reconfig is the only write that fails without reaching the log or
+ * consuming a zxid.
  */
-function takeUnknown(state: ServerState, client: Client, received: Received, nowMs: number): void {
-  client.isDeaf = true;
-  const error = ERRORS.UNIMPLEMENTED;
-  settle(state, client, received, { zxid: -1, error, isLast: true, nowMs });
+function handleReconfig(
+  state: ServerState,
+  client: Client,
+  parsed: ParsedRequest,
+  nowMs: number,
+): void {
+  if (tryDecode(() => reconfigRequest.decode(new Reader(parsed.body))) !== undefined) {
+    handleWrite(state, client, parsed, nowMs);
+    return;
+  }
+  queueResponse(state, client, parsed, { zxid: undefined, error: ERRORS.MARSHALLINGERROR, nowMs });
 }
 
-function takeSync(state: ServerState, client: Client, received: Received, nowMs: number): void {
-  askForSync(state);
-  const request = pending("sync", client, received, nowMs);
-  holdRequest(state, client, request);
+/**
+ * As in ZooKeeper, an unknown opcode closes the connection but not the session. ZooKeeper responds
+ * at once, which can lose earlier responses; Kelp responds in order.
+ */
+function handleUnknown(
+  state: ServerState,
+  client: Client,
+  parsed: ParsedRequest,
+  nowMs: number,
+): void {
+  client.ignoresInput = true;
+  const error = ERRORS.UNIMPLEMENTED;
+  queueResponse(state, client, parsed, { zxid: -1, error, isLast: true, nowMs });
+}
+
+function handleSync(
+  state: ServerState,
+  client: Client,
+  parsed: ParsedRequest,
+  nowMs: number,
+): void {
+  scheduleSync(state);
+  const request = createPendingRequest("sync", client, parsed, nowMs);
+  enqueueRequest(state, client, request);
   client.syncCount += 1;
   state.syncs.push({ tag: state.syncTag, client, request });
 }
 
-/**
- * With this step's effects, for all that wait. Always under a new number: an answer that is on its way
- * already speaks of a moment before those that come in this step.
- */
-export function askForSync(state: ServerState): void {
-  if (state.needsSync) return;
-  state.needsSync = true;
-  state.syncTag += 1;
-}
-
-/** Who the client is counts for what comes after, at once; the reply waits for its turn. */
-function takeAuth(state: ServerState, client: Client, received: Received, nowMs: number): void {
-  const credentials = decoded(() => authPacket.decode(new Reader(received.body)));
+/** New identities apply immediately to later requests, but the reply is sent in order. */
+function handleAuth(
+  state: ServerState,
+  client: Client,
+  parsed: ParsedRequest,
+  nowMs: number,
+): void {
+  const credentials = tryDecode(() => authPacket.decode(new Reader(parsed.body)));
   if (credentials === undefined) {
-    closeClient(state, client, { how: "destroy", why: "its credentials cannot be read" });
+    closeClient(state, client, { how: "destroy", reason: "malformed auth packet" });
     return;
   }
   const identities = authenticate(client, credentials, state.tree.settings.superDigest);
   if (identities !== undefined) {
     client.identities = identities;
-    settle(state, client, received, { zxid: 0, error: ERRORS.OK, nowMs });
+    queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK, nowMs });
     return;
   }
   state.counts.authFailed += 1;
-  client.isDeaf = true;
+  client.ignoresInput = true;
   const error = ERRORS.AUTHFAILED;
-  settle(state, client, received, { zxid: 0, error, isLast: true, nowMs });
+  queueResponse(state, client, parsed, { zxid: 0, error, isLast: true, nowMs });
 }
 
-function takeSasl(state: ServerState, client: Client, received: Received, nowMs: number): void {
-  // A null token is what ends the connection in ZooKeeper too.
-  if (decoded(() => getSASLRequest.decode(new Reader(received.body)))?.token === undefined) {
-    closeClient(state, client, { how: "destroy", why: "its SASL token cannot be read" });
-    return;
-  }
-  settle(state, client, received, { zxid: 0, error: ERRORS.OK, response: NULL_BUFFER, nowMs });
-}
-
-/** An answer that is known before its turn comes. */
-function settle(
+function handleSasl(
   state: ServerState,
   client: Client,
-  received: Received,
-  answer: {
+  parsed: ParsedRequest,
+  nowMs: number,
+): void {
+  // ZooKeeper also closes the connection on a null token.
+  if (tryDecode(() => getSASLRequest.decode(new Reader(parsed.body)))?.token === undefined) {
+    closeClient(state, client, { how: "destroy", reason: "malformed SASL token" });
+    return;
+  }
+  queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK, response: NULL_BUFFER, nowMs });
+}
+
+/** Queues a response that is already known. */
+function queueResponse(
+  state: ServerState,
+  client: Client,
+  parsed: ParsedRequest,
+  result: {
     readonly zxid: number | undefined;
     readonly error: ErrorCode;
     readonly response?: Uint8Array;
@@ -241,31 +285,32 @@ function settle(
     readonly nowMs: number;
   },
 ): void {
-  const { zxid, error, response, isLast = false, nowMs } = answer;
-  const request = pending("settled", client, { ...received, body: EMPTY_BYTES }, nowMs);
-  holdRequest(state, client, { ...request, zxid, error, response, isLast });
-  answerInTurn(state, client, nowMs);
+  const { zxid, error, response, isLast = false, nowMs } = result;
+  const request = createPendingRequest("settled", client, { ...parsed, body: EMPTY_BYTES }, nowMs);
+  enqueueRequest(state, client, { ...request, zxid, error, response, isLast });
+  sendReadyResponses(state, client, nowMs);
 }
 
-/** Answers from the front of the queue what can be answered. */
-export function answerInTurn(state: ServerState, client: Client, nowMs: number): void {
-  const { heavyCount } = client;
-  answerFirsts(state, client, nowMs);
-  if (client.heavyCount < heavyCount) forwardHeld(state, client);
+/** Sends the responses that are ready at the front of the queue. */
+export function sendReadyResponses(state: ServerState, client: Client, nowMs: number): void {
+  const { expensiveReadCount } = client;
+  drainQueue(state, client, nowMs);
+  if (client.expensiveReadCount < expensiveReadCount) forwardHeldWrites(state, client);
 }
 
-function answerFirsts(state: ServerState, client: Client, nowMs: number): void {
+function drainQueue(state: ServerState, client: Client, nowMs: number): void {
   for (;;) {
     const first = client.requests.first();
     if (first === undefined || first.kind === "write" || first.kind === "sync") return;
     if (first.kind === "local") {
-      if (mustWait(state, first.op)) {
-        state.heavy.add(client);
+      if (isReadThrottled(state, first.op)) {
+        state.throttledReaders.add(client);
         return;
       }
-      // With writes of its own on their way it has to be read now; a bound there is too (output.ts).
+      // If later writes are in flight, the read must run now, before they are applied.
+      // `maxOutputBytes` still bounds the output.
       if (isOutputFull(state, client) && client.requests.forwardedCount === 0) return;
-      const { error, response } = answerLocally(state, client, first);
+      const { error, response } = executeLocal(state, client, first);
       if (client.phase !== "open") return;
       first.error = error;
       first.response = response;
@@ -274,47 +319,47 @@ function answerFirsts(state: ServerState, client: Client, nowMs: number): void {
     const zxid = first.zxid ?? lastZxid(state.tree);
     writeReply(state, client, { xid, zxid, error, response });
     if (client.phase !== "open") return;
-    noteAnswer(state, client, { xid, op, zxid, tookMs: nowMs - first.receivedMs, nowMs });
-    releaseFirst(state, client);
-    if (isHeavy(op)) client.heavyCount -= 1;
+    recordResponse(state, client, { xid, op, zxid, latencyMs: nowMs - first.receivedMs, nowMs });
+    dequeueRequest(state, client);
+    if (isExpensiveRead(op)) client.expensiveReadCount -= 1;
     if (!isLast) continue;
-    closeClient(state, client, { how: "end", ...farewellOf(first) });
+    closeClient(state, client, { how: "end", ...describeClose(first) });
     return;
   }
 }
 
-function farewellOf({ op, error }: PendingRequest): Pick<Closing, "why" | "level"> {
-  if (error === ERRORS.AUTHFAILED) return { why: "authentication failed", level: "warn" };
-  if (error === ERRORS.SESSIONEXPIRED) return { why: "its session has expired" };
-  return { why: `its last answer was that to operation ${op}`, level: "debug" };
+function describeClose({ op, error }: PendingRequest): Pick<CloseOptions, "reason" | "level"> {
+  if (error === ERRORS.AUTHFAILED) return { reason: "authentication failed", level: "warn" };
+  if (error === ERRORS.SESSIONEXPIRED) return { reason: "session expired" };
+  return { reason: `closed after the response to opcode ${op}`, level: "debug" };
 }
 
-function noteAnswer(
+function recordResponse(
   state: ServerState,
   { counts }: Client,
-  answer: {
+  result: {
     readonly xid: number;
     readonly op: number;
     readonly zxid: number;
-    readonly tookMs: number;
+    readonly latencyMs: number;
     readonly nowMs: number;
   },
 ): void {
-  const { xid, op, zxid, tookMs, nowMs } = answer;
+  const { xid, op, zxid, latencyMs, nowMs } = result;
   if (xid >= 0) counts.lastXid = xid;
   counts.lastOp = op;
   counts.lastZxid = zxid;
-  counts.lastAnsweredMs = nowMs;
-  counts.lastLatencyMs = tookMs;
-  addLatency(counts.latency, tookMs);
-  addLatency(state.counts.latency, tookMs);
-  addLatency(isWrite(op) ? state.counts.writeLatency : state.counts.readLatency, tookMs);
+  counts.lastResponseMs = nowMs;
+  counts.lastLatencyMs = latencyMs;
+  addLatency(counts.latency, latencyMs);
+  addLatency(state.counts.latency, latencyMs);
+  addLatency(isWrite(op) ? state.counts.writeLatency : state.counts.readLatency, latencyMs);
 }
 
-function pending(
+function createPendingRequest(
   kind: RequestKind,
   client: Client,
-  { xid, op, body }: Received,
+  { xid, op, body }: ParsedRequest,
   nowMs: number,
 ): PendingRequest {
   const { identities, sequence } = client;
@@ -334,8 +379,8 @@ function pending(
   };
 }
 
-/** Undefined if the bytes make no sense. */
-function decoded<T>(decode: () => T): T | undefined {
+/** Returns undefined if decoding fails. */
+function tryDecode<T>(decode: () => T): T | undefined {
   try {
     return decode();
   } catch (error) {

@@ -1,46 +1,53 @@
 /**
- * The server side of ZooKeeper's client protocol, as a pure core: packets, applied entries and ticks
- * in, writes to clients and entries for the log out. It reads the tree and never changes it.
+ * The ZooKeeper server as a pure step function. Packets, applied entries and ticks go in; client
+ * writes and log entries come out. It reads the tree but never changes it.
  *
- *   packets -> takePackets -> answered here                  -> write
- *                         \-> forward -> log -> noteApplied  -> write
+ *   packets -> processPackets -> executed locally                  -> write
+ *                            \-> forward -> log -> onEntryApplied  -> write
  *
- * The monitor that it is part of calls `noteApplied` (applied.ts) for each entry as it applies a
- * batch, then steps an `applied` event, whose effects are what the whole batch caused. All other
- * events are steps of their own. A step's effects are in order: what is written to a client leaves
- * before the client ends.
+ * The monitor calls `onEntryApplied` (applied.ts) for each entry of a batch, then steps an
+ * `applied` event to collect the effects of the whole batch. Effects are ordered: a client's output
+ * precedes its close.
  *
- * Bounds: a client's unanswered requests and all clients' together (room.ts), what of them is on its
- * way to the leader (forwards.ts), what a client has not taken (output.ts), its watches
- * (watch-table.ts), its identities (credentials.ts). What reaches them is not read on, refused, or
- * closed, as the bound's place says.
+ * Limits apply to pending requests (connection.ts), writes in flight (forwarding.ts), unsent output
+ * (output.ts), watches (watch-table.ts) and identities (credentials.ts).
  */
 import type { Tick } from "../../cluster/runtime/core.ts";
-import { closeClient, dropClient, forgetClient } from "./closing.ts";
-import { forwardHeld, forwardHolding } from "./forwards.ts";
-import { answerWord } from "./four-letter-words.ts";
+import {
+  closeClient,
+  releaseClient,
+  removeClient,
+  touchSession,
+  updateGlobalThrottle,
+} from "./connection.ts";
+import {
+  forwardHeldWrites,
+  forwardThrottledWrites,
+  resendAll,
+  resendOverdue,
+  resendSkipped,
+} from "./forwarding.ts";
+import type { ServerInfo } from "./four-letter-commands.ts";
+import { runFourLetterCommand } from "./four-letter-commands.ts";
 import { startHandshake } from "./handshake.ts";
-import { flushOutputs, isOutputFull, setUnsent, writePlain } from "./output.ts";
-import { answerInTurn, takeBacklogs, takePackets } from "./requests.ts";
-import { resendAll, resendOverdue, resendSkipped } from "./resending.ts";
-import { followFullness, noteAlive } from "./room.ts";
-import type { ServerEffect } from "./server-effects.ts";
+import { flushOutputs, isOutputFull, setUnsent, writeRaw } from "./output.ts";
+import { processBacklogs, processPackets, sendReadyResponses } from "./requests.ts";
+import type { ServerEffect } from "./server-state.ts";
 import { type Client, newClient, type ServerState } from "./server-state.ts";
-import type { WordFacts } from "./word-facts.ts";
 
-/** A connection that has no session after this is closed, as in ZooKeeper. */
-export const SESSIONLESS_MS = 10_000;
-/** How long a client may take to read its last answer. */
-export const ENDING_MS = 5_000;
-const SCAN_MS = 1_000;
+/** Time allowed for a new connection to request a session, as in ZooKeeper. */
+export const HANDSHAKE_TIMEOUT_MS = 10_000;
+/** Time allowed for a client to read its final response. */
+export const CLOSE_TIMEOUT_MS = 5_000;
+const SCAN_INTERVAL_MS = 1_000;
 
 export type ServerEvent =
   | {
       readonly type: "clientOpened";
-      /** Counts the connections of this process from 1, as an unsigned 32-bit number. */
+      /** The connection id: a per-process 32-bit counter starting at 1. */
       readonly client: number;
       readonly address: string;
-      /** Sixteen random bytes: the password, if it asks for a new session. */
+      /** Sixteen random bytes, used as the password if the client creates a session. */
       readonly password: Uint8Array;
     }
   | {
@@ -48,25 +55,22 @@ export type ServerEvent =
       readonly client: number;
       readonly packets: readonly Uint8Array[];
     }
-  /** A four-letter word came instead of a packet. */
+  /** The client sent a four-letter command instead of a packet. */
   | {
-      readonly type: "clientWord";
+      readonly type: "fourLetterCommand";
       readonly client: number;
-      readonly word: string;
-      readonly facts: WordFacts;
+      readonly command: string;
+      readonly info: ServerInfo;
     }
   | { readonly type: "clientClosed"; readonly client: number }
-  /** So many of the bytes that were written to it have not left the process. */
+  /** `queuedBytes` of the client's output remain unsent. */
   | { readonly type: "clientDrained"; readonly client: number; readonly queuedBytes: number }
-  /** `noteApplied` has been called for each entry of a batch. */
+  /** `onEntryApplied` has been called for each entry of a batch. */
   | { readonly type: "applied" }
   | { readonly type: "syncDone"; readonly tag: number }
-  /**
-   * There is a leader, and what was forwarded before may be lost: it is another leader, or the
-   * connection to it broke.
-   */
+  /** The leader changed or reconnected, so forwarded entries may have been lost. */
   | { readonly type: "leaderChanged" }
-  /** Whether this member has a leader and a quorum behind it, and its tree is theirs. */
+  /** Whether this member has a quorum-confirmed leader and has caught up with it. */
   | { readonly type: "servingChanged"; readonly isServing: boolean };
 
 export function stepServer(
@@ -78,8 +82,8 @@ export function stepServer(
   return takeEffects(state, nowMs);
 }
 
-/** The sessions from which something came since the last call: what the leader is told. */
-export function takeTouched(state: ServerState): readonly number[] {
+/** Returns the sessions that were active since the last call, for reporting to the leader. */
+export function takeTouchedSessions(state: ServerState): readonly number[] {
   const { touched } = state;
   state.touched = [];
   for (const session of touched) {
@@ -97,27 +101,27 @@ function handle(state: ServerState, event: ServerEvent | Tick, nowMs: number): v
       return;
     }
     case "clientPackets":
-      receive(state, event.client, event.packets, nowMs);
+      onPackets(state, event.client, event.packets, nowMs);
       return;
-    case "clientWord":
-      hearWord(state, event, nowMs);
+    case "fourLetterCommand":
+      onFourLetterCommand(state, event, nowMs);
       return;
     case "clientClosed":
-      closed(state, event.client);
+      onClosed(state, event.client);
       return;
     case "clientDrained":
-      drained(state, event, nowMs);
+      onDrained(state, event, nowMs);
       return;
     case "applied":
       return;
     case "syncDone":
-      syncDone(state, event.tag, nowMs);
+      onSyncDone(state, event.tag, nowMs);
       return;
     case "leaderChanged":
       resendAll(state, nowMs);
       return;
     case "servingChanged":
-      servingChanged(state, event.isServing);
+      onServingChanged(state, event.isServing);
       return;
     case "tick":
       tick(state, event.lateMs, nowMs);
@@ -125,62 +129,66 @@ function handle(state: ServerState, event: ServerEvent | Tick, nowMs: number): v
   }
 }
 
-function receive(
+function onPackets(
   state: ServerState,
   id: number,
   packets: readonly Uint8Array[],
   nowMs: number,
 ): void {
   const client = state.clients.get(id);
-  if (client === undefined || client.isDeaf) return;
+  if (client === undefined || client.ignoresInput) return;
   if (!state.isServing) {
-    closeClient(state, client, { how: "destroy", why: "this server has no quorum" });
+    closeClient(state, client, { how: "destroy", reason: "this server has no quorum" });
     return;
   }
-  noteReceived(state, client, packets, nowMs);
+  recordReceived(state, client, packets, nowMs);
   const [first] = packets;
   if (client.phase !== "new" || first === undefined) {
-    takePackets(state, client, packets, nowMs);
+    processPackets(state, client, packets, nowMs);
     return;
   }
   startHandshake(state, client, first);
-  takePackets(state, client, packets.slice(1), nowMs);
+  processPackets(state, client, packets.slice(1), nowMs);
 }
 
-function noteReceived(
+function recordReceived(
   state: ServerState,
   client: Client,
   packets: readonly Uint8Array[],
   nowMs: number,
 ): void {
-  noteAlive(state, client, nowMs);
+  touchSession(state, client, nowMs);
   client.counts.received += packets.length;
   state.counts.received += packets.length;
   for (const packet of packets) state.counts.receivedBytes += packet.byteLength + 4;
 }
 
-function hearWord(
+function onFourLetterCommand(
   state: ServerState,
-  { client: id, word, facts }: Extract<ServerEvent, { type: "clientWord" }>,
+  { client: id, command, info }: Extract<ServerEvent, { type: "fourLetterCommand" }>,
   nowMs: number,
 ): void {
   const client = state.clients.get(id);
-  if (client === undefined || client.isDeaf) return;
+  if (client === undefined || client.ignoresInput) return;
   client.counts.received += 1;
   state.counts.received += 1;
-  const answer = answerWord(state, { word, facts, nowMs });
-  if (answer.byteLength > 0) writePlain(state, client, answer);
-  closeClient(state, client, { how: "end", why: `it asked for ${word}`, level: "debug" });
+  const output = runFourLetterCommand(state, { command, info, nowMs });
+  if (output.byteLength > 0) writeRaw(state, client, output);
+  closeClient(state, client, {
+    how: "end",
+    reason: `four-letter command ${command} completed`,
+    level: "debug",
+  });
 }
 
-function closed(state: ServerState, id: number): void {
+function onClosed(state: ServerState, id: number): void {
   const client = state.clients.get(id);
   if (client === undefined) return;
-  forgetClient(state, client);
-  dropClient(state, client);
+  releaseClient(state, client);
+  removeClient(state, client);
 }
 
-function drained(
+function onDrained(
   state: ServerState,
   { client: id, queuedBytes }: Extract<ServerEvent, { type: "clientDrained" }>,
   nowMs: number,
@@ -188,14 +196,14 @@ function drained(
   const client = state.clients.get(id);
   if (client === undefined) return;
   setUnsent(state, client, queuedBytes);
-  if (client.isPaused) noteAlive(state, client, nowMs);
+  if (client.isPaused) touchSession(state, client, nowMs);
   if (client.phase !== "open") return;
-  answerInTurn(state, client, nowMs);
-  forwardHeld(state, client);
-  state.hasReleased = true;
+  sendReadyResponses(state, client, nowMs);
+  forwardHeldWrites(state, client);
+  state.hasFreedCapacity = true;
 }
 
-function syncDone(state: ServerState, tag: number, nowMs: number): void {
+function onSyncDone(state: ServerState, tag: number, nowMs: number): void {
   const { syncs } = state;
   let done = 0;
   while (done < syncs.length && (syncs[done]?.tag ?? tag + 1) <= tag) done += 1;
@@ -203,20 +211,23 @@ function syncDone(state: ServerState, tag: number, nowMs: number): void {
     if (client.phase !== "open") continue;
     request.kind = "local";
     client.syncCount -= 1;
-    answerInTurn(state, client, nowMs);
-    forwardHeld(state, client);
+    sendReadyResponses(state, client, nowMs);
+    forwardHeldWrites(state, client);
   }
 }
 
-/** Cut off means silent: a client that is kept happy here could lose its session elsewhere. */
-function servingChanged(state: ServerState, isServing: boolean): void {
+/**
+ * Disconnects clients when the member loses its quorum. A client that stayed connected could have
+ * its session expired without noticing (invariant M7).
+ */
+function onServingChanged(state: ServerState, isServing: boolean): void {
   state.isServing = isServing;
   if (isServing) return;
   for (const client of [...state.clients.values()]) {
-    if (client.phase === "new") continue; // It may only want to ask how the server is.
+    if (client.phase === "new") continue; // It may still send a four-letter command.
     closeClient(state, client, {
       how: "destroy",
-      why: "this server has no quorum",
+      reason: "this server has no quorum",
       level: "debug",
     });
   }
@@ -226,74 +237,86 @@ function servingChanged(state: ServerState, isServing: boolean): void {
 
 function tick(state: ServerState, lateMs: number, nowMs: number): void {
   if (lateMs > 0) {
-    // What clients sent while this process stood still has not been looked at.
-    for (const client of state.clients.values()) client.lastHeardMs += lateMs;
+    // This process stalled, so client packets may be waiting unread (invariant R6).
+    for (const client of state.clients.values()) client.lastActivityMs += lateMs;
   }
-  answerHeavy(state, nowMs);
+  resumeExpensiveReads(state, nowMs);
   resendSkipped(state, nowMs);
-  if (nowMs - state.lastScanMs < SCAN_MS) return;
+  if (nowMs - state.lastScanMs < SCAN_INTERVAL_MS) return;
   state.lastScanMs = nowMs;
   if (state.isServing) resendOverdue(state, nowMs);
   for (const client of state.clients.values()) {
-    if (state.isFull && client.isPaused) judgeUnread(state, client, nowMs);
-    closeIfSilent(state, client, nowMs);
+    if (state.isThrottled && client.isPaused) checkPausedClient(state, client, nowMs);
+    closeIfIdle(state, client, nowMs);
   }
 }
 
-/** On a tick: goes on with the heavy reads that waited for it, of one client after the other. */
-function answerHeavy(state: ServerState, nowMs: number): void {
+/** Resets the visit budget and resumes deferred expensive reads, round-robin. */
+function resumeExpensiveReads(state: ServerState, nowMs: number): void {
   state.visits = 0;
-  for (const client of [...state.heavy]) {
+  for (const client of [...state.throttledReaders]) {
     if (state.visits >= state.limits.visitsPerTick) return;
-    state.heavy.delete(client);
-    answerInTurn(state, client, nowMs);
+    state.throttledReaders.delete(client);
+    sendReadyResponses(state, client, nowMs);
   }
 }
 
 /**
- * While nobody is read, nobody can be heard; so all count as alive. But what a client asks for and does not take the
- * answers to would keep all others waiting.
+ * Under the global throttle no pings are read, so paused clients count as alive. A client that has
+ * pending requests but does not read its responses is closed, because the memory it holds would
+ * keep all other clients paused.
  */
-function judgeUnread(state: ServerState, client: Client, nowMs: number): void {
+function checkPausedClient(state: ServerState, client: Client, nowMs: number): void {
   if (client.phase === "ending") return;
-  const asksMore = client.requests.length > 0 || client.backlog.length > 0;
-  if (asksMore && isOutputFull(state, client)) {
-    const why = "it takes no answers, while all clients together hold too much";
+  const hasPendingRequests = client.requests.length > 0 || client.backlog.length > 0;
+  if (hasPendingRequests && isOutputFull(state, client)) {
+    const reason =
+      "the client is not reading its responses, and the server's request memory is full";
     state.counts.slowClosed += 1;
-    closeClient(state, client, { how: "destroy", why, level: "warn" });
+    closeClient(state, client, { how: "destroy", reason, level: "warn" });
   } else {
-    noteAlive(state, client, nowMs);
+    touchSession(state, client, nowMs);
   }
 }
 
-function closeIfSilent(state: ServerState, client: Client, nowMs: number): void {
-  const silentMs = nowMs - client.lastHeardMs;
+function closeIfIdle(state: ServerState, client: Client, nowMs: number): void {
+  const idleMs = nowMs - client.lastActivityMs;
   if (client.phase === "ending") {
     client.endingSinceMs ??= nowMs;
-    if (nowMs - client.endingSinceMs <= ENDING_MS) return;
-    closeClient(state, client, { how: "destroy", why: "it did not take its last answer" });
-  } else if (client.phase === "new" && silentMs > SESSIONLESS_MS) {
-    closeClient(state, client, { how: "destroy", why: "it asked for no session", level: "debug" });
-  } else if (client.phase !== "new" && silentMs > client.timeoutMs) {
-    // Whoever waits for an answer is not silent by its own fault.
+    if (nowMs - client.endingSinceMs <= CLOSE_TIMEOUT_MS) return;
+    closeClient(state, client, {
+      how: "destroy",
+      reason: "the client did not read its final response",
+    });
+  } else if (client.phase === "new" && idleMs > HANDSHAKE_TIMEOUT_MS) {
+    closeClient(state, client, {
+      how: "destroy",
+      reason: "no connect request received",
+      level: "debug",
+    });
+  } else if (client.phase !== "new" && idleMs > client.timeoutMs) {
+    // A client waiting for a response is not idle.
     if (client.requests.length > 0) return;
-    closeClient(state, client, { how: "destroy", why: "nothing came within its timeout" });
+    closeClient(state, client, {
+      how: "destroy",
+      reason: "no packet received within the session timeout",
+    });
   }
 }
 
 function takeEffects(state: ServerState, nowMs: number): readonly ServerEffect[] {
-  if (state.hasReleased) {
-    state.hasReleased = false;
-    if (state.holding.size > 0) forwardHolding(state);
-    if (state.waiting.size > 0) takeBacklogs(state, nowMs);
+  if (state.hasFreedCapacity) {
+    state.hasFreedCapacity = false;
+    if (state.throttledWriters.size > 0) forwardThrottledWrites(state);
+    if (state.backlogged.size > 0) processBacklogs(state, nowMs);
   }
-  followFullness(state, nowMs);
+  updateGlobalThrottle(state, nowMs);
   flushOutputs(state);
   for (const { client, how } of state.closings)
     state.effects.push({ type: how, client: client.id });
   if (state.forwards.length > 0) state.effects.push({ type: "forward", entries: state.forwards });
   if (state.needsSync) {
-    state.syncAskedMs = nowMs;
+    state.syncRequestedMs = nowMs;
     state.effects.push({ type: "sync", tag: state.syncTag });
   }
   const { effects } = state;

@@ -1,116 +1,126 @@
 /**
- * What a monitor's server knows: its connections and what each waits for, the sessions that they
- * speak for, their watches, and the tree, which it reads and never changes.
+ * The state of the ZooKeeper server: its connections with their sessions, pending requests and
+ * watches.
  */
 import type { Writer } from "../../cluster/wire/writer.ts";
 import type { Entry, Identity } from "../tree/batch.ts";
 import { allowedShare } from "../tree/quota.ts";
 import type { Tree } from "../tree/state.ts";
-import { type Latency, newLatency } from "./latency.ts";
 import { type PendingRequest, RequestQueue } from "./request-queue.ts";
-import type { ServerEffect } from "./server-effects.ts";
 import { WatchTable } from "./watch-table.ts";
 
 export interface ServerLimits {
-  /** Unanswered requests of one connection; more are not read. */
+  /** Maximum pending requests per connection. At the limit, the connection is paused. */
   readonly requestsPerConnection: number;
-  /** What those hold together. One request is always taken, however large. */
+  /** Maximum bytes of pending requests per connection. One request is always allowed. */
   readonly requestBytesPerConnection: number;
-  /** What requests and read packets of all connections hold. Beyond it none is read, until it is half of that. */
+  /**
+   * Maximum bytes of pending requests and backlogs in total. At the limit, all connections pause
+   * until usage halves.
+   */
   readonly requestBytes: number;
-  /** Unanswered requests of all connections; beyond it, one of each. ZooKeeper's globalOutstandingLimit. */
+  /**
+   * ZooKeeper's globalOutstandingLimit. Above it, each connection may have only one pending
+   * request.
+   */
   readonly requests: number;
-  /** On their way to the leader, of all connections; other writes are held back. One is always let go, however large. */
+  /** Maximum bytes of writes in flight to the leader. One write is always allowed. */
   readonly forwardedBytes: number;
-  /** Nodes that heavy reads (heavy-reads.ts) may visit between two ticks; the last may go beyond. */
+  /** Znodes that expensive reads may visit per tick. The last read may exceed it. */
   readonly visitsPerTick: number;
-  /** Bytes on their way to a client beyond which nothing more of it is answered. */
-  readonly outputBytesPaused: number;
-  /** Bytes beyond which a client that does not read what it is sent is given up. */
-  readonly outputBytesMax: number;
-  /** On their way to all clients; beyond it the slow ones (above outputBytesPaused) are given up. */
-  readonly outputBytesTotal: number;
-  /** What the watches of one connection hold, and of all. */
+  /** Unsent bytes at which responses to a client are paused. */
+  readonly pauseOutputBytes: number;
+  /** Unsent bytes above which a client is disconnected. */
+  readonly maxOutputBytes: number;
+  /** Total unsent bytes above which clients over `pauseOutputBytes` are disconnected. */
+  readonly maxTotalOutputBytes: number;
+  /** Maximum watch memory per connection, and in total. */
   readonly watchBytesPerConnection: number;
   readonly watchBytes: number;
-  /** Session count from which new sessions get only the minimum timeout. */
-  readonly longSessions: number;
+  /** At or above this session count, new sessions get only the minimum timeout. */
+  readonly minTimeoutSessionCount: number;
 }
 
-export const SERVER_LIMITS: ServerLimits = {
+const SERVER_LIMITS: ServerLimits = {
   requestsPerConnection: 1_024,
   requestBytesPerConnection: 8 << 20,
   requestBytes: 64 << 20,
   requests: 10_000,
   forwardedBytes: 6 << 20,
   visitsPerTick: 20_000,
-  outputBytesPaused: 1 << 20,
-  outputBytesMax: 32 << 20,
-  outputBytesTotal: 512 << 20,
+  pauseOutputBytes: 1 << 20,
+  maxOutputBytes: 32 << 20,
+  maxTotalOutputBytes: 512 << 20,
   watchBytesPerConnection: 64 << 20,
   watchBytes: 512 << 20,
-  longSessions: 100_000,
+  minTimeoutSessionCount: 100_000,
 };
 
 export interface ServerOptions {
-  /** The number that this process drew at its start; with a connection's, it names it in the log. */
+  /**
+   * A random id of this process. Together with a connection id, it identifies a connection in the
+   * log.
+   */
   readonly server: number;
   readonly tree: Tree;
   readonly minSessionTimeoutMs: number;
   readonly maxSessionTimeoutMs: number;
-  /** The four-letter words that are answered; "*" for all. */
-  readonly wordsWhitelist: ReadonlySet<string>;
+  /** The allowed four-letter commands, or "*" for all. */
+  readonly commandWhitelist: ReadonlySet<string>;
   readonly limits?: Partial<ServerLimits>;
 }
 
 /**
- * - new: nothing has come from it.
- * - connecting: its session is being made or moved; what it sends meanwhile waits.
- * - open: it speaks for its session.
- * - ending: it gets what was written to it, and is heard no more.
+ * - new: no packet has been received.
+ * - connecting: the session is being created or attached; further packets wait.
+ * - open: the session is established.
+ * - ending: remaining output is being flushed; input is ignored.
  */
 export type ClientPhase = "new" | "connecting" | "open" | "ending";
 
 export interface Client {
-  /** The shell's number for it, which also names the connection in the log. */
+  /** The connection id assigned by the client port, also used in log entries. */
   readonly id: number;
-  /** As an operator knows it: host:port. */
+  /** The remote host:port. */
   readonly address: string;
   readonly openedMs: number;
-  /** Becomes the password of the session if it asks for a new one. */
+  /** The password to use if the client creates a session. */
   readonly password: Uint8Array;
   phase: ClientPhase;
-  /** 0 until it has one. */
+  /** 0 until the handshake completes. */
   session: number;
   timeoutMs: number;
-  /** Clients since 3.4 say whether they would take a read-only server, and are answered on it. */
-  knowsReadOnly: boolean;
+  /**
+   * The connect request had the readOnly field (ZooKeeper 3.4 and later), so the response includes
+   * it too.
+   */
+  sentReadOnly: boolean;
   identities: readonly Identity[];
-  /** What was forwarded to make or move its session, while that is under way. */
+  /** The createSession or attachSession entry in flight. */
   connecting: Entry | undefined;
-  /** Of its last write. */
+  /** Sequence number of the last write. */
   sequence: number;
-  /** Its syncs that the leader has not confirmed. */
+  /** Syncs that have not completed. */
   syncCount: number;
-  /** Its heavy reads that wait, for their turn or for the next tick. */
-  heavyCount: number;
+  /** Expensive reads in the queue. */
+  expensiveReadCount: number;
   readonly requests: RequestQueue;
-  /** Packets that were read and are not yet taken up, in order. */
+  /** Packets received but not yet processed, in order. */
   backlog: readonly Uint8Array[];
   backlogBytes: number;
   isPaused: boolean;
-  /** It asked for its end, or failed: what it sends from now on is not looked at. */
-  isDeaf: boolean;
-  lastHeardMs: number;
-  /** When a scan first found it ending. */
+  /** Set after closeSession or a fatal error: further input is discarded. */
+  ignoresInput: boolean;
+  lastActivityMs: number;
+  /** When the periodic scan first saw the "ending" phase. */
   endingSinceMs: number | undefined;
-  /** Its session is among those to report. */
+  /** The session is already in `touched`. */
   isTouched: boolean;
-  /** Some of its requests were skipped, so they have to be sent again. */
+  /** A write was skipped, and the resend is waiting for the rate limit. */
   needsResend: boolean;
   lastResentMs: number;
   output: Output | undefined;
-  /** Bytes handed to the shell that have not left the process, as far as that has told. */
+  /** Output bytes still buffered in the socket, as last reported by the client port. */
   unsentBytes: number;
   readonly counts: ClientCounts;
 }
@@ -119,19 +129,19 @@ export interface ClientCounts {
   received: number;
   sent: number;
   readonly latency: Latency;
-  /** The number of the last operation that was answered, 0 before the first. */
+  /** Opcode of the last completed request, or 0. */
   lastOp: number;
   lastXid: number;
   lastZxid: number;
-  lastAnsweredMs: number;
+  lastResponseMs: number;
   lastLatencyMs: number;
 }
 
-/** What one step writes to one client. */
+/** The output for one client in the current step. */
 export interface Output {
   chunks: Uint8Array[];
   bytes: number;
-  /** Holds the replies that are not yet a chunk. */
+  /** Buffers replies that are not yet in `chunks`. */
   writer: Writer | undefined;
 }
 
@@ -161,47 +171,48 @@ export interface PendingSync {
 export interface ServerState {
   readonly options: ServerOptions;
   readonly limits: ServerLimits;
-  /** Replaced when rows of a later slot are loaded. */
+  /** Replaced when a snapshot is installed. */
   tree: Tree;
   readonly clients: Map<number, Client>;
-  /** Which connection speaks for a session here. */
+  /** The local connection of each session. */
   readonly bySession: Map<number, Client>;
   readonly watches: WatchTable;
   isServing: boolean;
-  /** Unanswered requests of all clients. */
+  /** Pending requests of all clients. */
   outstanding: number;
-  /** What those hold. */
+  /** Memory charged for all pending requests. */
   requestBytes: number;
-  /** Of packets that were read and are not taken up. */
+  /** Total size of all backlogs. */
   backlogBytes: number;
-  /** These hold so much together that no connection is read. */
-  isFull: boolean;
-  /** Of the writes that are on their way to the leader. */
+  /** Pending requests and backlogs reached the global limit, so all connections are paused. */
+  isThrottled: boolean;
+  /** Bytes of writes in flight to the leader. */
   forwardedBytes: number;
-  /** Clients with writes that wait for some of those, in the order in which they began to. */
-  readonly holding: Set<Client>;
-  /** What all clients have not taken. */
+  /** Clients whose writes are waiting for the in-flight limit, in FIFO order. */
+  readonly throttledWriters: Set<Client>;
+  /** Unsent output of all clients. */
   unsentBytes: number;
-  /** Clients that have a session and a backlog, in the order in which they began to wait. */
-  readonly waiting: Set<Client>;
+  /** Open clients with a backlog, in FIFO order. */
+  readonly backlogged: Set<Client>;
   readonly resending: Set<Client>;
-  /** Clients whose next answer is to a heavy read, which waits for a tick. */
-  readonly heavy: Set<Client>;
-  /** By heavy reads since the last tick. */
+  /** Clients whose next request is an expensive read waiting for the next tick. */
+  readonly throttledReaders: Set<Client>;
+  /** Znodes visited by expensive reads since the last tick. */
   visits: number;
+  /** Sessions that have been active since the last report to the leader. */
   touched: number[];
   syncTag: number;
-  /** When the leader was last asked to confirm itself. */
-  syncAskedMs: number;
+  /** When a sync was last requested from the leader. */
+  syncRequestedMs: number;
   readonly syncs: PendingSync[];
   lastScanMs: number;
   readonly counts: ServerCounts;
-  /** Gathered during a step. */
+  /** Scratch state of the current step. */
   effects: ServerEffect[];
   forwards: Entry[];
   needsSync: boolean;
-  /** Some requests were answered, so others may find room. */
-  hasReleased: boolean;
+  /** Capacity was freed, so throttled clients may be able to proceed. */
+  hasFreedCapacity: boolean;
   dirty: Client[];
   closings: { readonly client: Client; readonly how: "end" | "destroy" }[];
   readonly writers: Writer[];
@@ -217,32 +228,32 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
     clients: new Map(),
     bySession: new Map(),
     watches: new WatchTable({
-      bytesPerConnectionMax: watchBytesPerConnection,
-      bytesMax: watchBytes,
+      maxBytesPerConnection: watchBytesPerConnection,
+      maxBytes: watchBytes,
       shareOf: (id) => allowedShare(state.tree.settings, state.clients.get(id)?.identities ?? []),
     }),
     isServing: false,
     outstanding: 0,
     requestBytes: 0,
     backlogBytes: 0,
-    isFull: false,
+    isThrottled: false,
     forwardedBytes: 0,
-    holding: new Set(),
+    throttledWriters: new Set(),
     unsentBytes: 0,
-    waiting: new Set(),
+    backlogged: new Set(),
     resending: new Set(),
-    heavy: new Set(),
+    throttledReaders: new Set(),
     visits: 0,
     touched: [],
     syncTag: 0,
-    syncAskedMs: nowMs,
+    syncRequestedMs: nowMs,
     syncs: [],
     lastScanMs: nowMs,
     counts: newCounts(nowMs),
     effects: [],
     forwards: [],
     needsSync: false,
-    hasReleased: false,
+    hasFreedCapacity: false,
     dirty: [],
     closings: [],
     writers: [],
@@ -262,18 +273,18 @@ export function newClient(
     phase: "new",
     session: 0,
     timeoutMs: 0,
-    knowsReadOnly: false,
+    sentReadOnly: false,
     identities: [],
     connecting: undefined,
     sequence: 0,
     syncCount: 0,
-    heavyCount: 0,
+    expensiveReadCount: 0,
     requests: new RequestQueue(),
     backlog: [],
     backlogBytes: 0,
     isPaused: false,
-    isDeaf: false,
-    lastHeardMs: nowMs,
+    ignoresInput: false,
+    lastActivityMs: nowMs,
     endingSinceMs: undefined,
     isTouched: false,
     needsResend: false,
@@ -287,7 +298,7 @@ export function newClient(
       lastOp: 0,
       lastXid: -1,
       lastZxid: -1,
-      lastAnsweredMs: 0,
+      lastResponseMs: 0,
       lastLatencyMs: 0,
     },
   };
@@ -311,3 +322,59 @@ function newCounts(nowMs: number): ServerCounts {
     applied: 0,
   };
 }
+
+/** Request latency statistics, kept per server and per connection. */
+export interface Latency {
+  count: number;
+  totalMs: number;
+  minMs: number;
+  maxMs: number;
+}
+
+export function newLatency(): Latency {
+  return { count: 0, totalMs: 0, minMs: 0, maxMs: 0 };
+}
+
+export function addLatency(latency: Latency, ms: number): void {
+  if (latency.count === 0 || ms < latency.minMs) latency.minMs = ms;
+  if (ms > latency.maxMs) latency.maxMs = ms;
+  latency.count += 1;
+  latency.totalMs += ms;
+}
+
+export function resetLatency(latency: Latency): void {
+  latency.count = 0;
+  latency.totalMs = 0;
+  latency.minMs = 0;
+  latency.maxMs = 0;
+}
+
+export function averageMs({ count, totalMs }: Latency): number {
+  return count === 0 ? 0 : totalMs / count;
+}
+
+export type ServerEffect =
+  | ClientEffect
+  /** Send to the leader, in order. Both duplicates and losses are safe (see `leaderChanged`). */
+  | { readonly type: "forward"; readonly entries: readonly Entry[] }
+  /**
+   * Request a sync from the leader. It is answered by `syncDone` with this or a later tag, once the
+   * commit index confirmed after this request is applied locally.
+   */
+  | { readonly type: "sync"; readonly tag: number }
+  | {
+      readonly type: "log";
+      readonly level: "warn" | "info" | "debug";
+      readonly message: string;
+      readonly fields: Readonly<Record<string, unknown>>;
+    };
+
+/** An effect on one client connection. */
+export type ClientEffect =
+  | { readonly type: "write"; readonly client: number; readonly chunks: readonly Uint8Array[] }
+  /** Stop reading until `resume`. */
+  | { readonly type: "pause"; readonly client: number }
+  | { readonly type: "resume"; readonly client: number }
+  /** Close after flushing the output. */
+  | { readonly type: "end"; readonly client: number }
+  | { readonly type: "destroy"; readonly client: number };

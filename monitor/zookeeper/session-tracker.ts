@@ -1,16 +1,15 @@
 /**
- * Which sessions a leader may declare over. A session has a deadline that every sign of life moves;
- * followers report theirs in batches. Nothing safe rests on these clocks (PROTOCOLS M8): a session
- * that ends too early is a nuisance, one whose client was alive all the time a broken promise, so:
+ * Tracks session deadlines on the leader, like ZooKeeper's SessionTracker. Replication safety does
+ * not depend on these clocks, but an active client's session must not expire (invariant M8):
  *
- * - A new leader gives each session its full timeout: it cannot know whom its predecessor heard.
- * - A leader that did not run for a while moves all deadlines by that: what its clients sent still
- *   waits in its queue.
- * - A session is due only when a heartbeat round that *began* after its deadline has been
- *   acknowledged: the acknowledgements bring what the followers heard until then.
+ * - A new leader gives each session a full timeout, since it does not know when they were last
+ *   active.
+ * - After a stall, the leader extends all deadlines, since activity may be queued unread.
+ * - A session expires only when a quorum acknowledges a heartbeat sent after its deadline.
+ *   Followers report activity before they acknowledge.
  *
- * Deadlines move with each sign of life, heap entries do not: an entry that comes up early goes back
- * in with the present deadline, about once per timeout.
+ * Touching a session does not update the heap. An entry that reaches the top before the session's
+ * current deadline is reinserted, about once per timeout.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { Heap } from "../../cluster/base/heap.ts";
@@ -19,9 +18,9 @@ interface TrackedSession {
   readonly id: number;
   timeoutMs: number;
   deadlineMs: number;
-  /** Of its one entry in the heap that counts. */
+  /** The deadline of the session's current heap entry. Entries with another value are stale. */
   dueMs: number;
-  /** Its end has been proposed and not applied; it has no entry that counts. */
+  /** Expiry is proposed but not yet applied. The session has no current heap entry. */
   isExpiring: boolean;
 }
 
@@ -43,7 +42,7 @@ export class SessionTracker {
     return this.#sessions.size;
   }
 
-  /** Leadership began: everybody has a full timeout from now on, and nothing is proposed. */
+  /** Starts tracking these sessions, each with a full timeout. */
   reset(
     sessions: Iterable<{ readonly id: number; readonly timeoutMs: number }>,
     nowMs: number,
@@ -57,9 +56,9 @@ export class SessionTracker {
     this.#heap = newHeap();
   }
 
-  /** A session was created or moved, by an applied entry. */
+  /** Tracks a session that was created or reattached. */
   open(id: number, timeoutMs: number, nowMs: number): void {
-    assert(timeoutMs > 0, "a session has a timeout");
+    assert(timeoutMs > 0, "session timeout must be positive");
     const known = this.#sessions.get(id);
     if (known !== undefined) {
       known.timeoutMs = timeoutMs;
@@ -78,14 +77,11 @@ export class SessionTracker {
     this.#sessions.delete(id);
   }
 
-  /**
-   * A sign of life, not one from a session that is unknown or whose end is already on its way: that
-   * would come after its ephemeral nodes are gone.
-   */
+  /** Extends a session's deadline. This does not cancel an expiry that is already proposed. */
   touch(id: number, nowMs: number): void {
     const session = this.#sessions.get(id);
     if (session === undefined) return;
-    // Never sooner: `delay` may have moved it further.
+    // `delay` may already have moved the deadline further.
     session.deadlineMs = Math.max(session.deadlineMs, nowMs + session.timeoutMs);
   }
 
@@ -93,26 +89,26 @@ export class SessionTracker {
     for (const id of ids) this.touch(id, nowMs);
   }
 
-  /** This process stood still for `lateMs`. */
+  /** Extends all deadlines after this process stalled for `lateMs`. */
   delay(lateMs: number): void {
     if (lateMs === 0) return;
     for (const session of this.#sessions.values()) session.deadlineMs += lateMs;
   }
 
   /**
-   * The sessions whose end is to be proposed, each once: their deadline had passed when a heartbeat
-   * round began that a quorum has since acknowledged.
+   * Returns, once each, the sessions whose deadline precedes `quorumConfirmedMs`: the send time of
+   * the latest heartbeat that a quorum acknowledged.
    */
-  takeExpired(roundBeganMs: number): number[] {
+  takeExpired(quorumConfirmedMs: number): number[] {
     const expired: number[] = [];
     for (;;) {
       const entry = this.#heap.peek();
-      if (entry === undefined || entry.dueMs >= roundBeganMs) return expired;
+      if (entry === undefined || entry.dueMs >= quorumConfirmedMs) return expired;
       this.#heap.pop();
       const { session } = entry;
       if (this.#sessions.get(session.id) !== session || session.isExpiring) continue;
       if (entry.dueMs !== session.dueMs) continue;
-      if (session.deadlineMs >= roundBeganMs) {
+      if (session.deadlineMs >= quorumConfirmedMs) {
         this.#push(session);
         continue;
       }
@@ -121,15 +117,15 @@ export class SessionTracker {
     }
   }
 
-  /** What was taken could not be proposed, or should not yet: it is due again. */
-  notProposed(id: number): void {
+  /** Returns a session from `takeExpired` to the heap because its expiry was not proposed. */
+  cancelExpiry(id: number): void {
     const session = this.#sessions.get(id);
     if (session === undefined || !session.isExpiring) return;
     session.isExpiring = false;
     this.#push(session);
   }
 
-  /** By rising deadline, for the operator's `dump`. */
+  /** All deadlines in ascending order, for the `dump` command. */
   deadlines(): SessionDeadline[] {
     return [...this.#sessions.values()]
       .map(({ id, deadlineMs }) => ({ session: id, deadlineMs }))

@@ -1,11 +1,14 @@
-/** Each lock is an attribute of its object. Who is behind its time holds nothing, and goes when somebody else comes. */
+/**
+ * The lock object class. Each lock is an xattr of its object. Expired holders are ignored, and are
+ * dropped when the lock next changes.
+ */
 import {
-  LOCK_HOLDERS_MAX,
-  LOCK_REFUSALS,
+  LOCK_ERRORS,
   type LockHolder,
   type LockState,
   lockClass,
   lockState,
+  MAX_LOCK_HOLDERS,
 } from "../../cluster/client/class/lock.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -17,17 +20,17 @@ type Holder = Pick<LockHolder, "owner" | "cookie">;
 
 export const lockMethods = implement(lockClass, {
   lock(context, { name, cookie, kind, tag, durationMs, renewal }) {
-    const held = heldLock(context, name);
+    const held = readLock(context, name);
     const self = { owner: context.client, cookie };
-    const others = held?.holders.filter((holder) => !isSame(holder, self)) ?? [];
+    const others = held?.holders.filter((holder) => !isSameHolder(holder, self)) ?? [];
     const isHeld = held !== undefined && others.length < held.holders.length;
-    if (isHeld && renewal === "refused") refuse(context, "HELD", name);
-    if (!isHeld && renewal === "required") refuse(context, "NOT_HELD", name);
+    if (isHeld && renewal === "refused") failWith(context, "HELD", name);
+    if (!isHeld && renewal === "required") failWith(context, "NOT_HELD", name);
     const isShared = kind === "shared" && held?.kind === "shared" && held.tag === tag;
-    if (others.length > 0 && !isShared) refuse(context, "BUSY", name);
-    if (others.length >= LOCK_HOLDERS_MAX) refuse(context, "FULL", name);
+    if (others.length > 0 && !isShared) failWith(context, "BUSY", name);
+    if (others.length >= MAX_LOCK_HOLDERS) failWith(context, "FULL", name);
     const untilMs = durationMs === undefined ? undefined : context.wallMs + durationMs;
-    store(context, name, { kind, tag, holders: [...others, { ...self, untilMs }] });
+    writeLock(context, name, { kind, tag, holders: [...others, { ...self, untilMs }] });
     return {};
   },
   unlock(context, { name, cookie }) {
@@ -40,46 +43,46 @@ export const lockMethods = implement(lockClass, {
   },
   assertHeld(context, { name, cookie }) {
     const self = { owner: context.client, cookie };
-    const isHeld = heldLock(context, name)?.holders.some((holder) => isSame(holder, self));
-    if (!isHeld) refuse(context, "NOT_HELD", name);
+    const isHeld = readLock(context, name)?.holders.some((holder) => isSameHolder(holder, self));
+    if (!isHeld) failWith(context, "NOT_HELD", name);
     return {};
   },
   info(context, { name }) {
-    return { lock: heldLock(context, name) };
+    return { lock: readLock(context, name) };
   },
 });
 
-function release(context: MethodContext, name: string, gone: Holder): void {
-  const held = heldLock(context, name);
-  const others = held?.holders.filter((holder) => !isSame(holder, gone)) ?? [];
+function release(context: MethodContext, name: string, target: Holder): void {
+  const held = readLock(context, name);
+  const others = held?.holders.filter((holder) => !isSameHolder(holder, target)) ?? [];
   if (held === undefined || others.length === held.holders.length) {
-    refuse(context, "NOT_HELD", name);
+    failWith(context, "NOT_HELD", name);
   }
-  store(context, name, { ...held, holders: others });
+  writeLock(context, name, { ...held, holders: others });
 }
 
-/** Undefined if nobody holds it. */
-function heldLock({ attributes, wallMs }: MethodContext, name: string): LockState | undefined {
-  const bytes = attributes.get(attributeOf(name));
+/** Returns the lock with its unexpired holders, or undefined if it has none. */
+function readLock({ attributes, wallMs }: MethodContext, name: string): LockState | undefined {
+  const bytes = attributes.get(xattrName(name));
   if (bytes === undefined) return undefined;
   const lock = decode(storedLock, bytes);
   const holders = lock.holders.filter(({ untilMs }) => untilMs === undefined || wallMs < untilMs);
   return holders.length === 0 ? undefined : { ...lock, holders };
 }
 
-function store(context: MethodContext, name: string, lock: LockState): void {
+function writeLock(context: MethodContext, name: string, lock: LockState): void {
   const bytes = lock.holders.length === 0 ? undefined : encode(storedLock, lock);
-  context.setAttribute(attributeOf(name), bytes);
+  context.setAttribute(xattrName(name), bytes);
 }
 
-function attributeOf(name: string): string {
+function xattrName(name: string): string {
   return `lock.${name}`;
 }
 
-function isSame(left: Holder, right: Holder): boolean {
+function isSameHolder(left: Holder, right: Holder): boolean {
   return left.owner === right.owner && left.cookie === right.cookie;
 }
 
-function refuse(context: MethodContext, code: keyof typeof LOCK_REFUSALS, name: string): never {
-  return context.refuse(code, `lock ${JSON.stringify(name)}: ${LOCK_REFUSALS[code]}`);
+function failWith(context: MethodContext, code: keyof typeof LOCK_ERRORS, name: string): never {
+  return context.fail(code, `lock ${JSON.stringify(name)}: ${LOCK_ERRORS[code]}`);
 }

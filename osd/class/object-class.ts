@@ -1,91 +1,96 @@
 /**
- * Classes are code that runs where the data is: a method is a step of an operation, so what it reads cannot change before what it
- * writes is there. It runs at the primary alone, and the replicas get what came of it: it may depend on who asks and when.
+ * Object classes, as in Ceph's cls: methods that run inside the OSD as one step of an operation, so
+ * their reads and writes are atomic. A method runs only on the primary, and replicas receive the
+ * resulting change, so it may depend on the client's identity and on the time.
  *
- * A method and its callers share a declaration (cluster/client/class), from which it has its input and output.
+ * A method and its callers share a declaration in cluster/client/class, which supplies the codecs
+ * of its input and output.
  */
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { ClassMethod, ObjectClass } from "../../cluster/client/class/class-method.ts";
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
-import type { OmapRow } from "../../cluster/message/osd-op.ts";
+import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 
 /**
- * What a method sees of its object and may do to it. It sees what the steps before it and it itself have done. Setting something
- * makes the object if it is not there. Bytes that are handed over must not change any more.
+ * A class method's access to its object. Reads see the effects of earlier steps and of the method
+ * itself. Setting an xattr or omap entry creates a missing object. Bytes passed in must not be
+ * modified afterwards.
  *
- * There is a bound on what one operation reads and writes. A method that goes beyond it ends there, as does one that refuses:
- * neither call returns, and nothing of the operation happens.
+ * A call that exceeds the read or write limits of an operation throws, as does `fail`. The whole
+ * operation then has no effect.
  */
 export interface MethodContext {
   readonly exists: boolean;
   readonly size: number;
-  /** Before the operation; VERSION_ZERO if there was no object. */
+  /** The version before the operation, or VERSION_ZERO if the object did not exist. */
   readonly version: ObjectVersion;
-  /** Who asks: proven, not said. */
+  /** The authenticated name of the client. */
   readonly client: PeerName;
-  /** The clock on the wall of the primary, in whole milliseconds. Another primary's may show another time. */
+  /** The primary's wall clock in whole milliseconds. It can jump when the primary changes. */
   readonly wallMs: number;
 
   readonly attributes: ReadonlyMap<string, Uint8Array>;
-  /** Undefined removes it, as it does a row. */
+  /** Sets an xattr. As in `setRow`, an undefined value removes it. */
   setAttribute(name: string, value: Uint8Array | undefined): void;
 
-  /** In the order of the keys, and cheaper than one after the other. */
+  /** Looks up omap values, one per key. Cheaper than separate lookups. */
   getRows(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]>;
-  /** From `from` on and before `until`. A range of more than a few megabytes comes in parts, each with a row at least. */
+  /** Reads omap entries in [from, until). Stops at a size limit, but not before the first entry. */
   getRange(range: {
     readonly from: Uint8Array;
     readonly until?: Uint8Array | undefined;
     readonly limit: number;
-  }): Promise<{ readonly rows: readonly OmapRow[]; readonly isComplete: boolean }>;
+  }): Promise<{ readonly rows: readonly OmapEntry[]; readonly isComplete: boolean }>;
   setRow(key: Uint8Array, value: Uint8Array | undefined): void;
   removeRange(range: { readonly from: Uint8Array; readonly until?: Uint8Array | undefined }): void;
 
   create(): void;
   remove(): void;
 
-  /** An outcome that the caller expects: it gets the code, and the detail for people. */
-  refuse(code: string, detail: string): never;
+  /** Fails the operation with an expected error. `code` is for programs and `detail` for people. */
+  fail(code: string, detail: string): never;
 }
 
 export interface Method {
-  /** Only such a one may change anything. */
+  /** Whether the method may modify the object. */
   readonly isMutation: boolean;
-  readonly isFreeing?: boolean;
+  readonly allowedWhenFull?: boolean;
   run(context: MethodContext, input: Uint8Array): Promise<Uint8Array> | Uint8Array;
 }
 
-/** By "class.method". */
+/** Methods by "class.method". */
 export type ClassRegistry = ReadonlyMap<string, Method>;
 
-type Code<M> =
+type MethodImplementation<M> =
   M extends ClassMethod<infer Input, infer Output>
     ? (context: MethodContext, input: Input) => Promise<Output> | Output
     : never;
 
-/** The code of a class that was declared. */
-export type MethodsOf<C extends ObjectClass> = { readonly [K in keyof C]: Code<C[K]> };
+/** The implementations of a declared class's methods. */
+export type MethodsOf<C extends ObjectClass> = {
+  readonly [K in keyof C]: MethodImplementation<C[K]>;
+};
 
-/** The methods of a class that was declared, each with its code. */
+/** Binds the declaration of a class to the implementations of its methods. */
 export function implement<C extends ObjectClass>(
   declaration: C,
-  code: MethodsOf<C>,
+  implementations: MethodsOf<C>,
 ): ClassRegistry {
   const methods = Object.entries(declaration).map(([name, method]) => {
-    const run = code[name] as Code<typeof method>;
+    const run = implementations[name] as MethodImplementation<typeof method>;
     return [`${method.class}.${name}`, withCodecs(method, run)] as const;
   });
   return new Map(methods);
 }
 
 function withCodecs<Input, Output>(
-  { isMutation, isFreeing = false, input, output }: ClassMethod<Input, Output>,
+  { isMutation, allowedWhenFull = false, input, output }: ClassMethod<Input, Output>,
   run: (context: MethodContext, input: Input) => Promise<Output> | Output,
 ): Method {
   return {
     isMutation,
-    isFreeing,
+    allowedWhenFull,
     run(context, bytes) {
       const result = run(context, decode(input, bytes));
       if (!(result instanceof Promise)) return encode(output, result);

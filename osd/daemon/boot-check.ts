@@ -4,11 +4,11 @@
  */
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, type PeerName, peerName } from "../../cluster/base/ids.ts";
-import { PROBE_MS } from "../../cluster/coordination/probe.ts";
+import { PROBE_TIMEOUT_MS } from "../../cluster/coordination/probe.ts";
 import type { OsdInfo } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
-import { CHECKED_PEERS_MAX, type FailedCheck } from "../../cluster/message/osd-report.ts";
+import { type FailedCheck, MAX_CHECKED_PEERS } from "../../cluster/message/osd-report.ts";
 import type { Connectivity, Transport } from "../../cluster/net/transport.ts";
 
 type Addresses = Pick<OsdInfo, "address" | "heartbeatAddress">;
@@ -28,7 +28,7 @@ export function peersToCheck(
   for (const osd of [...preferred, ...osds.keys()]) {
     const info = osds.get(osd);
     if (osd !== self && info?.up === true) peers.set(osd, info);
-    if (peers.size === CHECKED_PEERS_MAX) break;
+    if (peers.size === MAX_CHECKED_PEERS) break;
   }
   return peers;
 }
@@ -48,8 +48,8 @@ export async function findUnreachablePort(
   { address, heartbeatAddress }: Addresses,
 ): Promise<FailedCheck["port"] | undefined> {
   const [hasData, hasHeartbeat] = await Promise.all([
-    connectivity.canConnect(peer, address, PROBE_MS),
-    connectivity.canConnect(peer, heartbeatAddress, PROBE_MS),
+    connectivity.canConnect(peer, address, PROBE_TIMEOUT_MS),
+    connectivity.canConnect(peer, heartbeatAddress, PROBE_TIMEOUT_MS),
   ]);
   if (!hasData) return "data";
   return hasHeartbeat ? undefined : "heartbeat";
@@ -66,7 +66,7 @@ async function checkPeer(
   transport.route(name, addresses.heartbeatAddress);
   try {
     const request = { message: { type: "connectBack", address, heartbeatAddress } } as const;
-    const { message } = await transport.request(name, request, { timeoutMs: 2 * PROBE_MS });
+    const { message } = await transport.request(name, request, { timeoutMs: 2 * PROBE_TIMEOUT_MS });
     if (message.type === "connectedBack") {
       return message.failedPort && { peer, direction: "inbound", port: message.failedPort };
     }

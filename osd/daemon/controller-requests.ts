@@ -1,18 +1,18 @@
 /**
- * What PGs need to have in the map, gathered: many ask at the same time, and one request for all is under way. Nothing here is
- * repeated by itself; a PG asks again until the map shows it.
+ * Batches the map changes that PGs request from the controller: up_thru, pg_temp and PG creation.
+ * At most one request is in flight. Failures are not retried here; each PG repeats its request
+ * until the map reflects it.
  */
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type Epoch, epoch, type OsdId } from "../../cluster/base/ids.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
-import { PGS_PER_REPORT_MAX } from "../../cluster/message/osd-report.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/protocol/zookeeper-error.ts";
+import { MAX_PGS_PER_REPORT } from "../../cluster/message/osd-report.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 
 const TIMEOUT_MS = 10_000;
-/** Before every epoch. */
-const NONE = epoch(0);
+const NO_EPOCH = epoch(0);
 
 export interface ControllerRequestsOptions {
   readonly osd: OsdId;
@@ -23,7 +23,7 @@ export interface ControllerRequestsOptions {
 
 export class ControllerRequests {
   readonly #options: ControllerRequestsOptions;
-  #upThru = NONE;
+  #upThru = NO_EPOCH;
   readonly #pgTemp = new Map<string, { readonly pg: PgId; readonly osds: readonly OsdId[] }>();
   readonly #created = new Map<string, PgId>();
   #isRunning = false;
@@ -32,17 +32,17 @@ export class ControllerRequests {
     this.#options = options;
   }
 
-  upThru(since: Epoch): void {
+  requestUpThru(since: Epoch): void {
     this.#upThru = epoch(Math.max(this.#upThru, since));
     this.#run();
   }
 
-  pgTemp(pg: PgId, osds: readonly OsdId[]): void {
+  requestPgTemp(pg: PgId, osds: readonly OsdId[]): void {
     this.#pgTemp.set(formatPgId(pg), { pg, osds });
     this.#run();
   }
 
-  created(pg: PgId): void {
+  reportCreated(pg: PgId): void {
     this.#created.set(formatPgId(pg), pg);
     this.#run();
   }
@@ -54,7 +54,7 @@ export class ControllerRequests {
   }
 
   async #send(): Promise<void> {
-    // Those who ask in the same turn go together.
+    // Batch the requests made in the same tick.
     await Promise.resolve();
     for (let next = this.#next(); next !== undefined; next = this.#next()) {
       try {
@@ -69,22 +69,22 @@ export class ControllerRequests {
   #next(): ControllerMessage | undefined {
     const { osd, nonce } = this.#options;
     const since = this.#upThru;
-    if (since > NONE) {
-      this.#upThru = NONE;
+    if (since > NO_EPOCH) {
+      this.#upThru = NO_EPOCH;
       return { type: "upThru", osd, nonce, epoch: since };
     }
     if (this.#pgTemp.size > 0) {
-      return { type: "pgTemp", osd, nonce, entries: taken(this.#pgTemp) };
+      return { type: "pgTemp", osd, nonce, entries: takeBatch(this.#pgTemp) };
     }
     if (this.#created.size > 0) {
-      return { type: "pgsCreated", osd, nonce, pgs: taken(this.#created) };
+      return { type: "pgsCreated", osd, nonce, pgs: takeBatch(this.#created) };
     }
     return undefined;
   }
 }
 
-function taken<T>(map: Map<string, T>): T[] {
-  const some = [...map].slice(0, PGS_PER_REPORT_MAX);
-  for (const [key] of some) map.delete(key);
-  return some.map(([, value]) => value);
+function takeBatch<T>(map: Map<string, T>): T[] {
+  const batch = [...map].slice(0, MAX_PGS_PER_REPORT);
+  for (const [key] of batch) map.delete(key);
+  return batch.map(([, value]) => value);
 }

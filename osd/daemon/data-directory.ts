@@ -1,11 +1,12 @@
 /**
- * An OSD's directory: a small file that says whose data it is, for people and for the next start, and the store beside it.
+ * An OSD's data directory: an identity file and the object store.
  *
  *   osd.json    {"format": 1, "cluster": "...", "uuid": "...", "osd": 3}
  *   store/
  *
- * The uuid is made with the directory, and the id of the OSD is written down once there is a store: so an id without a store
- * means that the store is lost, and no empty one takes its place unnoticed (C6).
+ * The UUID is generated with the directory, and the OSD ID is recorded only once the store exists.
+ * An ID without a store therefore means that the store was lost, and the OSD refuses to start with
+ * an empty one (invariant C6).
  */
 import { randomBytes, randomUUID } from "node:crypto";
 import { link, open, readdir, readFile, rename, rm } from "node:fs/promises";
@@ -14,97 +15,104 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { createDirectory, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 
-const FILE = "osd.json";
-const STORE = "store";
+const IDENTITY_FILE = "osd.json";
+const STORE_DIRECTORY = "store";
 const FORMAT = 1;
-const DRAFT = /^osd\.json\.[0-9a-f]+$/;
-/** What mkfs leaves on a new disk. */
+const TEMP_FILE_PATTERN = /^osd\.json\.[0-9a-f]+$/;
+/** Created by mkfs on a new file system. */
 const LOST_AND_FOUND = "lost+found";
 
 export interface DataIdentity {
   readonly cluster: string;
-  /** Of the store: whoever has lost it is another OSD, whatever its id. */
+  /** Identifies the store. An OSD with a new store has a new UUID, even if it reuses the ID. */
   readonly uuid: string;
-  /** Undefined until it has joined the cluster. */
+  /** Undefined until the OSD has joined the cluster. */
   readonly osd: OsdId | undefined;
 }
 
 export function storeDirectory(directory: string): string {
-  return join(directory, STORE);
+  return join(directory, STORE_DIRECTORY);
 }
 
-/** Undefined if there is no such directory, or nothing in it. Throws what is wrong with one that is no OSD's. */
+/**
+ * Returns undefined for a missing or empty directory. Throws if it is not a valid OSD directory.
+ */
 export async function readIdentity(directory: string): Promise<DataIdentity | undefined> {
   const names = await readdir(directory).catch((cause: NodeJS.ErrnoException): string[] => {
     if (cause.code === "ENOENT") return [];
-    throw failed(`${directory} cannot be read`, cause);
+    throw storeFailure(`cannot read ${directory}`, cause);
   });
-  if (names.includes(FILE)) return await readIdentityFile(directory, names);
-  const others = names.filter((name) => !DRAFT.test(name) && name !== LOST_AND_FOUND);
+  if (names.includes(IDENTITY_FILE)) return await readIdentityFile(directory, names);
+  const others = names.filter((name) => !TEMP_FILE_PATTERN.test(name) && name !== LOST_AND_FOUND);
   if (others.length === 0) return undefined;
-  const what = others.includes(STORE)
-    ? `${directory} has a store, but no ${FILE} that says whose it is; restore that file`
-    : `${directory} is no OSD's, and it is not empty; name an empty directory`;
-  throw new ClusterError("CONFIG_INVALID", what);
+  const message = others.includes(STORE_DIRECTORY)
+    ? `${directory} has a store but no ${IDENTITY_FILE}; restore that file`
+    : `${directory} is not an OSD directory and is not empty; specify an empty directory`;
+  throw new ClusterError("CONFIG_INVALID", message);
 }
 
-/** What is there, or a new one where there is nothing. Throws CONFIG_INVALID if it belongs to another cluster. */
+/**
+ * Reads the identity, or creates one in an empty directory. Throws CONFIG_INVALID if the directory
+ * belongs to another cluster.
+ */
 export async function claimDirectory(directory: string, cluster: string): Promise<DataIdentity> {
   const found = await readIdentity(directory);
   const identity = found ?? (await createIdentity(directory, cluster));
   if (identity.cluster === cluster) return identity;
-  const whose = identity.osd === undefined ? "an OSD" : `osd.${identity.osd}`;
+  const owner = identity.osd === undefined ? "an OSD" : `osd.${identity.osd}`;
   throw new ClusterError(
     "CONFIG_INVALID",
-    `${directory} holds ${whose} of the cluster ${identity.cluster}, and this is the cluster ${cluster}; ` +
-      "name that one's coordinator, or another directory",
+    `${directory} holds ${owner} of cluster ${identity.cluster}, but the coordinator serves cluster ${cluster}; ` +
+      "specify the matching coordinator or another directory",
   );
 }
 
-/** The store is there, and it is this OSD's from now on. */
+/** Durably records the OSD ID. The store must already exist. */
 export async function recordOsd(
   directory: string,
   identity: DataIdentity,
   osd: OsdId,
 ): Promise<DataIdentity> {
   const joined = { ...identity, osd };
-  const draft = await writeDraft(directory, joined);
-  await rename(draft, join(directory, FILE));
+  const tempFile = await writeTempFile(directory, joined);
+  await rename(tempFile, join(directory, IDENTITY_FILE));
   await syncDirectory(directory);
   return joined;
 }
 
-/** Of a directory that came to nothing. What else is in it stays. */
+/** Removes the identity file after a failed initialization. Other files are left alone. */
 export async function removeIdentity(directory: string): Promise<void> {
-  await rm(join(directory, FILE), { force: true });
+  await rm(join(directory, IDENTITY_FILE), { force: true });
 }
 
-/** Of two processes that find an empty directory one makes the file; both read it. */
+/**
+ * If two processes race on an empty directory, one creates the file and both return its identity.
+ */
 async function createIdentity(directory: string, cluster: string): Promise<DataIdentity> {
   const identity = { cluster, uuid: randomUUID(), osd: undefined };
   try {
     await createDirectory(directory);
-    const draft = await writeDraft(directory, identity);
+    const tempFile = await writeTempFile(directory, identity);
     try {
-      // Unlike a rename, a link fails if the name is taken.
-      await link(draft, join(directory, FILE));
+      // Unlike rename, link fails if the target exists.
+      await link(tempFile, join(directory, IDENTITY_FILE));
     } finally {
-      await rm(draft);
+      await rm(tempFile);
     }
     await syncDirectory(directory);
     return identity;
   } catch (error) {
     if (codeOf(error) === "EEXIST") {
-      const made = await readIdentity(directory);
-      if (made !== undefined) return made;
+      const existing = await readIdentity(directory);
+      if (existing !== undefined) return existing;
     }
-    throw failed(`no OSD can be made in ${directory}`, error);
+    throw storeFailure(`cannot create an OSD in ${directory}`, error);
   }
 }
 
-/** Under another name until it is whole, so that a crash leaves no half of it behind the name that counts. */
-async function writeDraft(directory: string, identity: DataIdentity): Promise<string> {
-  const path = join(directory, `${FILE}.${randomBytes(6).toString("hex")}`);
+/** Writes and syncs a temporary file, so that a crash cannot leave a partial identity file. */
+async function writeTempFile(directory: string, identity: DataIdentity): Promise<string> {
+  const path = join(directory, `${IDENTITY_FILE}.${randomBytes(6).toString("hex")}`);
   const file = await open(path, "wx");
   try {
     await file.writeFile(`${JSON.stringify({ format: FORMAT, ...identity }, undefined, 2)}\n`);
@@ -119,13 +127,13 @@ async function readIdentityFile(
   directory: string,
   names: readonly string[],
 ): Promise<DataIdentity> {
-  const path = join(directory, FILE);
+  const path = join(directory, IDENTITY_FILE);
   const identity = parseIdentity(await readFile(path, "utf8"), path);
-  if (identity.osd === undefined || names.includes(STORE)) return identity;
+  if (identity.osd === undefined || names.includes(STORE_DIRECTORY)) return identity;
   const { osd } = identity;
   throw new ClusterError(
     "STORE_CORRUPT",
-    `${directory} is the directory of osd.${osd}, and its store is gone; is a disk not mounted? If it is lost: ` +
+    `${directory} belongs to osd.${osd} but has no store; check that the disk is mounted. If the store is lost, run ` +
       `kelp osd destroy ${osd}, then kelp osd mkfs --osd ${osd} with an empty directory`,
   );
 }
@@ -133,16 +141,16 @@ async function readIdentityFile(
 function parseIdentity(text: string, path: string): DataIdentity {
   const { format, cluster, uuid, osd } = parseObject(text);
   if (typeof format === "number" && format > FORMAT) {
-    const what = `${path} has the format ${format}, and this program knows ${FORMAT}`;
-    throw new ClusterError("PROGRAM_OUTDATED", what);
+    const message = `${path} has format ${format}, but this version supports only format ${FORMAT}; upgrade Kelp`;
+    throw new ClusterError("PROGRAM_OUTDATED", message);
   }
-  const isWhole =
+  const isValid =
     format === FORMAT &&
     typeof cluster === "string" &&
     typeof uuid === "string" &&
     (osd === undefined || (Number.isSafeInteger(osd) && Number(osd) >= 0));
-  if (isWhole) return { cluster, uuid, osd: osd === undefined ? undefined : osdId(Number(osd)) };
-  throw new ClusterError("STORE_CORRUPT", `${path} does not say whose data this is`);
+  if (isValid) return { cluster, uuid, osd: osd === undefined ? undefined : osdId(Number(osd)) };
+  throw new ClusterError("STORE_CORRUPT", `${path} is not a valid OSD identity file`);
 }
 
 function parseObject(text: string): Readonly<Record<string, unknown>> {
@@ -154,9 +162,9 @@ function parseObject(text: string): Readonly<Record<string, unknown>> {
   }
 }
 
-function failed(what: string, cause: unknown): ClusterError {
-  const why = cause instanceof Error ? cause.message : String(cause);
-  return new ClusterError("STORE_FAILED", `${what}: ${why}`, { cause });
+function storeFailure(message: string, cause: unknown): ClusterError {
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  return new ClusterError("STORE_FAILED", `${message}: ${reason}`, { cause });
 }
 
 function codeOf(error: unknown): unknown {

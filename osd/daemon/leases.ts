@@ -1,10 +1,13 @@
 /**
- * Leases between OSDs (O2). A primary reads only while every member of the PG lets it: whoever takes its place waits until that
- * is over. Both sides count on clocks of their own that never go back. The one who reads counts from before it asked, and the
- * one who waits from after it answered, and a tenth longer: so clocks that differ by less than a twentieth each do no harm.
+ * Read leases between OSDs (invariant O2).
  *
- * One lease between two OSDs is for all PGs that they share. It says by which map it was given, and so counts only for a PG
- * whose interval had begun by then.
+ * A primary serves reads only while it holds a lease from every replica, and a new primary waits
+ * for those leases to expire. Both sides use their own monotonic clock. The holder counts from
+ * before its request; the granter counts from when it handles the request and adds 10%, which
+ * tolerates nearly 5% drift on each clock.
+ *
+ * One lease covers all PGs that two OSDs share. It carries the granter's map epoch, and applies
+ * only to PGs whose interval had started by that epoch.
  */
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 
@@ -16,50 +19,53 @@ interface Lease {
   readonly epoch: Epoch;
 }
 
-export class LeaseBook {
+export class LeaseTable {
   readonly #granted = new Map<OsdId, number>();
-  /** The two newest of each: one by a map that is not here yet does not count until it is. */
+  /**
+   * The two newest leases from each OSD. The newer lease cannot be used until this OSD has the map
+   * epoch that it carries.
+   */
   readonly #held = new Map<OsdId, readonly Lease[]>();
-  /** The newest map that each has on its disk. */
-  readonly #saved = new Map<OsdId, Epoch>();
+  /** The newest epoch that each OSD has persisted. */
+  readonly #persistedEpochs = new Map<OsdId, Epoch>();
 
-  /** That OSD may read for a while. */
   grant(osd: OsdId, nowMs: number): void {
     this.#granted.set(osd, nowMs + GRANT_MS);
   }
 
-  /** Until when it may, by what this OSD said. */
   grantedUntilMs(osd: OsdId): number {
     return this.#granted.get(osd) ?? Number.NEGATIVE_INFINITY;
   }
 
-  /** An answer to what was asked at that time. */
-  took(
+  /** Records a lease that was requested at `requestedMs`. */
+  recordLease(
     osd: OsdId,
-    askedMs: number,
+    requestedMs: number,
     { epoch, saved }: { readonly epoch: Epoch; readonly saved: Epoch },
   ): void {
-    this.#saved.set(osd, saved);
+    this.#persistedEpochs.set(osd, saved);
     const known = this.#held.get(osd) ?? [];
-    this.#held.set(osd, [{ untilMs: askedMs + LEASE_MS, epoch }, ...known.slice(0, 1)]);
+    this.#held.set(osd, [{ untilMs: requestedMs + LEASE_MS, epoch }, ...known.slice(0, 1)]);
   }
 
-  /** All of them can go on from that epoch if they start anew; 0 if one has not said. */
+  /** The newest epoch that all of `members` have persisted, or 0 if one has not reported it. */
   savedBy(members: readonly OsdId[]): number {
-    return Math.min(...members.map((osd) => this.#saved.get(osd) ?? 0));
+    return Math.min(...members.map((osd) => this.#persistedEpochs.get(osd) ?? 0));
   }
 
-  /** Until when this OSD may read a PG with these members whose interval began in that epoch. */
+  /**
+   * Local time until which this OSD may serve reads for a PG with these replicas and this interval.
+   */
   untilMs(
     members: readonly OsdId[],
     { since, mapEpoch }: { readonly since: Epoch; readonly mapEpoch: Epoch },
   ): number {
     let until = Number.POSITIVE_INFINITY;
     for (const osd of members) {
-      const counting = (this.#held.get(osd) ?? []).filter(
+      const valid = (this.#held.get(osd) ?? []).filter(
         ({ epoch }) => epoch >= since && epoch <= mapEpoch,
       );
-      until = Math.min(until, Math.max(0, ...counting.map(({ untilMs }) => untilMs)));
+      until = Math.min(until, Math.max(0, ...valid.map(({ untilMs }) => untilMs)));
     }
     return until;
   }

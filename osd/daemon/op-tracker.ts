@@ -1,43 +1,45 @@
 /**
- * What an OSD is doing for others, so that somebody can ask why it takes so long. Every operation passes through here, so it
- * costs two links in a list and a time for each step; what it is, is put into words only when somebody looks.
+ * Tracks in-flight and recent slow operations (Ceph's OpTracker).
+ *
+ * Every operation is tracked, so the cost is kept to a linked-list node and a timestamp per step.
+ * Descriptions are formatted lazily.
  */
 import type { Clock } from "../../cluster/base/clock.ts";
 
-/** Of one operation; beyond them the newest takes the place of the one before. */
-export const STEPS_MAX = 16;
-/** Of those in flight, the oldest are listed. */
-export const LISTED_MAX = 100;
-export const SLOWEST_MAX = 20;
-/** For so long one of the slowest is remembered: a bad day does not hide what is slow now. */
-const SLOWEST_MS = 3_600_000;
+/** Maximum steps recorded per operation. Further steps overwrite the last one. */
+export const MAX_TRACKED_STEPS = 16;
+/** Maximum in-flight operations listed, oldest first. */
+export const MAX_LISTED_OPERATIONS = 100;
+export const MAX_SLOWEST_OPERATIONS = 20;
+/** How long a finished slow operation is listed, so that old outliers do not hide current ones. */
+const SLOWEST_RETENTION_MS = 3_600_000;
 
 export interface TrackedOperation {
-  /** What it does from now on: "waits for peering", "waits for osd.3 and osd.4". */
+  /** Records the start of a step, such as "waiting for PG". */
   step(what: string): void;
-  /** However it ended. */
+  /** Must be called whether the operation succeeds or fails. */
   end(): void;
 }
 
 export interface ListedOperation {
   readonly what: string;
   readonly startedMs: number;
-  /** So far, if it is in flight. */
+  /** For an in-flight operation, the time so far. */
   readonly durationMs: number;
   readonly steps: readonly { readonly afterMs: number; readonly what: string }[];
 }
 
 export interface OperationLists {
-  /** Those that are slow already, the oldest first. */
+  /** In-flight operations that are already slow, oldest first. */
   readonly inFlight: readonly ListedOperation[];
-  /** Those that were, in the last hour, the slowest first. */
+  /** Slow operations that finished in the last hour, slowest first. */
   readonly slowest: readonly ListedOperation[];
 }
 
-export class OperationLog {
+export class OpTracker {
   readonly #clock: Clock;
-  /** Stands before the oldest and behind the newest of a ring. A set would cost ten times as much. */
-  readonly #ends: Operation;
+  /** Sentinel of the circular list of in-flight operations. A Set would cost ten times as much. */
+  readonly #sentinel: Operation;
   #inFlightCount = 0;
   #slowest: { readonly listed: ListedOperation; readonly endedMs: number }[] = [];
   #slowMs: number;
@@ -45,21 +47,20 @@ export class OperationLog {
   constructor({ clock, slowMs }: { readonly clock: Clock; readonly slowMs: number }) {
     this.#clock = clock;
     this.#slowMs = slowMs;
-    this.#ends = new Operation(() => "", this);
+    this.#sentinel = new Operation(() => "", this);
   }
 
-  /** What takes longer is slow. */
   setSlowMs(slowMs: number): void {
     this.#slowMs = slowMs;
   }
 
   begin(describe: () => string): TrackedOperation {
     const operation = new Operation(describe, this);
-    const newest = this.#ends.before;
-    operation.before = newest;
-    operation.next = this.#ends;
+    const newest = this.#sentinel.previous;
+    operation.previous = newest;
+    operation.next = this.#sentinel;
     newest.next = operation;
-    this.#ends.before = operation;
+    this.#sentinel.previous = operation;
     this.#inFlightCount += 1;
     return operation;
   }
@@ -68,7 +69,7 @@ export class OperationLog {
     return this.#inFlightCount;
   }
 
-  /** Those in flight, as the statistics report has them. */
+  /** Count and maximum age of the slow in-flight operations. */
   get slow(): { readonly slowOps: number; readonly oldestSlowMs: number } {
     const nowMs = this.#clock.nowMs();
     let slowOps = 0;
@@ -84,52 +85,52 @@ export class OperationLog {
     const nowMs = this.#clock.nowMs();
     const inFlight: ListedOperation[] = [];
     for (const operation of this.#slow(nowMs)) {
-      if (inFlight.length === LISTED_MAX) break;
-      inFlight.push(this.#listed(operation, nowMs));
+      if (inFlight.length === MAX_LISTED_OPERATIONS) break;
+      inFlight.push(this.#toListed(operation, nowMs));
     }
-    this.#forgetOld(nowMs);
+    this.#expireSlowest(nowMs);
     return { inFlight, slowest: this.#slowest.map(({ listed }) => listed) };
   }
 
-  /** For the operations themselves. */
+  /** The current time, for `Operation`. */
   get nowMs(): number {
     return this.#clock.nowMs();
   }
 
-  /** For the operations themselves. */
-  ended(operation: Operation): void {
-    const { before, next } = operation;
+  /** Unlinks a finished operation, and remembers it if it was slow. Called by `Operation`. */
+  onOperationEnded(operation: Operation): void {
+    const { previous, next } = operation;
     if (next === operation) return;
-    before.next = next;
-    next.before = before;
-    operation.before = operation;
+    previous.next = next;
+    next.previous = previous;
+    operation.previous = operation;
     operation.next = operation;
     this.#inFlightCount -= 1;
     const endedMs = this.#clock.nowMs();
     const durationMs = endedMs - operation.startMs;
     if (durationMs <= this.#slowMs) return;
-    this.#forgetOld(endedMs);
+    this.#expireSlowest(endedMs);
     const faster = this.#slowest.findIndex(({ listed }) => listed.durationMs < durationMs);
     const index = faster < 0 ? this.#slowest.length : faster;
-    if (index === SLOWEST_MAX) return;
-    this.#slowest.splice(index, 0, { listed: this.#listed(operation, endedMs), endedMs });
-    this.#slowest.length = Math.min(this.#slowest.length, SLOWEST_MAX);
+    if (index === MAX_SLOWEST_OPERATIONS) return;
+    this.#slowest.splice(index, 0, { listed: this.#toListed(operation, endedMs), endedMs });
+    this.#slowest.length = Math.min(this.#slowest.length, MAX_SLOWEST_OPERATIONS);
   }
 
-  /** In flight, the oldest first. */
+  /** Yields the slow in-flight operations, oldest first. */
   *#slow(nowMs: number): Iterable<Operation> {
-    let operation = this.#ends.next;
-    for (; operation !== this.#ends; operation = operation.next) {
+    let operation = this.#sentinel.next;
+    for (; operation !== this.#sentinel; operation = operation.next) {
       if (nowMs - operation.startMs <= this.#slowMs) return;
       yield operation;
     }
   }
 
-  #forgetOld(nowMs: number): void {
-    this.#slowest = this.#slowest.filter(({ endedMs }) => nowMs - endedMs <= SLOWEST_MS);
+  #expireSlowest(nowMs: number): void {
+    this.#slowest = this.#slowest.filter(({ endedMs }) => nowMs - endedMs <= SLOWEST_RETENTION_MS);
   }
 
-  #listed({ describe, startMs, steps }: Operation, nowMs: number): ListedOperation {
+  #toListed({ describe, startMs, steps }: Operation, nowMs: number): ListedOperation {
     return {
       what: describe(),
       startedMs: Math.round(this.#clock.wallMs() - (nowMs - startMs)),
@@ -143,23 +144,23 @@ class Operation implements TrackedOperation {
   readonly describe: () => string;
   readonly startMs: number;
   readonly steps: { readonly atMs: number; readonly what: string }[] = [];
-  /** Itself, unless it is in flight. */
-  before: Operation = this;
+  /** Both links point to the operation itself when it is not in the list. */
+  previous: Operation = this;
   next: Operation = this;
-  readonly #log: OperationLog;
+  readonly #tracker: OpTracker;
 
-  constructor(describe: () => string, log: OperationLog) {
+  constructor(describe: () => string, tracker: OpTracker) {
     this.describe = describe;
-    this.startMs = log.nowMs;
-    this.#log = log;
+    this.startMs = tracker.nowMs;
+    this.#tracker = tracker;
   }
 
   step(what: string): void {
-    if (this.steps.length === STEPS_MAX) this.steps.pop();
-    this.steps.push({ atMs: this.#log.nowMs, what });
+    if (this.steps.length === MAX_TRACKED_STEPS) this.steps.pop();
+    this.steps.push({ atMs: this.#tracker.nowMs, what });
   }
 
   end(): void {
-    this.#log.ended(this);
+    this.#tracker.onOperationEnded(this);
   }
 }

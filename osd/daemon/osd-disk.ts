@@ -1,22 +1,32 @@
-/** What an OSD keeps its data on, and how it learns whose data that is: a directory here, memory in memory-disk.ts. */
+/** The storage behind an OSD and its identity: a data directory, or memory. */
+
+import { randomUUID } from "node:crypto";
+import { totalmem } from "node:os";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
+import { MemoryStore } from "../../cluster/kv/memory-store.ts";
+import { KvBlobStore } from "../blob/kv-blob-store.ts";
+import { type MemoryBudget, memoryBudget } from "../config/osd-memory.ts";
+import type { JournalFile } from "../store/journal-file.ts";
+import { openObjectStore } from "../store/kv-object-store.ts";
 import { openLevelObjectStore } from "../store/level-object-store.ts";
 import type { ObjectStore } from "../store/object-store.ts";
 import { claimDirectory, type DataIdentity, recordOsd, storeDirectory } from "./data-directory.ts";
-import { type MemoryShares, memoryShares } from "./osd-memory.ts";
 
 export interface OsdDisk {
-  /** As people know it. */
+  /** Name for log and error messages. */
   readonly name: string;
-  /** What is there already, or a new identity on an empty one. Throws CONFIG_INVALID if it belongs to another cluster. */
+  /**
+   * Reads the identity, or creates one on an empty disk. Throws CONFIG_INVALID if the disk belongs
+   * to another cluster.
+   */
   claim(cluster: string): Promise<DataIdentity>;
   open(identity: DataIdentity): Promise<ObjectStore>;
-  /** It is that OSD's from now on. */
+  /** Durably records the OSD ID. */
   record(identity: DataIdentity, osd: OsdId): Promise<DataIdentity>;
 }
 
-export function directoryDisk(directory: string, memory = memoryShares()): OsdDisk {
+export function directoryDisk(directory: string, memory = memoryBudget()): OsdDisk {
   return {
     name: directory,
     claim: (cluster) => claimDirectory(directory, cluster),
@@ -28,19 +38,61 @@ export function directoryDisk(directory: string, memory = memoryShares()): OsdDi
 async function openStore(
   directory: string,
   { osd }: DataIdentity,
-  memory: MemoryShares,
+  memory: MemoryBudget,
 ): Promise<ObjectStore> {
   try {
     return await openLevelObjectStore({ directory: storeDirectory(directory), memory });
   } catch (error) {
-    throw withRemedy(error, osd);
+    throw addReplacementHint(error, osd);
   }
 }
 
-/** Where an OSD cannot start because of what its disk has, that is a lost disk to the cluster, which has other copies. */
-export function withRemedy(cause: unknown, osd: OsdId | undefined): unknown {
+/**
+ * Adds replacement instructions to a STORE_CORRUPT error. The cluster recovers the data from
+ * replicas.
+ */
+export function addReplacementHint(cause: unknown, osd: OsdId | undefined): unknown {
   if (osd === undefined || !isClusterError(cause, "STORE_CORRUPT")) return cause;
-  const remedy = `kelp osd destroy ${osd}, then kelp osd mkfs --osd ${osd} with an empty directory`;
-  const what = `${cause.message}; replace it as a lost disk: ${remedy}`;
-  return new ClusterError("STORE_CORRUPT", what, { cause });
+  const commands = `kelp osd destroy ${osd}, then kelp osd mkfs --osd ${osd} with an empty directory`;
+  const message = `${cause.message}; to replace the store, run ${commands}`;
+  return new ClusterError("STORE_CORRUPT", message, { cause });
+}
+
+/** A journal of size zero, so that all transactions go directly to the in-memory stores. */
+const NO_JOURNAL: JournalFile = {
+  id: 0n,
+  size: 0,
+  read: async () => new Uint8Array(),
+  write: async () => {},
+  close: async () => {},
+};
+
+/** An in-memory disk that survives OSD restarts. Opening it closes the previous OSD's stores. */
+export function memoryDisk(name: string): OsdDisk {
+  let identity: DataIdentity | undefined;
+  let meta = new MemoryStore();
+  let extents = new MemoryStore();
+  return {
+    name,
+    async claim(cluster) {
+      identity ??= { cluster, uuid: randomUUID(), osd: undefined };
+      return identity;
+    },
+    async open() {
+      meta = new MemoryStore(meta);
+      extents = new MemoryStore(extents);
+      return await openObjectStore({
+        meta,
+        blobs: new KvBlobStore(extents),
+        journal: NO_JOURNAL,
+        name: `the store of ${name}`,
+        // Report no usage, so that memory pressure from other processes never blocks writes.
+        space: async () => ({ totalBytes: totalmem(), usedBytes: 0 }),
+      });
+    },
+    async record(known, osd) {
+      identity = { ...known, osd };
+      return identity;
+    },
+  };
 }

@@ -1,6 +1,6 @@
 /**
- * Shell: an OSD. It ties together its place in the cluster (member.ts), its store, and its PGs, and gives each what it needs of
- * the others. It decides nothing.
+ * The OSD daemon. Connects cluster membership, the object store and the PGs, and runs the periodic
+ * work: lease renewal, statistics reports, the disk watchdog and space reclamation.
  */
 
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
@@ -8,8 +8,8 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { type Epoch, epoch, type OsdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
+import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { EMPTY_MAP } from "../../cluster/map/osd-map-delta.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
@@ -18,166 +18,175 @@ import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import type { Connectivity, Transport, TransportHandler } from "../../cluster/net/transport.ts";
 import { LONG_TICK_SLACK_MS } from "../../cluster/runtime/core.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { OBJECT_CLASSES } from "../class/classes.ts";
+import type { ClassRegistry } from "../class/object-class.ts";
+import type { OsdSettings } from "../config/osd-config.ts";
 import type { OsdMessage } from "../message/peer-messages.ts";
 import { createPlanner } from "../op/plan.ts";
 import type { PgHost } from "../pg/backend/pg-host.ts";
-import type { Leader } from "../pg/primary.ts";
-import { loadCopies, type PgCopy } from "../pg/state/local-pg.ts";
-import { PG_ROWS } from "../pg/state/pg-rows.ts";
-import { takePlaces } from "../scheduler/acquire-reservations.ts";
-import { OPERATION_WORK_BYTES } from "../scheduler/background.ts";
-import { Reservations } from "../scheduler/reservations.ts";
+import type { Primary } from "../pg/primary.ts";
+import { type LocalPg, loadLocalPgs } from "../pg/state/local-pg.ts";
+import { ALL_PG_KEYS } from "../pg/state/pg-keys.ts";
+import { OPERATION_COST_BYTES } from "../scheduler/background.ts";
+import { acquireReservations, Reservations } from "../scheduler/reservations.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 import { ControllerRequests } from "./controller-requests.ts";
-import { DiskWatch } from "./disk-watch.ts";
-import { Dispatch } from "./dispatch.ts";
-import { LEASE_MS, LeaseBook } from "./leases.ts";
+import { DiskWatchdog } from "./disk-watchdog.ts";
+import { Dispatcher } from "./dispatcher.ts";
+import { LEASE_MS, LeaseTable } from "./leases.ts";
 import { loadMap, type MapStore } from "./map-store.ts";
-import { OsdMember } from "./member.ts";
-import type { OsdSettings } from "./osd-config.ts";
-import { OsdWork } from "./osd-work.ts";
-import { Maps, PeerCalls } from "./peer-calls.ts";
-import { statOfPg } from "./pg-statistics.ts";
-import { Pgs } from "./pgs.ts";
+import { OsdMembership } from "./membership.ts";
+import { OsdActivity } from "./osd-activity.ts";
+import { MapTracker, PeerClient } from "./peer-client.ts";
+import { PgRegistry } from "./pg-registry.ts";
+import { buildPgStat } from "./pg-status.ts";
 import { SpaceReclaimer } from "./space-reclaimer.ts";
 
 const TICK_MS = 250;
 const RENEW_MS = LEASE_MS / 2;
-/** Leases that nobody has used for so long are not renewed: who reads next asks for one. */
-const UNUSED_MS = 15_000;
+/** Idle time after which leases are no longer renewed. The next read requests a new one. */
+const LEASE_IDLE_MS = 15_000;
 const REPORT_MS = 1_000;
-/** All PGs are reported again after so many reports, for a controller that is new. */
+/** Every Nth report includes unchanged PGs, in case a new controller has taken over. */
 const FULL_REPORT_EVERY = 10;
-/** Minimum client writes between two reports that are sent early because the disk is filling up. */
+/** Minimum bytes written by clients between two early usage reports (see `#bytesUntilReport`). */
 const MIN_EARLY_REPORT_BYTES = 4 << 20;
 
 export interface OsdOptions {
   readonly osd: OsdId;
-  /** Of its store. */
+  /** UUID of the OSD's store. */
   readonly uuid: string;
-  /** Of this process, random. */
+  /** Random number that identifies this incarnation. */
   readonly nonce: number;
   readonly host: string;
-  /** Empty if it has none. */
+  /** Empty if the OSD has no device class. */
   readonly deviceClass: string;
   readonly version: string;
-  /** Where peers and clients reach it. */
+  /** Address of the data port, used by clients and peers. */
   readonly address: string;
-  /** Where heartbeats go, and the controller's questions. */
+  /** Address for heartbeats and the controller's probes. */
   readonly heartbeatAddress: string;
   readonly store: ObjectStore;
+  /** The object classes whose methods clients can call. */
+  readonly classes: ClassRegistry;
   readonly client: ZooKeeperClient;
   readonly clock: Clock;
   readonly log: Log;
   readonly network: StreamNetwork;
-  /** Serves the heartbeat address. Called once. */
+  /** Installs the handler for the heartbeat port. Called once. */
   readonly attachHeartbeats: (
     handler: TransportHandler<ControllerMessage>,
   ) => Transport<ControllerMessage>;
-  /** Serves the address. Called once. */
+  /** Installs the handler for the data port. Called once. */
   readonly attach: (handler: TransportHandler<OsdMessage>) => Transport<OsdMessage> & Connectivity;
   readonly settings: OsdSettings;
-  /** Must not go on. Ends the process. */
+  /** Reports a fatal error and terminates the process. */
   readonly fail: (error: unknown) => void;
 }
 
-interface Known {
+interface StoredState {
   readonly map: OsdMap | undefined;
   readonly mapStore: MapStore;
-  readonly copies: readonly PgCopy[];
+  readonly localPgs: readonly LocalPg[];
   readonly space: StoreSpace;
 }
 
 export class Osd {
-  readonly pgs: Pgs;
-  readonly member: OsdMember;
-  readonly work: OsdWork;
+  readonly pgs: PgRegistry;
+  readonly membership: OsdMembership;
+  readonly activity: OsdActivity;
   readonly #options: OsdOptions;
-  readonly #maps: Maps;
-  readonly #peers: PeerCalls;
-  readonly #leases = new LeaseBook();
+  readonly #maps: MapTracker;
+  readonly #peers: PeerClient;
+  readonly #leases = new LeaseTable();
   readonly #requests: ControllerRequests;
-  readonly #disk: DiskWatch;
+  readonly #watchdog: DiskWatchdog;
   readonly #reclaimer: SpaceReclaimer;
-  /** Places that PGs of this OSD have here, and those that PGs of others have. */
-  readonly #own: Record<"backfill" | "scrub", Reservations>;
+  /** Local reservations: those held by PGs for which this OSD is the primary. */
+  readonly #localReservations: Record<"backfill" | "scrub", Reservations>;
   readonly #renewing = new Set<OsdId>();
   readonly #reported = new Map<string, string>();
   #settings: OsdSettings;
   #timer: Timer | undefined;
   #isClosed = false;
-  #tickedMs: number;
-  #renewMs = 0;
-  /** When a lease was last of use. */
-  #leasedMs = 0;
-  #reportMs = 0;
+  #lastTickMs: number;
+  #nextRenewalMs = 0;
+  /** When a lease was last needed. */
+  #leaseNeededMs = 0;
+  #nextReportMs = 0;
   #reportCount = 0;
-  /** Bytes left until an early usage report, which keeps fast writers from using up the reserve. */
+  /**
+   * Bytes of client writes left until disk usage is reported ahead of schedule, so that fast
+   * writers cannot overfill the disk.
+   */
   #bytesUntilReport = Number.POSITIVE_INFINITY;
   #sequence = 0;
 
-  /** Reads what the store knows; then it joins the cluster and serves by itself. */
+  /** Loads the map and the PGs from the store. The OSD then boots in the background. */
   static async start(options: OsdOptions): Promise<Osd> {
     const { store, clock } = options;
     const { map, mapStore } = await loadMap(store);
-    const copies = await loadCopies(store.scanRows(PG_ROWS), clock.nowMs());
-    return new Osd(options, { map, mapStore, copies, space: await store.space() });
+    const localPgs = await loadLocalPgs(store.scanRows(ALL_PG_KEYS), clock.nowMs());
+    return new Osd(options, { map, mapStore, localPgs, space: await store.space() });
   }
 
-  private constructor(options: OsdOptions, { map, mapStore, copies, space }: Known) {
+  private constructor(options: OsdOptions, { map, mapStore, localPgs, space }: StoredState) {
     const { osd, nonce, clock, log, fail, settings } = options;
     this.#options = options;
     this.#settings = settings;
-    this.#maps = new Maps(map ?? EMPTY_MAP, clock);
-    this.work = new OsdWork({ clock, settings });
-    const places = (): Record<"backfill" | "scrub", Reservations> => ({
+    this.#maps = new MapTracker(map ?? EMPTY_MAP, clock);
+    this.activity = new OsdActivity({ clock, settings });
+    const createReservations = (): Record<"backfill" | "scrub", Reservations> => ({
       backfill: new Reservations(() => this.#settings.backfillsMax, clock),
       scrub: new Reservations(() => 1, clock),
     });
-    this.#own = places();
-    const host = this.#hostOfPgs();
-    this.pgs = new Pgs({
+    this.#localReservations = createReservations();
+    const host = this.#createPgHost();
+    this.pgs = new PgRegistry({
       host,
       clock,
       mapStore,
-      copies,
+      localPgs,
       map: this.#maps.map,
       isUpIn: (newer) => this.#isUpIn(newer),
     });
-    let dispatch: Dispatch | undefined;
+    let dispatcher: Dispatcher | undefined;
     const transport = options.attach({
-      receive: (received) => dispatch?.receive(received),
-      answer: async (received, context) => await (dispatch as Dispatch).answer(received, context),
+      receive: (received) => dispatcher?.receive(received),
+      handleRequest: async (received, context) =>
+        await (dispatcher as Dispatcher).handleRequest(received, context),
     });
     const maps = this.#maps;
-    this.#peers = new PeerCalls({ self: osd, nonce, clock, log, transport, maps });
+    this.#peers = new PeerClient({ self: osd, nonce, clock, log, transport, maps });
     const parts = { host, maps, peers: this.#peers, pgs: this.pgs, leases: this.#leases };
-    dispatch = new Dispatch({ ...parts, work: this.work, reservations: places() });
-    this.member = new OsdMember({
+    dispatcher = new Dispatcher({
+      ...parts,
+      activity: this.activity,
+      reservations: createReservations(),
+    });
+    this.membership = new OsdMembership({
       ...options,
       bytes: space.totalBytes,
       graceMs: settings.heartbeatGrace,
       attach: options.attachHeartbeats,
       connectivity: transport,
-      known: map,
-      sharing: () => this.#sharing(),
+      storedMap: map,
+      pgPeers: () => this.#pgPeers(),
       onMap: (newer, record) => this.#mapChanged(newer, record),
     });
     this.#requests = new ControllerRequests({
       osd,
       nonce,
-      controller: this.member.controller,
+      controller: this.membership.controller,
       fail,
     });
-    this.#disk = new DiskWatch(options.store, host.fail);
-    const { scheduler } = this.work;
+    this.#watchdog = new DiskWatchdog(options.store, host.fail);
+    const { scheduler } = this.activity;
     this.#reclaimer = new SpaceReclaimer({ store: options.store, scheduler, log, fail: host.fail });
-    this.#tickedMs = options.clock.nowMs();
+    this.#lastTickMs = options.clock.nowMs();
     this.#tick();
   }
 
-  /** By the newest map: whether it has a part in anything. */
+  /** Whether the newest map shows this incarnation up. */
   get isUp(): boolean {
     return this.#isUpIn(this.#maps.map);
   }
@@ -186,21 +195,22 @@ export class Osd {
     return this.#maps.map;
   }
 
-  /** Takes effect at once. */
   setSettings(settings: OsdSettings): void {
     this.#settings = settings;
-    this.work.setSettings(settings);
-    this.member.setGrace(settings.heartbeatGrace);
+    this.activity.setSettings(settings);
+    this.membership.setGrace(settings.heartbeatGrace);
   }
 
-  /** Says that it stops, finishes what it has begun, and is gone. The store stays the caller's to close. */
+  /**
+   * Leaves the cluster, stops all PGs and waits for map writes. The caller must close the store.
+   */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#timer?.cancel();
-    await this.member.close();
-    for (const pg of this.pgs) pg.rest();
-    this.work.scheduler.close();
+    await this.membership.close();
+    for (const pg of this.pgs) pg.endInterval();
+    this.activity.scheduler.close();
     await this.pgs.saved();
   }
 
@@ -212,45 +222,45 @@ export class Osd {
 
   #mapChanged(map: OsdMap, record: EpochRecord | undefined): void {
     if (this.#isClosed) return;
-    // Members say with them how much of the map they have on their disks.
-    this.#leasedMs = this.#options.clock.nowMs();
-    this.#peers.follow(map);
-    // PGs first: whoever waits for a map finds them as it has them.
-    this.#maps.advance(map, () => this.pgs.follow(map, record));
+    // Resume lease renewal, because lease responses report the epochs that replicas have persisted.
+    this.#leaseNeededMs = this.#options.clock.nowMs();
+    this.#peers.updateRoutes(map);
+    // Advance the PGs before waking the requests that wait for this map.
+    this.#maps.advance(map, () => this.pgs.advanceMap(map, record));
   }
 
-  /** Who is in a PG with this OSD. */
-  #sharing(): ReadonlySet<OsdId> {
-    const sharing = new Set<OsdId>();
-    for (const { situation } of this.pgs) {
-      if (situation === undefined) continue;
-      for (const osd of membersOf(situation.acting)) sharing.add(osd);
-      for (const osd of membersOf(situation.up)) sharing.add(osd);
+  /** Returns the OSDs that share a PG with this one. */
+  #pgPeers(): ReadonlySet<OsdId> {
+    const peers = new Set<OsdId>();
+    for (const { mapping } of this.pgs) {
+      if (mapping === undefined) continue;
+      for (const osd of membersOf(mapping.acting)) peers.add(osd);
+      for (const osd of membersOf(mapping.up)) peers.add(osd);
     }
-    sharing.delete(this.#options.osd);
-    return sharing;
+    peers.delete(this.#options.osd);
+    return peers;
   }
 
   #tick(): void {
     const { clock } = this.#options;
     const nowMs = clock.nowMs();
-    const passedMs = Math.min(nowMs - this.#tickedMs, TICK_MS + LONG_TICK_SLACK_MS);
-    const { commits } = this.work.counts;
-    this.#disk.tick(passedMs, commits);
+    const elapsedMs = Math.min(nowMs - this.#lastTickMs, TICK_MS + LONG_TICK_SLACK_MS);
+    const { commits } = this.activity.counts;
+    this.#watchdog.tick(elapsedMs, commits);
     const { fullness = "ok" } = this.map.osds.get(this.#options.osd) ?? {};
-    this.#reclaimer.tick(passedMs, { commits, isUrgent: fullness !== "ok" });
-    this.#tickedMs = nowMs;
+    this.#reclaimer.tick(elapsedMs, { commits, isUrgent: fullness !== "ok" });
+    this.#lastTickMs = nowMs;
     for (const pg of this.pgs) pg.tick(nowMs);
-    if (nowMs >= this.#renewMs) {
-      this.#renewMs = nowMs + RENEW_MS;
-      if (nowMs - this.#leasedMs < UNUSED_MS) this.#renewAll();
+    if (nowMs >= this.#nextRenewalMs) {
+      this.#nextRenewalMs = nowMs + RENEW_MS;
+      if (nowMs - this.#leaseNeededMs < LEASE_IDLE_MS) this.#renewAll();
     }
-    if (nowMs >= this.#reportMs && this.isUp) this.#startReport();
+    if (nowMs >= this.#nextReportMs && this.isUp) this.#startReport();
     this.#timer = clock.after(TICK_MS, () => this.#tick(), LONG_TICK_SLACK_MS);
   }
 
   #startReport(): void {
-    this.#reportMs = this.#options.clock.nowMs() + REPORT_MS;
+    this.#nextReportMs = this.#options.clock.nowMs() + REPORT_MS;
     this.#bytesUntilReport = Number.POSITIVE_INFINITY;
     // An unreachable controller is tolerated. A failure to read the disk usage is fatal.
     this.#report().catch((error: unknown) => {
@@ -260,9 +270,9 @@ export class Osd {
 
   #renewAll(): void {
     const members = new Set<OsdId>();
-    for (const { leader } of this.pgs) {
-      if (leader?.phase !== "active") continue;
-      for (const osd of membersOf(leader.interval.situation.acting)) members.add(osd);
+    for (const { primary } of this.pgs) {
+      if (primary?.phase !== "active") continue;
+      for (const osd of membersOf(primary.interval.mapping.acting)) members.add(osd);
     }
     members.delete(this.#options.osd);
     this.#renew([...members]);
@@ -272,16 +282,16 @@ export class Osd {
     for (const osd of members) {
       if (this.#renewing.has(osd)) continue;
       this.#renewing.add(osd);
-      this.#ask(osd).catch((error: unknown) => this.#failed(error));
+      this.#requestLease(osd).catch((error: unknown) => this.#failUnlessTransient(error));
     }
   }
 
-  async #ask(osd: OsdId): Promise<void> {
-    const askedMs = this.#options.clock.nowMs();
-    const question = { type: "lease", sender: this.#peers.sender } as const;
-    const answer = await this.#peers.question(osd, question, "leased", LEASE_MS / 2);
+  async #requestLease(osd: OsdId): Promise<void> {
+    const requestedMs = this.#options.clock.nowMs();
+    const request = { type: "lease", sender: this.#peers.sender } as const;
+    const response = await this.#peers.callOnce(osd, request, "leased", LEASE_MS / 2);
     this.#renewing.delete(osd);
-    if (answer !== undefined) this.#leases.took(osd, askedMs, answer);
+    if (response !== undefined) this.#leases.recordLease(osd, requestedMs, response);
   }
 
   async #report(): Promise<void> {
@@ -293,54 +303,58 @@ export class Osd {
     const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
     if (untilFullBytes > 0)
       this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);
-    const stat = { ...this.work.report(), ...space, wallMs: clock.wallMs() };
+    const stat = { ...this.activity.report(), ...space, wallMs: clock.wallMs() };
     const pgs = this.#pgStats(isFull);
     try {
-      await this.member.controller.request(
+      await this.membership.controller.request(
         { type: "stats", osd, nonce, epoch: map.epoch, stat, pgs },
         { timeoutMs: REPORT_MS },
       );
     } catch (error) {
       this.#reported.clear();
-      this.#failed(error);
+      this.#failUnlessTransient(error);
     }
   }
 
-  /** Of those that changed since they were reported, or of all. */
+  /** Returns statistics for all primary PGs if `isFull`, otherwise for those that changed. */
   #pgStats(isFull: boolean): PgStat[] {
     const stats: PgStat[] = [];
-    for (const { copy, leader } of this.pgs) {
-      if (leader === undefined) continue;
-      const isCreating = pgEntry(this.#maps.map.creating, copy.pg) !== undefined;
-      const stat = statOfPg({ copy, leader, isCreating });
-      const shown = JSON.stringify(stat);
-      if (!isFull && this.#reported.get(copy.name) === shown) continue;
-      this.#reported.set(copy.name, shown);
+    for (const { local, primary } of this.pgs) {
+      if (primary === undefined) continue;
+      const isCreating = pgEntry(this.#maps.map.creating, local.pg) !== undefined;
+      const stat = buildPgStat({ local, primary, isCreating });
+      const serialized = JSON.stringify(stat);
+      if (!isFull && this.#reported.get(local.name) === serialized) continue;
+      this.#reported.set(local.name, serialized);
       this.#sequence += 1;
-      const lastClean = this.#neededSince(leader, stat);
+      const lastClean = this.#oldestNeededEpoch(primary, stat);
       stats.push({ ...stat, lastClean, sequence: this.#sequence });
     }
     return stats;
   }
 
   /**
-   * A PG that is clean needs of the map's history only what its members do not have on their disks. It moves on with every epoch,
-   * which alone is no reason to report the PG.
+   * Returns the oldest epoch that the PG needs, which limits map trimming. A clean PG needs only
+   * the epochs that some member has not persisted. The value advances with every epoch, so a change
+   * in it alone does not trigger a report.
    */
-  #neededSince({ isClean, interval }: Leader, { lastClean }: Pick<PgStat, "lastClean">): Epoch {
+  #oldestNeededEpoch(
+    { isClean, interval }: Primary,
+    { lastClean }: Pick<PgStat, "lastClean">,
+  ): Epoch {
     if (!isClean) return lastClean;
     const { osd } = this.#options;
-    const others = membersOf(interval.situation.acting).filter((member) => member !== osd);
+    const others = membersOf(interval.mapping.acting).filter((member) => member !== osd);
     const saved = Math.min(this.pgs.savedEpoch, this.#leases.savedBy(others));
     return epoch(Math.max(lastClean, saved));
   }
 
-  /** What passes is tried again; the rest ends the process. */
-  #failed(error: unknown): void {
+  /** A ClusterError is transient and the caller retries. Any other error is fatal. */
+  #failUnlessTransient(error: unknown): void {
     if (!this.#isClosed && !isClusterError(error)) this.#options.fail(error);
   }
 
-  #hostOfPgs(): PgHost {
+  #createPgHost(): PgHost {
     const { osd: self, clock, log, store, fail } = this.#options;
     const osd = this;
     return {
@@ -348,7 +362,7 @@ export class Osd {
       clock,
       log,
       store,
-      planner: createPlanner(store, OBJECT_CLASSES, clock, log),
+      planner: createPlanner(store, this.#options.classes, clock, log),
       get settings() {
         return osd.#settings;
       },
@@ -358,35 +372,38 @@ export class Osd {
       get sender() {
         return osd.#peers.sender;
       },
-      nextMap: (withinMs) => this.#maps.nextWithin(withinMs),
-      ask: (interval, peer, question, type, payload) =>
-        this.#peers.ask(interval, peer, question, type, payload),
+      waitForMap: (withinMs) => this.#maps.waitForNextMap(withinMs),
+      call: (interval, peer, request, type, payload) =>
+        this.#peers.call(interval, peer, request, type, payload),
       send: (peer, message, payload) => this.#peers.send(peer, message, payload),
-      askUpThru: (since) => this.#requests.upThru(since),
-      askPgTemp: (pg, osds) => this.#requests.pgTemp(pg, osds),
-      tellCreated: (pg) => this.#requests.created(pg),
+      requestUpThru: (since) => this.#requests.requestUpThru(since),
+      requestPgTemp: (pg, osds) => this.#requests.requestPgTemp(pg, osds),
+      reportCreated: (pg) => this.#requests.reportCreated(pg),
       leaseUntilMs: (members, since) => {
-        this.#leasedMs = clock.nowMs();
+        this.#leaseNeededMs = clock.nowMs();
         return this.#leases.untilMs(members, { since, mapEpoch: this.#maps.map.epoch });
       },
       grantedUntilMs: (peer) => this.#leases.grantedUntilMs(peer),
       renewLeases: (members) => this.#renew(members),
-      admit: (kind, bytes, signal) => this.work.scheduler.admit(kind, bytes, signal),
-      spent: (kind, bytes) => this.work.scheduler.spent(kind, bytes),
-      recovered: (objects, bytes) => this.work.recovered(objects, bytes),
-      committed: (bytes, latencyMs) => {
-        this.work.committed(bytes, latencyMs);
-        // `bytes` does not include omap rows, which hold small S3 objects.
-        this.#bytesUntilReport -= bytes + OPERATION_WORK_BYTES;
+      admit: (kind, bytes, signal) => this.activity.scheduler.admit(kind, bytes, signal),
+      charge: (kind, bytes) => this.activity.scheduler.charge(kind, bytes),
+      recordRecovery: (objects, bytes) => this.activity.recordRecovery(objects, bytes),
+      recordCommit: (bytes, latencyMs) => {
+        this.activity.recordCommit(bytes, latencyMs);
+        // `bytes` does not include omap entries, which hold small S3 objects.
+        this.#bytesUntilReport -= bytes + OPERATION_COST_BYTES;
         if (this.#bytesUntilReport <= 0) this.#startReport();
       },
-      reserve: (interval, pg, wanted) => {
+      reserve: (interval, pg, reservation) => {
         const peers = this.#peers;
-        const failed = (error: unknown): void => this.#failed(error);
-        const own = this.#own[wanted.kind];
-        return takePlaces({ own, peers, failed }, interval, { pg, ...wanted });
+        const fail = (error: unknown): void => this.#failUnlessTransient(error);
+        const local = this.#localReservations[reservation.kind];
+        return acquireReservations({ local, peers, fail }, interval, {
+          pg,
+          ...reservation,
+        });
       },
-      forget: (pg) => this.pgs.forget(pg),
+      unregisterPg: (pg) => this.pgs.unregister(pg),
       fail: (error) => {
         if (!this.#isClosed) fail(error);
       },

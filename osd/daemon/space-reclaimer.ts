@@ -3,11 +3,17 @@ import type { Log } from "../../cluster/base/log.ts";
 import type { Scheduler } from "../scheduler/scheduler.ts";
 import type { ObjectStore } from "../store/object-store.ts";
 
-/** Waiting for a pause in writes avoids rewriting data that a bulk delete is about to remove. */
+/**
+ * Compaction waits for a pause in writes of this length, so that it does not rewrite data that a
+ * bulk delete is about to remove.
+ */
 const QUIET_MS = 3_000;
 export const MAX_DELAY_MS = 3 * 60_000;
-/** The scheduler caps the cost it charges per request, so I/O is requested in small pieces. */
-const PIECE_BYTES = 4 << 20;
+/**
+ * Bytes per admission request. Larger work is split, because the scheduler caps the cost that it
+ * charges per request.
+ */
+const ADMISSION_BYTES = 4 << 20;
 
 export interface SpaceReclaimerOptions {
   readonly store: Pick<ObjectStore, "reclaim">;
@@ -28,11 +34,11 @@ export class SpaceReclaimer {
   }
 
   /** `commits` counts client writes so far. `isUrgent` means that the disk is nearly full. */
-  tick(passedMs: number, { commits, isUrgent }: { commits: number; isUrgent: boolean }): void {
-    this.#sinceCommitMs = commits === this.#commits ? this.#sinceCommitMs + passedMs : 0;
+  tick(elapsedMs: number, { commits, isUrgent }: { commits: number; isUrgent: boolean }): void {
+    this.#sinceCommitMs = commits === this.#commits ? this.#sinceCommitMs + elapsedMs : 0;
     this.#commits = commits;
     if (this.#isRunning) return;
-    this.#sinceRoundMs += passedMs;
+    this.#sinceRoundMs += elapsedMs;
     const isIdle = this.#sinceCommitMs >= QUIET_MS;
     const delayMs = isUrgent || isIdle ? QUIET_MS : MAX_DELAY_MS;
     if (this.#sinceRoundMs < delayMs) return;
@@ -46,8 +52,8 @@ export class SpaceReclaimer {
   }
 
   async #throttle(bytes: number): Promise<void> {
-    for (let left = bytes; left > 0; left -= PIECE_BYTES) {
-      await this.#options.scheduler.admit("trim", Math.min(left, PIECE_BYTES));
+    for (let left = bytes; left > 0; left -= ADMISSION_BYTES) {
+      await this.#options.scheduler.admit("trim", Math.min(left, ADMISSION_BYTES));
     }
   }
 }

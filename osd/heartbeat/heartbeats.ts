@@ -8,26 +8,29 @@
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { FailureKind } from "../../cluster/message/osd-report.ts";
-import { SILENCE_MS } from "../../cluster/net/framed-stream.ts";
+import { IDLE_TIMEOUT_MS } from "../../cluster/net/framed-stream.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
 import { heartbeatPeers } from "./peers.ts";
 
 export const PING_MS = 1_000;
-/** The controller acts on a broken link only after repeated reports. */
-export const REPORT_AGAIN_MS = 1_000;
-/** A longer gap between two answered pings means that the peer may have been stalled. */
-const PONG_GAP_MS_MAX = 2 * PING_MS;
+/**
+ * Interval between failure reports. The controller acts on a broken link only after several
+ * reports.
+ */
+export const REPORT_REPEAT_MS = 1_000;
+/** Longest normal gap between two acked pings. After a longer one, the peer may have stalled. */
+const MAX_PONG_GAP_MS = 2 * PING_MS;
 
 interface Peer {
   readonly upFrom: Epoch;
-  /** When what we last had an answer to was sent: it was alive after that. */
-  heardMs: number;
+  /** When the last acked ping was sent. The peer was alive after that time. */
+  lastAckedPingMs: number;
   /** When bytes last arrived on the data connection. */
-  dataHeardMs: number;
+  lastDataReceivedMs: number;
   /** How long the peer has been unable to reach this OSD, according to its last response. */
   unreachableMs: number | undefined;
   isRefusing: boolean;
-  /** -Infinity: nothing is reported. */
+  /** When the peer was last reported as failed; -Infinity if no report is outstanding. */
   reportedMs: number;
 }
 
@@ -41,19 +44,19 @@ export interface HeartbeatState {
 }
 
 export type HeartbeatEvent =
-  /** `sharing`: who is in a PG with this OSD. */
-  | { readonly type: "mapChanged"; readonly map: OsdMap; readonly sharing: ReadonlySet<OsdId> }
-  /** The answer to a ping, and when that was sent; of the incarnation that was asked for. */
+  /** `pgPeers` are the OSDs that share a PG with this one. */
+  | { readonly type: "mapChanged"; readonly map: OsdMap; readonly pgPeers: ReadonlySet<OsdId> }
+  /** A response to the ping sent at `sentMs` to incarnation `upFrom`. */
   | {
-      readonly type: "ponged";
+      readonly type: "pong";
       readonly peer: OsdId;
       readonly upFrom: Epoch;
       readonly sentMs: number;
       /** Undefined if there is no data connection. */
-      readonly dataHeardMs: number | undefined;
+      readonly lastDataReceivedMs: number | undefined;
       readonly unreachableMs?: number | undefined;
     }
-  /** The peer's host says that nobody listens there, or another process of it does. */
+  /** The connection was refused, or a different incarnation responded. */
   | { readonly type: "refused"; readonly peer: OsdId; readonly upFrom: Epoch }
   | { readonly type: "graceChanged"; readonly graceMs: number }
   | Tick;
@@ -87,12 +90,12 @@ export function stepHeartbeats(
 ): HeartbeatEffect[] {
   switch (event.type) {
     case "mapChanged":
-      follow(state, event, nowMs);
+      updatePeers(state, event, nowMs);
       return [];
-    case "ponged":
-      return ponged(state, event, nowMs);
+    case "pong":
+      return handlePong(state, event, nowMs);
     case "refused":
-      return refused(state, event, nowMs);
+      return handleConnectionRefused(state, event, nowMs);
     case "graceChanged":
       state.graceMs = event.graceMs;
       return [];
@@ -101,10 +104,10 @@ export function stepHeartbeats(
   }
 }
 
-/** A peer that is new, or another incarnation of itself, has its full time. */
-function follow(
+/** Updates the set of peers. A new or restarted peer gets a full grace period. */
+function updatePeers(
   state: HeartbeatState,
-  { map, sharing }: { readonly map: OsdMap; readonly sharing: ReadonlySet<OsdId> },
+  { map, pgPeers }: { readonly map: OsdMap; readonly pgPeers: ReadonlySet<OsdId> },
   nowMs: number,
 ): void {
   const { self, peers } = state;
@@ -112,7 +115,7 @@ function follow(
   // Failures observed before this OSD booted again are out of date.
   if (ownUpFrom !== state.upFrom) peers.clear();
   state.upFrom = ownUpFrom;
-  const chosen = new Set(heartbeatPeers(map, self, sharing));
+  const chosen = new Set(heartbeatPeers(map, self, pgPeers));
   for (const id of peers.keys()) if (!chosen.has(id)) peers.delete(id);
   for (const id of chosen) {
     const upFrom = map.osds.get(id)?.upFrom;
@@ -120,8 +123,8 @@ function follow(
     const reportedMs = Number.NEGATIVE_INFINITY;
     peers.set(id, {
       upFrom,
-      heardMs: nowMs,
-      dataHeardMs: nowMs,
+      lastAckedPingMs: nowMs,
+      lastDataReceivedMs: nowMs,
       unreachableMs: undefined,
       isRefusing: false,
       reportedMs,
@@ -129,28 +132,30 @@ function follow(
   }
 }
 
-function ponged(
+function handlePong(
   { peers, graceMs }: HeartbeatState,
-  pong: HeartbeatEvent & { readonly type: "ponged" },
+  pong: HeartbeatEvent & { readonly type: "pong" },
   nowMs: number,
 ): HeartbeatEffect[] {
-  const { peer: osd, upFrom, sentMs, dataHeardMs = Number.NEGATIVE_INFINITY } = pong;
+  const { peer: osd, upFrom, sentMs, lastDataReceivedMs = Number.NEGATIVE_INFINITY } = pong;
   const peer = peers.get(osd);
   if (peer?.upFrom !== upFrom) return [];
   // A stalled process is silent on both ports. That time does not count against the data port.
-  const stalledMs = Math.max(0, sentMs - peer.heardMs - PONG_GAP_MS_MAX);
-  peer.dataHeardMs = Math.max(peer.dataHeardMs + stalledMs, dataHeardMs);
-  peer.heardMs = Math.max(peer.heardMs, sentMs);
+  const stalledMs = Math.max(0, sentMs - peer.lastAckedPingMs - MAX_PONG_GAP_MS);
+  peer.lastDataReceivedMs = Math.max(peer.lastDataReceivedMs + stalledMs, lastDataReceivedMs);
+  peer.lastAckedPingMs = Math.max(peer.lastAckedPingMs, sentMs);
   peer.unreachableMs = pong.unreachableMs;
   peer.isRefusing = false;
   if (peer.reportedMs === Number.NEGATIVE_INFINITY) return [];
-  if (failureOf(peer, graceMs, nowMs) !== undefined) return [];
+  if (detectFailure(peer, graceMs, nowMs) !== undefined) return [];
   peer.reportedMs = Number.NEGATIVE_INFINITY;
   return [{ type: "reportAlive", osd, upFrom: peer.upFrom }];
 }
 
-/** That is known at once; silence has to last. Of a process that is over it says nothing about the one that followed. */
-function refused(
+/**
+ * Reports a refused connection immediately, unless it concerns an earlier incarnation of the peer.
+ */
+function handleConnectionRefused(
   { peers }: HeartbeatState,
   { peer: osd, upFrom }: HeartbeatEvent & { readonly type: "refused" },
   nowMs: number,
@@ -158,17 +163,17 @@ function refused(
   const peer = peers.get(osd);
   if (peer?.upFrom !== upFrom || peer.isRefusing) return [];
   peer.isRefusing = true;
-  return [report(osd, peer, failure("refused", nowMs - peer.heardMs), nowMs)];
+  return [report(osd, peer, failure("refused", nowMs - peer.lastAckedPingMs), nowMs)];
 }
 
 function tick(state: HeartbeatState, lateMs: number, nowMs: number): HeartbeatEffect[] {
   const effects: HeartbeatEffect[] = [];
   for (const [osd, peer] of state.peers) {
-    // We stood still, so their answers wait in our queue (R6).
-    peer.heardMs += lateMs;
-    peer.dataHeardMs += lateMs;
-    const found = failureOf(peer, state.graceMs, nowMs);
-    if (found !== undefined && nowMs - peer.reportedMs >= REPORT_AGAIN_MS) {
+    // This process was stalled, so responses may be waiting in its queue (invariant R6).
+    peer.lastAckedPingMs += lateMs;
+    peer.lastDataReceivedMs += lateMs;
+    const found = detectFailure(peer, state.graceMs, nowMs);
+    if (found !== undefined && nowMs - peer.reportedMs >= REPORT_REPEAT_MS) {
       effects.push(report(osd, peer, found, nowMs));
     }
   }
@@ -179,30 +184,32 @@ function tick(state: HeartbeatState, lateMs: number, nowMs: number): HeartbeatEf
 }
 
 /**
- * How long this OSD has been unable to reach a peer, or undefined. The peer relays it to the
- * controller, which an OSD that cannot open connections is unable to do itself.
+ * Returns how long this OSD has been unable to reach a peer, or undefined if it can. The value is
+ * sent in ping responses, and the peer reports it to the controller as a "reverse" failure. This is
+ * needed because an OSD that cannot open connections cannot reach the controller either.
  */
-export function unreachableFor(
+export function unreachableDurationMs(
   { peers, graceMs }: HeartbeatState,
   osd: OsdId,
   nowMs: number,
 ): number | undefined {
   const peer = peers.get(osd);
   if (peer === undefined || peer.reportedMs === Number.NEGATIVE_INFINITY) return undefined;
-  const found = failureOf(peer, graceMs, nowMs);
+  const found = detectFailure(peer, graceMs, nowMs);
   // Echoing the peer's own failure back to it would keep both reports alive forever.
   return found?.kind === "reverse" ? undefined : found?.silentMs;
 }
 
 type Failure = Pick<FailureReport, "kind" | "silentMs">;
 
-function failureOf(peer: Peer, graceMs: number, nowMs: number): Failure | undefined {
-  const { heardMs, dataHeardMs, unreachableMs, isRefusing } = peer;
-  if (isRefusing) return failure("refused", nowMs - heardMs);
-  if (nowMs - heardMs >= graceMs) return failure("silent", nowMs - heardMs);
-  // Measured up to the last answered ping: the peer was running, yet sent no keepalive.
-  const dataSilentMs = heardMs - dataHeardMs;
-  if (dataSilentMs >= Math.max(graceMs, SILENCE_MS)) return failure("data", dataSilentMs);
+function detectFailure(peer: Peer, graceMs: number, nowMs: number): Failure | undefined {
+  const { lastAckedPingMs, lastDataReceivedMs, unreachableMs, isRefusing } = peer;
+  if (isRefusing) return failure("refused", nowMs - lastAckedPingMs);
+  if (nowMs - lastAckedPingMs >= graceMs) return failure("silent", nowMs - lastAckedPingMs);
+  // Data port silence is measured only up to the last acked ping, when the peer was known to be
+  // running.
+  const dataSilentMs = lastAckedPingMs - lastDataReceivedMs;
+  if (dataSilentMs >= Math.max(graceMs, IDLE_TIMEOUT_MS)) return failure("data", dataSilentMs);
   return unreachableMs === undefined ? undefined : failure("reverse", unreachableMs);
 }
 

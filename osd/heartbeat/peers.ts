@@ -1,41 +1,43 @@
 /**
- * Whom an OSD pings: those that it shares PGs with, because they stop working when it does, and others in such a way that
- * everybody is pinged from several hosts, even who shares nothing: the i'th OSD of a host is pinged by one OSD of each of
- * the next hosts, the i'th there, counted around.
+ * Selects an OSD's heartbeat peers.
+ *
+ * An OSD pings the OSDs that it shares PGs with. In addition, hosts form a ring in which the i-th
+ * OSD of a host is pinged by the i-th OSD (modulo host size) of each of the next few hosts. Every
+ * OSD is therefore monitored from several hosts, even if it has no PGs.
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 
-/** An OSD is pinged from so many other hosts, if there are as many. */
+/** Number of other hosts that ping each OSD, if the cluster has that many. */
 export const PINGING_HOSTS = 5;
-/** And by so many on its own. */
-export const NEIGHBOURS = 2;
-/** So many peers that share PGs are pinged at most: in a large cluster there are hundreds. */
-export const SHARING_MAX = 64;
+/** Number of OSDs on the same host that ping each OSD. */
+export const SAME_HOST_PEERS = 2;
+/** Maximum PG peers to ping. A large cluster gives each OSD hundreds of them. */
+export const MAX_PG_PEERS = 64;
 
-export function heartbeatPeers(map: OsdMap, self: OsdId, sharing: ReadonlySet<OsdId>): OsdId[] {
-  const byHost = upByHost(map, self);
+export function heartbeatPeers(map: OsdMap, self: OsdId, pgPeers: ReadonlySet<OsdId>): OsdId[] {
+  const byHost = groupUpOsdsByHost(map, self);
   const hosts = [...byHost.keys()].sort();
   const ownHost = map.osds.get(self)?.host ?? "";
-  const own = byHost.get(ownHost) ?? [];
-  const place = own.indexOf(self);
+  const sameHost = byHost.get(ownHost) ?? [];
+  const ownIndex = sameHost.indexOf(self);
   const peers = new Set<OsdId>();
   for (let distance = 1; distance <= Math.min(PINGING_HOSTS, hosts.length - 1); distance++) {
     const host = hosts[(hosts.indexOf(ownHost) - distance + hosts.length) % hosts.length] ?? "";
     for (const [index, id] of (byHost.get(host) ?? []).entries()) {
-      if (index % own.length === place) peers.add(id);
+      if (index % sameHost.length === ownIndex) peers.add(id);
     }
   }
-  for (let step = 1; step <= Math.min(NEIGHBOURS, own.length - 1); step++) {
-    peers.add(own[(place + step) % own.length] as OsdId);
+  for (let step = 1; step <= Math.min(SAME_HOST_PEERS, sameHost.length - 1); step++) {
+    peers.add(sameHost[(ownIndex + step) % sameHost.length] as OsdId);
   }
-  const shared = [...sharing].filter((id) => id !== self && map.osds.get(id)?.up === true);
-  for (const id of shared.slice(0, SHARING_MAX)) peers.add(id);
+  const shared = [...pgPeers].filter((id) => id !== self && map.osds.get(id)?.up === true);
+  for (const id of shared.slice(0, MAX_PG_PEERS)) peers.add(id);
   return [...peers].sort((left, right) => left - right);
 }
 
-/** With this one among them, whatever the map says of it. */
-function upByHost({ osds }: OsdMap, self: OsdId): Map<string, OsdId[]> {
+/** Groups the OSDs that are up by host. Always includes `self`. */
+function groupUpOsdsByHost({ osds }: OsdMap, self: OsdId): Map<string, OsdId[]> {
   const byHost = new Map<string, OsdId[]>();
   for (const [id, { up, host }] of osds) {
     if (!up && id !== self) continue;

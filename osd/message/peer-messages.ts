@@ -1,6 +1,8 @@
 /**
- * What OSDs say to each other about PGs. Every message names the process that it comes from and the epoch of its map (O5), and
- * the first epoch of the interval that it belongs to: one of an interval that is over changes nothing.
+ * Messages between OSDs.
+ *
+ * PG requests carry the sender's incarnation and map epoch, and the first epoch of their interval.
+ * Receivers reject messages from an old incarnation or interval (invariant O5).
  */
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { objectVersion } from "../../cluster/message/object-version.ts";
@@ -22,120 +24,129 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { DUPLICATES_MAX, duplicate } from "../pg/state/duplicates.ts";
-import { logEntry } from "../pg/state/log-entry.ts";
+import { duplicate, MAX_DUPLICATES } from "../pg/state/duplicates.ts";
 import { missingObject } from "../pg/state/missing-set.ts";
 import { pgCounts, pgHistory, pgInfo } from "../pg/state/pg-info.ts";
-import { objectChange } from "./object-change.ts";
+import { logEntry } from "../types/log-entry.ts";
+import { objectChange } from "../types/object-change.ts";
 
-export const ENTRIES_PER_PAGE_MAX = 4_096;
-export const SCAN_MAX = 4_096;
+export const MAX_ENTRIES_PER_PAGE = 4_096;
+export const MAX_SCAN_OBJECTS = 4_096;
 
-/** Where to go on with an object that comes in pieces: its data first, then its rows. */
-export const pieceCursor = record({ offset: u53, row: optional(bytes) });
-export type PieceCursor = TypeOf<typeof pieceCursor>;
+/**
+ * Where the next chunk of a pushed or pulled object starts: a data offset, then an omap key
+ * (`row`).
+ */
+const recoveryCursor = record({ offset: u53, row: optional(bytes) });
+export type RecoveryCursor = TypeOf<typeof recoveryCursor>;
 
-export const piece = record({
+const recoveryChunk = record({
   object: str,
   hash: u32,
-  /** What to make of the object by this piece; the first one makes it anew unless only rows are sent. */
+  /** The first chunk of a full copy resets the object. */
   change: objectChange,
-  /** Undefined: this was the last one. */
-  next: optional(pieceCursor),
-  /** Only rows that differ, and all attributes, for who has the version before (O7). */
+  /** Undefined for the last chunk. */
+  next: optional(recoveryCursor),
+  /** The chunk is a delta: only the changed omap entries, plus all attributes (invariant O7). */
   isPartial: bool,
 });
-export type Piece = TypeOf<typeof piece>;
+export type RecoveryChunk = TypeOf<typeof recoveryChunk>;
 
-export const scannedObject = record({ name: str, hash: u32, version: objectVersion });
+const scannedObject = record({ name: str, hash: u32, version: objectVersion });
 export type ScannedObject = TypeOf<typeof scannedObject>;
 
-export const scrubbedObject = record({
+const scrubbedObject = record({
   name: str,
   hash: u32,
   version: objectVersion,
   size: u53,
-  /** Of its attributes and rows; with `data`, of its data. */
+  /** `digest` covers attributes and omap. `data` is the data digest of a deep scrub. */
   digest: u64,
   data: optional(u64),
-  isDamaged: bool,
+  isCorrupt: bool,
 });
 export type ScrubbedObject = TypeOf<typeof scrubbedObject>;
 
 const sender = record({ nonce: u53, epoch: epochCodec });
 export type Sender = TypeOf<typeof sender>;
 
-/** Of a PG, in the interval that began in that epoch. */
-const about = { sender, pg: pgIdCodec, since: epochCodec };
+/** Fields common to all PG requests. `since` is the sender's same_interval_since. */
+const pgHeader = { sender, pg: pgIdCodec, since: epochCodec };
 
 const message = <const F extends Parameters<typeof record>[0]>(fields: F) =>
   versioned(1, record(fields));
 
-export const PEER_MESSAGES = {
+const PEER_MESSAGES = {
   // Peering.
-  askInfo: { id: 0x0500, body: message(about) },
-  /** Undefined: it has no copy. */
+  queryInfo: { id: 0x0500, body: message(pgHeader) },
+  /** Response to `queryInfo`. `info` is undefined if the OSD does not have the PG. */
   info: { id: 0x0501, body: message({ info: optional(pgInfo), leaseLeftMs: f64 }) },
-  /** What the log has after an entry that the asker has, too, as far as `after` tells. */
-  askLog: { id: 0x0502, body: message({ ...about, after: objectVersion }) },
+  /** Requests the log entries that follow the newest version at or before `after`. */
+  queryLog: { id: 0x0502, body: message({ ...pgHeader, after: objectVersion }) },
   log: {
     id: 0x0503,
     body: message({
       base: objectVersion,
-      entries: list(logEntry, { max: ENTRIES_PER_PAGE_MAX }),
-      /** Undefined: more entries come. */
+      entries: list(logEntry, { max: MAX_ENTRIES_PER_PAGE }),
+      /** Set only on the last page. */
       end: optional(
-        record({ counts: pgCounts, duplicates: list(duplicate, { max: DUPLICATES_MAX }) }),
+        record({ counts: pgCounts, duplicates: list(duplicate, { max: MAX_DUPLICATES }) }),
       ),
     }),
   },
-  /** The primary says which log counts, and who is in. */
+  /** Tells a replica or backfill target to merge the primary's log and start accepting writes. */
   activate: {
     id: 0x0504,
     body: message({
-      ...about,
+      ...pgHeader,
       info: pgInfo,
-      /** The copy is to be filled object by object, from this position on. */
-      fillsFrom: optional(bytes),
+      /** Set for a backfill target: the position at which backfill starts. */
+      backfillFrom: optional(bytes),
     }),
   },
   activated: { id: 0x0505, body: message({ missingCount: u32 }) },
-  askMissing: { id: 0x0506, body: message({ ...about, after: str }) },
+  queryMissing: { id: 0x0506, body: message({ ...pgHeader, after: str }) },
   missing: {
     id: 0x0507,
-    body: message({ objects: list(missingObject, { max: ENTRIES_PER_PAGE_MAX }), isLast: bool }),
+    body: message({ objects: list(missingObject, { max: MAX_ENTRIES_PER_PAGE }), isLast: bool }),
   },
-  /** Every member has what the interval begins with, or every copy is whole. */
-  history: { id: 0x0508, body: message({ ...about, history: pgHistory }) },
-  /** Who has a copy tells the primary, which may not know of the PG. */
-  notify: { id: 0x0509, body: message({ ...about, info: pgInfo }) },
-  noted: { id: 0x050a, body: message({ isToRemove: bool }) },
-  /** The question is of another interval than the one that is known here, or of another process. */
-  over: { id: 0x050b, body: message({ epoch: epochCodec }) },
+  /** Sent by the primary when the PG goes active and when it becomes clean. */
+  history: { id: 0x0508, body: message({ ...pgHeader, history: pgHistory }) },
+  /**
+   * Tells the primary, which may not know of the PG, that the sender has it. The response is
+   * `notifyAck`.
+   */
+  notify: { id: 0x0509, body: message({ ...pgHeader, info: pgInfo }) },
+  notifyAck: { id: 0x050a, body: message({ shouldRemove: bool }) },
+  /**
+   * Rejects a request from another interval or incarnation. `epoch` is that of the responder's map.
+   */
+  staleInterval: { id: 0x050b, body: message({ epoch: epochCodec }) },
 
-  // Writes.
+  // Replication.
   replicate: {
     id: 0x0510,
     body: message({
-      ...about,
+      ...pgHeader,
       entry: logEntry,
-      /** Undefined: only the entry is for this member. */
+      /** Undefined if the receiver should only log the entry. */
       change: optional(objectChange),
       trimTo: u53,
     }),
   },
   /**
-   * Everything up to `number` is on its disk. Its log goes on to `logged`: what is between waits for objects that turned out to
-   * be damaged.
+   * Cumulative ack. Writes up to `number` are durably applied. Writes up to `logged` are durably
+   * logged, but may be waiting for the objects in `corrupt` to be repaired. `isBehind` requests a
+   * resend after a gap.
    */
   replicated: {
     id: 0x0511,
     body: message({
-      ...about,
+      ...pgHeader,
       number: u53,
       logged: u53,
       isBehind: bool,
-      lost: list(record({ object: str, hash: u32 }), { max: SCAN_MAX }),
+      corrupt: list(record({ object: str, hash: u32 }), { max: MAX_SCAN_OBJECTS }),
     }),
   },
 
@@ -143,63 +154,73 @@ export const PEER_MESSAGES = {
   pull: {
     id: 0x0520,
     body: message({
-      ...about,
+      ...pgHeader,
       object: str,
       hash: u32,
       need: objectVersion,
       have: optional(objectVersion),
       rows: list(bytes, { max: 64 }),
-      cursor: optional(pieceCursor),
+      cursor: optional(recoveryCursor),
     }),
   },
-  pulled: { id: 0x0521, body: message({ piece: optional(piece) }) },
-  /** Of an object as it is after the write of the number `at`. */
-  push: { id: 0x0522, body: message({ ...about, at: u53, piece }) },
-  /** `unexpected`: it does not continue what came before, or is for a version that is not there: the whole object is sent anew. */
-  pushed: { id: 0x052b, body: message({ arrival: oneOf("arrived", "more", "unexpected") }) },
+  pulled: { id: 0x0521, body: message({ piece: optional(recoveryChunk) }) },
+  /** Carries a recovery chunk (`piece`) of the object as of log entry number `at`. */
+  push: { id: 0x0522, body: message({ ...pgHeader, at: u53, piece: recoveryChunk }) },
+  /**
+   * "unexpected": the chunk is out of sequence or for the wrong version; resend the full object.
+   */
+  pushed: { id: 0x052b, body: message({ result: oneOf("complete", "more", "unexpected") }) },
   scan: {
     id: 0x0523,
-    body: message({ ...about, from: bytes, until: optional(bytes) }),
+    body: message({ ...pgHeader, from: bytes, until: optional(bytes) }),
   },
-  /** Those before `until`, which may be nearer than what was asked for. */
+  /** Lists the objects before `until`, which may be earlier than requested. */
   scanned: {
     id: 0x0524,
     body: message({
-      objects: list(scannedObject, { max: SCAN_MAX }),
+      objects: list(scannedObject, { max: MAX_SCAN_OBJECTS }),
       until: optional(bytes),
     }),
   },
-  /** The target has everything before that position but what is missed, as the primary misses it. Undefined: all. */
-  filled: {
+  /**
+   * Advances the target's `lastBackfill` to `to`; undefined completes the backfill. The target
+   * deletes the objects in `removed` and adds those in `missing` to its missing set.
+   */
+  backfillProgress: {
     id: 0x0525,
     body: message({
-      ...about,
+      ...pgHeader,
       to: optional(bytes),
-      removed: list(record({ object: str, hash: u32 }), { max: SCAN_MAX }),
-      missed: list(record({ object: str, hash: u32, need: objectVersion }), { max: SCAN_MAX }),
+      removed: list(record({ object: str, hash: u32 }), { max: MAX_SCAN_OBJECTS }),
+      missing: list(record({ object: str, hash: u32, need: objectVersion }), {
+        max: MAX_SCAN_OBJECTS,
+      }),
     }),
   },
   done: { id: 0x0526, body: message({}) },
   scrub: {
     id: 0x0527,
-    body: message({ ...about, from: bytes, until: optional(bytes), isDeep: bool }),
+    body: message({ ...pgHeader, from: bytes, until: optional(bytes), isDeep: bool }),
   },
-  scrubbed: { id: 0x0528, body: message({ objects: list(scrubbedObject, { max: SCAN_MAX }) }) },
-  /** A place among the PGs that do such work at once; it lasts until it is given back or the interval is over. */
+  scrubbed: {
+    id: 0x0528,
+    body: message({ objects: list(scrubbedObject, { max: MAX_SCAN_OBJECTS }) }),
+  },
+  /** Requests a reservation, which is held until it is released or the interval ends. */
   reserve: {
     id: 0x0529,
-    body: message({ ...about, kind: oneOf("backfill", "scrub"), isUrgent: bool }),
+    body: message({ ...pgHeader, kind: oneOf("backfill", "scrub"), isUrgent: bool }),
   },
   reserved: { id: 0x052c, body: message({ isGranted: bool }) },
-  release: { id: 0x052a, body: message({ ...about, kind: oneOf("backfill", "scrub") }) },
+  release: { id: 0x052a, body: message({ ...pgHeader, kind: oneOf("backfill", "scrub") }) },
 
-  // For all PGs that two OSDs share (O2).
+  // Read leases. One lease covers all PGs that two OSDs share (invariant O2).
   lease: { id: 0x0530, body: message({ sender }) },
-  /** With the map that it has, and the newest that its disk has: it starts from there if it ends now. */
+  /** Carries the granter's current map epoch and the newest epoch that it has persisted. */
   leased: { id: 0x0531, body: message({ epoch: epochCodec, saved: epochCodec }) },
 } as const;
 
-/** What an OSD understands at its address: clients and peers. */
+/** All messages accepted on an OSD's data port. */
 export const osdRegistry = createRegistry({ ...CLIENT_MESSAGES, ...PEER_MESSAGES });
 export type OsdMessage = MessageOf<typeof osdRegistry>;
 export type OsdMessageOf<Type extends OsdMessage["type"]> = Extract<

@@ -1,7 +1,8 @@
-/** The draft of an object as a method of a class sees it. */
+/** The `MethodContext` that a class method runs with, backed by the object's uncommitted state. */
+
 import { assert } from "../../cluster/base/assert.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
-import { refusalDetail } from "../../cluster/client/class/class-method.ts";
+import { formatClassError } from "../../cluster/client/class/class-method.ts";
 import type { MethodContext } from "../class/object-class.ts";
 import type { ObjectDraft } from "./object-draft.ts";
 import { fail } from "./step-failure.ts";
@@ -20,7 +21,7 @@ export class DraftContext implements MethodContext {
 
   constructor(draft: ObjectDraft, { client, wallMs, isMutation }: MethodCall) {
     this.client = client;
-    // Some clocks know fractions, which no codec of a time takes.
+    // Some clocks return fractions, and the time codecs take only integers.
     this.wallMs = Math.floor(wallMs);
     this.#isMutation = isMutation;
     this.#draft = draft;
@@ -43,41 +44,44 @@ export class DraftContext implements MethodContext {
   }
 
   setAttribute(name: string, value: Uint8Array | undefined): void {
-    if (this.#mayChange(value)) this.#draft.setAttributes([[name, value]]);
+    if (this.#beginChange(value !== undefined)) this.#draft.setAttributes([[name, value]]);
   }
 
   getRows(keys: readonly Uint8Array[]): ReturnType<MethodContext["getRows"]> {
-    return this.#draft.rows.getRows(keys);
+    return this.#draft.omap.getRows(keys);
   }
 
   getRange(range: Parameters<MethodContext["getRange"]>[0]): ReturnType<MethodContext["getRange"]> {
-    return this.#draft.rows.getRange(range);
+    return this.#draft.omap.getRange(range);
   }
 
   setRow(key: Uint8Array, value: Uint8Array | undefined): void {
-    if (this.#mayChange(value)) this.#draft.rows.set(key, value);
+    if (this.#beginChange(value !== undefined)) this.#draft.omap.set(key, value);
   }
 
   removeRange(range: Parameters<MethodContext["removeRange"]>[0]): void {
-    if (this.#mayChange(undefined)) this.#draft.rows.removeRange(range);
+    if (this.#beginChange(false)) this.#draft.omap.removeRange(range);
   }
 
   create(): void {
-    this.#mayChange("all of it");
+    this.#beginChange(true);
   }
 
   remove(): void {
-    if (this.#mayChange(undefined)) this.#draft.remove();
+    if (this.#beginChange(false)) this.#draft.remove();
   }
 
-  refuse(code: string, detail: string): never {
-    return fail("CLASS_REFUSED", refusalDetail(code, detail));
+  fail(code: string, detail: string): never {
+    return fail("CLASS_REFUSED", formatClassError(code, detail));
   }
 
-  /** Makes the object where something is put in; false: there is nothing that could be taken away. */
-  #mayChange(added: unknown): boolean {
-    assert(this.#isMutation, "a method that changes something is declared as a mutation");
-    if (added !== undefined) this.#draft.create();
+  /** Creates the object if `adds` is set. Returns false if there is no object to change. */
+  #beginChange(adds: boolean): boolean {
+    assert(
+      this.#isMutation,
+      "a class method that changes its object must be declared as a mutation",
+    );
+    if (adds) this.#draft.create();
     return this.#draft.exists;
   }
 }

@@ -1,31 +1,130 @@
 /**
- * An object as the steps of an operation have made it so far. The steps see it, and at the end it says what is different from
- * the object in the store, which nobody has touched until then.
- *
- * Whatever puts something into an object makes it if it is not there; whatever takes something away does not.
+ * The uncommitted state of an object while an operation is planned, like the OpContext of Ceph's
+ * PrimaryLogPG. Each step (sub-operation) sees the effects of the earlier ones. The store is not
+ * modified: `finish` returns the difference as an `ObjectChange`.
  */
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import {
-  ATTRIBUTE_NAME_SIZE_MAX,
-  ATTRIBUTES_MAX,
-  ATTRIBUTES_SIZE_MAX,
+  MAX_ATTRIBUTE_NAME_SIZE,
+  MAX_ATTRIBUTES,
+  MAX_ATTRIBUTES_SIZE,
+  MAX_OBJECT_SIZE,
+  MAX_OPERATION_BYTES,
 } from "../../cluster/message/osd-op.ts";
-import type { ObjectChange } from "../message/object-change.ts";
-import { NAMED_ROWS_MAX } from "../pg/state/log-entry.ts";
 import type { ObjectStore, OpenObject } from "../store/object-store.ts";
-import { DataDraft } from "./data-draft.ts";
-import { RowsDraft } from "./rows-draft.ts";
-import { limit } from "./step-failure.ts";
+import { MAX_LOGGED_OMAP_KEYS } from "../types/log-entry.ts";
+import type { ObjectChange } from "../types/object-change.ts";
+import { OmapDraft } from "./omap-draft.ts";
+import { checkLimit } from "./step-failure.ts";
+
+interface DataWrite {
+  readonly offset: number;
+  readonly bytes: Uint8Array;
+}
+
+/** An operation's changes to object data: a kept prefix, plus sorted, non-overlapping writes. */
+export class DataDraft {
+  readonly #storedSize: number;
+  #keepBytes: number;
+  #size: number;
+  #writes: DataWrite[] = [];
+  #bytesWritten = 0;
+
+  constructor(storedSize: number) {
+    this.#storedSize = storedSize;
+    this.#keepBytes = storedSize;
+    this.#size = storedSize;
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get isChanged(): boolean {
+    const { length } = this.#writes;
+    return length > 0 || this.#keepBytes !== this.#storedSize || this.#size !== this.#storedSize;
+  }
+
+  write(offset: number, bytes: Uint8Array): void {
+    const { byteLength } = bytes;
+    if (byteLength === 0) return;
+    const end = offset + byteLength;
+    checkLimit("object too large", end, MAX_OBJECT_SIZE);
+    this.#bytesWritten += byteLength;
+    checkLimit("write too large", this.#bytesWritten, MAX_OPERATION_BYTES);
+    this.#cut(offset, end);
+    const next = this.#writes.findIndex((write) => write.offset > offset);
+    this.#writes.splice(next < 0 ? this.#writes.length : next, 0, { offset, bytes });
+    this.#size = Math.max(this.#size, end);
+  }
+
+  /** Zeroes a range without extending the object. */
+  zero(offset: number, length: number): void {
+    const end = Math.min(offset + length, this.#size);
+    if (offset >= end) return;
+    if (end >= this.#keepBytes) {
+      this.#cut(offset, end);
+      this.#keepBytes = Math.min(this.#keepBytes, offset);
+      return;
+    }
+    // Old data follows the range, so truncating is not possible and the zeros must be written
+    // explicitly.
+    checkLimit("zeroed range too large", end - offset, MAX_OPERATION_BYTES);
+    this.write(offset, new Uint8Array(end - offset));
+  }
+
+  truncate(size: number): void {
+    checkLimit("object too large", size, MAX_OBJECT_SIZE);
+    this.#cut(size, Number.POSITIVE_INFINITY);
+    this.#keepBytes = Math.min(this.#keepBytes, size);
+    this.#size = size;
+  }
+
+  finish(): Pick<ObjectChange, "keepBytes" | "size" | "writes"> & {
+    readonly payload: readonly Uint8Array[];
+  } {
+    const writes: { offset: number; length: number }[] = [];
+    let last: { offset: number; length: number } | undefined;
+    for (const { offset, bytes } of this.#writes) {
+      // Merge adjacent writes, so that there are never more writes than steps.
+      if (last !== undefined && last.offset + last.length === offset) {
+        last.length += bytes.byteLength;
+      } else {
+        last = { offset, length: bytes.byteLength };
+        writes.push(last);
+      }
+    }
+    const payload = this.#writes.map(({ bytes }) => bytes);
+    return { keepBytes: this.#keepBytes, size: this.#size, writes, payload };
+  }
+
+  /** Removes [from, to) from the recorded writes. */
+  #cut(from: number, to: number): void {
+    if (this.#writes.length === 0) return;
+    this.#writes = this.#writes.flatMap((write) => {
+      const { offset, bytes } = write;
+      const end = offset + bytes.byteLength;
+      if (end <= from || offset >= to) return write;
+      const kept: DataWrite[] = [];
+      if (offset < from) kept.push({ offset, bytes: bytes.subarray(0, from - offset) });
+      if (end > to) kept.push({ offset: to, bytes: bytes.subarray(to - offset) });
+      return kept;
+    });
+  }
+}
 
 type Attributes = ReadonlyMap<string, Uint8Array>;
 const NO_ATTRIBUTES: Attributes = new Map();
 
 export interface DraftedChange {
   readonly change: Omit<ObjectChange, "version">;
-  /** The bytes of its writes. */
+  /** The data of `change.writes`, in order. */
   readonly payload: readonly Uint8Array[];
-  /** Undefined: more than these rows and the attributes may be different. */
+  /**
+   * The omap keys that changed, so that recovery can push only those (invariant O7). Undefined if
+   * the object must be recovered in full.
+   */
   readonly changedRows: readonly Uint8Array[] | undefined;
 }
 
@@ -33,7 +132,7 @@ const REMOVAL: DraftedChange = {
   change: {
     exists: false,
     isFresh: true,
-    keeps: 0,
+    keepBytes: 0,
     size: 0,
     writes: [],
     attributes: [],
@@ -45,10 +144,10 @@ const REMOVAL: DraftedChange = {
 };
 
 export class ObjectDraft {
-  /** Before the operation. */
+  /** The object's version before the operation. */
   readonly version: ObjectVersion;
   readonly data: DataDraft;
-  readonly rows: RowsDraft;
+  readonly omap: OmapDraft;
   readonly #stored: Attributes;
   #attributes: Attributes;
   #changedAttributes: Set<string> | undefined;
@@ -59,7 +158,7 @@ export class ObjectDraft {
     const { head } = object;
     this.version = head?.version ?? VERSION_ZERO;
     this.data = new DataDraft(head?.size ?? 0);
-    this.rows = new RowsDraft(object, store);
+    this.omap = new OmapDraft(object, store);
     this.#stored = head?.attributes ?? NO_ATTRIBUTES;
     this.#attributes = this.#stored;
     this.#exists = head !== undefined;
@@ -84,36 +183,39 @@ export class ObjectDraft {
     this.#attributes = NO_ATTRIBUTES;
     this.#changedAttributes = undefined;
     this.data.truncate(0);
-    this.rows.clear();
+    this.omap.clear();
   }
 
-  /** Undefined removes. */
+  /** An undefined value removes the xattr. */
   setAttributes(changes: Iterable<readonly [name: string, value: Uint8Array | undefined]>): void {
     const attributes = new Map(this.#attributes);
     this.#changedAttributes ??= new Set();
     for (const [name, value] of changes) {
-      limit("the name of an attribute has", utf8Size(name), ATTRIBUTE_NAME_SIZE_MAX);
+      checkLimit("xattr name too long", utf8Size(name), MAX_ATTRIBUTE_NAME_SIZE);
       this.#changedAttributes.add(name);
       if (value === undefined) attributes.delete(name);
       else attributes.set(name, value);
     }
-    limit("the object would have", attributes.size, ATTRIBUTES_MAX, "attributes");
-    limit("the object would have attributes of", attributesSize(attributes), ATTRIBUTES_SIZE_MAX);
+    checkLimit("too many xattrs", attributes.size, MAX_ATTRIBUTES, "xattrs");
+    checkLimit("xattrs too large", attributesSize(attributes), MAX_ATTRIBUTES_SIZE);
     this.#attributes = attributes;
   }
 
   finish(): DraftedChange {
     if (!this.#exists) return REMOVAL;
     const isFresh = this.#isFresh;
-    const { keeps, size, writes, payload } = this.data.finish();
-    const { removedRanges, rows } = this.rows.finish();
+    const { keepBytes, size, writes, payload } = this.data.finish();
+    const { removedRanges, rows } = this.omap.finish();
     const attributes = this.#attributeChanges();
-    const isWhole =
-      isFresh || this.data.isChanged || removedRanges.length > 0 || rows.length > NAMED_ROWS_MAX;
+    const needsFullRecovery =
+      isFresh ||
+      this.data.isChanged ||
+      removedRanges.length > 0 ||
+      rows.length > MAX_LOGGED_OMAP_KEYS;
     return {
-      change: { exists: true, isFresh, keeps, size, writes, attributes, removedRanges, rows },
+      change: { exists: true, isFresh, keepBytes, size, writes, attributes, removedRanges, rows },
       payload,
-      changedRows: isWhole ? undefined : rows.map(({ key }) => key),
+      changedRows: needsFullRecovery ? undefined : rows.map(({ key }) => key),
     };
   }
 
@@ -121,9 +223,9 @@ export class ObjectDraft {
     const changes: { name: string; value: Uint8Array | undefined }[] = [];
     for (const name of this.#changedAttributes ?? []) {
       const value = this.#attributes.get(name);
-      // One that came and went again is no change, or many such would not fit into a message.
-      const isThere = !this.#isFresh && this.#stored.has(name);
-      if (value !== undefined || isThere) changes.push({ name, value });
+      // Omit xattrs that were added and removed again. Enough of them would overflow the message.
+      const wasStored = !this.#isFresh && this.#stored.has(name);
+      if (value !== undefined || wasStored) changes.push({ name, value });
     }
     return changes;
   }

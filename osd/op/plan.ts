@@ -1,86 +1,98 @@
 /**
- * What the primary of a PG makes of an operation: the answer, and the change that all members of the PG then apply. Nothing is
- * applied here, so an operation that fails at its last step has done nothing.
+ * Plans a client operation on the primary, like `PrimaryLogPG::do_osd_ops` in Ceph. The plan holds
+ * the response and the change that every replica applies. Planning modifies nothing, so an
+ * operation is atomic: if any step (Ceph's OSDOp) fails, none takes effect.
  *
- * Steps run in order, and the first that fails fails them all. An operation that could change something is a change even if in
- * the end nothing is different: it gets a version and an entry in the log, or it would be carried out again when its client
- * repeats it.
+ * An operation with a mutating step is a change even if the object ends up the same. It needs a
+ * version and a log entry, or a resent request would be executed again (invariant O4).
  *
- * Nobody may change the object before its plan is there: operations of one object are planned one after the other.
+ * The object must not change during planning, so the caller plans one operation per object at a
+ * time (invariant O3).
  */
 
-import { utf8Size, wellFormed } from "../../cluster/base/bytes.ts";
+import { toWellFormed, utf8Size } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import {
   type Failure,
-  OBJECT_NAME_SIZE_MAX,
+  MAX_OBJECT_NAME_SIZE,
+  MAX_OPERATION_BYTES,
+  MAX_OPERATION_STEPS,
   type ObjectStep,
-  OPERATION_BYTES_MAX,
-  STEPS_MAX,
   type StepResult,
 } from "../../cluster/message/osd-op.ts";
-import { MESSAGE_LIMITS } from "../../cluster/net/outgoing.ts";
+import { MESSAGE_LIMITS } from "../../cluster/net/transport.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import type { ClassRegistry, Method } from "../class/object-class.ts";
 import { EXTENT_BYTES } from "../store/object-data.ts";
 import type { ObjectStore, OpenObject } from "../store/object-store.ts";
-import { CHANGES, checkOffset } from "./changes.ts";
-import { CONDITIONS, needObject } from "./conditions.ts";
 import { DraftContext } from "./method-context.ts";
 import { attributesSize, type DraftedChange, ObjectDraft } from "./object-draft.ts";
-import { PayloadReader } from "./payload-reader.ts";
-import { READS } from "./reads.ts";
-import { rowSize } from "./rows-draft.ts";
-import { fail, limit, StepFailure } from "./step-failure.ts";
-import { handle, handles, type StepOf } from "./step-handlers.ts";
+import { omapEntrySize } from "./omap-draft.ts";
+import { checkLimit, fail, StepFailure } from "./step-failure.ts";
+import {
+  CHANGE_HANDLERS,
+  CONDITION_HANDLERS,
+  callHandler,
+  checkOffset,
+  hasHandler,
+  PayloadReader,
+  READ_HANDLERS,
+  requireExists,
+  type StepOf,
+} from "./step-handlers.ts";
 
-/** Results besides data travel in the control part of a message, which has other parts too. */
-export const RESULTS_SIZE_MAX = (MESSAGE_LIMITS.controlSizeMax / 4) * 3;
-/** Those of a change are kept in the log for a client that repeats it, on every member of the PG. */
-export const CHANGE_RESULTS_SIZE_MAX = 64 << 10;
-/** Names that a client makes up can be in it. */
-const DETAIL_LENGTH_MAX = 500;
+/**
+ * Maximum size of results other than object data. They must fit in the encoded response, outside
+ * its bulk payload.
+ */
+export const MAX_RESULTS_SIZE = (MESSAGE_LIMITS.maxControlSize / 4) * 3;
+/** Maximum size of a write's results, which every PG log keeps for duplicate detection. */
+export const MAX_CHANGE_RESULTS_SIZE = 64 << 10;
+/** Maximum length of an error detail, which can contain client-supplied names. */
+const MAX_DETAIL_LENGTH = 500;
 
 export interface PlanContext {
   readonly store: Pick<ObjectStore, "readParts" | "getRows" | "getRange">;
   readonly classes: ClassRegistry;
-  /** Who asks, as its connection says. */
+  /** The authenticated name of the client. */
   readonly client: PeerName;
-  /** The primary's wall clock, for methods that need one (locks that end). */
+  /** The primary's wall clock, for class methods such as expiring locks. */
   readonly wallMs: number;
   /** Reports an unexpected exception in a class method. The operation fails with CLASS_FAILED. */
   readonly onMethodError: (method: string, error: unknown) => void;
 }
 
-interface Answer {
+interface PlanOutput {
   readonly results: readonly StepResult[];
-  /** The bytes that were read, in the order of the steps. */
+  /** The data that was read, in step order. */
   readonly data: readonly Uint8Array[];
 }
 
 export type Plan =
-  /** Nothing changes. */
-  | ({ readonly type: "read" } & Answer)
-  | ({ readonly type: "change"; readonly isFreeing: boolean } & Answer & DraftedChange)
+  /** A read-only operation. */
+  | ({ readonly type: "read" } & PlanOutput)
+  | ({ readonly type: "change"; readonly allowedWhenFull: boolean } & PlanOutput & DraftedChange)
   | { readonly type: "failed"; readonly failure: Failure }
-  /** Something that the operation needs is damaged on this OSD: the object is repaired first, then it is planned again. */
-  | { readonly type: "damaged" };
+  /** The local replica of the object is corrupt. Repair it, then plan the operation again. */
+  | { readonly type: "corrupt" };
 
 const DONE: StepResult = { type: "done" };
 
-/** Whether steps could change anything: if not, a lease is enough, and the log hears nothing of them. */
+/** Whether any step can modify the object. If none can, the operation needs no log entry. */
 export function isMutation(steps: readonly ObjectStep[], classes: ClassRegistry): boolean {
   return steps.some((step) =>
-    step.type === "call" ? findMethod(step, classes)?.isMutation : handles(CHANGES, step),
+    step.type === "call"
+      ? findMethod(step, classes)?.isMutation
+      : hasHandler(CHANGE_HANDLERS, step),
   );
 }
 
-/** Whether a method among them makes room, which no other step does by writing. */
-function isFreeing(steps: readonly ObjectStep[], classes: ClassRegistry): boolean {
-  return steps.some((step) => step.type === "call" && findMethod(step, classes)?.isFreeing);
+/** Whether the operation calls a class method that frees space and so may run on a full OSD. */
+function isAllowedWhenFull(steps: readonly ObjectStep[], classes: ClassRegistry): boolean {
+  return steps.some((step) => step.type === "call" && findMethod(step, classes)?.allowedWhenFull);
 }
 
 export async function plan(
@@ -90,42 +102,42 @@ export async function plan(
   context: PlanContext,
 ): Promise<Plan> {
   const isChange = isMutation(steps, context.classes);
-  const resultsSizeMax = isChange ? CHANGE_RESULTS_SIZE_MAX : RESULTS_SIZE_MAX;
+  const maxResultsSize = isChange ? MAX_CHANGE_RESULTS_SIZE : MAX_RESULTS_SIZE;
   const draft = new ObjectDraft(object, context.store);
   const reader = new PayloadReader(payload);
-  const work: Work = { object, draft, context, payload: reader, data: [], isChange };
+  const state: PlanState = { object, draft, context, payload: reader, data: [], isChange };
   const results: StepResult[] = [];
   let resultsSize = 0;
   try {
     checkName(object.key.name);
-    limit("the operation has", steps.length, STEPS_MAX, "steps");
+    checkLimit("operation too long", steps.length, MAX_OPERATION_STEPS, "steps");
     for (const step of steps) {
-      const running = run(step, work);
-      // Most steps have nothing to wait for, and waiting would cost more than they do.
+      const running = runStep(step, state);
+      // Most steps are synchronous, and an await would cost more than the step itself.
       const result = running instanceof Promise ? await running : running;
       resultsSize += resultSize(result);
-      limit("the operation would answer", resultsSize, resultsSizeMax);
+      checkLimit("response too large", resultsSize, maxResultsSize);
       results.push(result);
     }
-    work.payload.finish();
-    if (isChange && draft.rows.removesRanges) await draft.rows.checkRemoved();
+    state.payload.finish();
+    if (isChange && draft.omap.removesRanges) await draft.omap.checkRemovalSize();
   } catch (error) {
-    if (isClusterError(error, "STORE_CORRUPT")) return { type: "damaged" };
+    if (isClusterError(error, "STORE_CORRUPT")) return { type: "corrupt" };
     if (!(error instanceof StepFailure)) throw error;
     const step = Math.max(0, Math.min(results.length, steps.length - 1));
-    const detail = wellFormed(error.message.slice(0, DETAIL_LENGTH_MAX));
+    const detail = toWellFormed(error.message.slice(0, MAX_DETAIL_LENGTH));
     return { type: "failed", failure: { code: error.code, step, detail } };
   }
-  const { data } = work;
+  const { data } = state;
   if (!isChange) return { type: "read", results, data };
   const drafted = draft.finish();
-  for (const offset of keptBeside(drafted.change)) {
-    if ((await context.store.readParts(object, offset, 1)) === "damaged")
-      return { type: "damaged" };
+  for (const offset of findPartialOverwrites(drafted.change)) {
+    if ((await context.store.readParts(object, offset, 1)) === "corrupt")
+      return { type: "corrupt" };
   }
   return {
     type: "change",
-    isFreeing: isFreeing(steps, context.classes),
+    allowedWhenFull: isAllowedWhenFull(steps, context.classes),
     results,
     data,
     ...drafted,
@@ -133,21 +145,23 @@ export async function plan(
 }
 
 /**
- * In each extent of which a change writes only a part, a byte that stays. If that cannot be read, the new bytes are lost as well, and
- * where no other copy is whole the log must not have such a change: it could never be committed, nor anything behind it.
+ * Returns the offset of one surviving byte in each extent that the change partially overwrites.
+ *
+ * The planner reads these bytes first to verify the extents. If one were corrupt and no replica had
+ * a good copy, the change could never commit and would block every later entry in the PG log.
  */
-function keptBeside({ keeps, writes }: DraftedChange["change"]): Iterable<number> {
+function findPartialOverwrites({ keepBytes, writes }: DraftedChange["change"]): Iterable<number> {
   const kept = new Map<number, number>();
   for (const { offset, length } of writes) {
     const end = offset + length;
     const start = offset - (offset % EXTENT_BYTES);
-    if (start < Math.min(offset, keeps)) kept.set(start, start);
-    if (end < keeps && end % EXTENT_BYTES > 0) kept.set(end - (end % EXTENT_BYTES), end);
+    if (start < Math.min(offset, keepBytes)) kept.set(start, start);
+    if (end < keepBytes && end % EXTENT_BYTES > 0) kept.set(end - (end % EXTENT_BYTES), end);
   }
   return kept.values();
 }
 
-interface Work {
+interface PlanState {
   readonly object: OpenObject;
   readonly draft: ObjectDraft;
   readonly payload: PayloadReader;
@@ -156,50 +170,54 @@ interface Work {
   readonly isChange: boolean;
 }
 
-function run(step: ObjectStep, work: Work): StepResult | Promise<StepResult> {
-  const { draft, payload } = work;
-  if (step.type === "read") return read(step, work);
-  if (step.type === "call") return callMethod(step, work);
-  if (handles(READS, step)) return handle(READS, draft, step);
-  if (handles(CHANGES, step)) handle(CHANGES, draft, step, payload);
+function runStep(step: ObjectStep, state: PlanState): StepResult | Promise<StepResult> {
+  const { draft, payload } = state;
+  if (step.type === "read") return readData(step, state);
+  if (step.type === "call") return callMethod(step, state);
+  if (hasHandler(READ_HANDLERS, step)) return callHandler(READ_HANDLERS, draft, step);
+  if (hasHandler(CHANGE_HANDLERS, step)) callHandler(CHANGE_HANDLERS, draft, step, payload);
   else {
-    const checking = handle(CONDITIONS, draft, step);
+    const checking = callHandler(CONDITION_HANDLERS, draft, step);
     if (checking instanceof Promise) return checking.then(() => DONE);
   }
   return DONE;
 }
 
-async function read(
+async function readData(
   { offset, length }: StepOf<"read">,
-  { object, draft, data, context, isChange }: Work,
+  { object, draft, data, context, isChange }: PlanState,
 ): Promise<StepResult> {
-  needObject(draft);
+  requireExists(draft);
   checkOffset(offset);
-  // The log keeps what was answered to a change for when it comes again, and has no room for data.
-  if (isChange) fail("INVALID", "an operation that changes an object reads no data; read it first");
-  const there = Math.max(0, Math.min(length, draft.data.size - offset));
-  const before = data.reduce((sum, { byteLength }) => sum + byteLength, 0);
-  limit("the operation reads", before + there, OPERATION_BYTES_MAX);
-  const parts = there === 0 ? [] : await context.store.readParts(object, offset, there);
-  if (parts === "damaged") throw new ClusterError("STORE_CORRUPT", "data that is read is damaged");
+  // The PG log stores a write's results to answer retries, but cannot store object data.
+  if (isChange)
+    fail(
+      "INVALID",
+      "cannot read data and modify an object in one operation; send the read separately",
+    );
+  const available = Math.max(0, Math.min(length, draft.data.size - offset));
+  const alreadyRead = data.reduce((sum, { byteLength }) => sum + byteLength, 0);
+  checkLimit("read too large", alreadyRead + available, MAX_OPERATION_BYTES);
+  const parts = available === 0 ? [] : await context.store.readParts(object, offset, available);
+  if (parts === "corrupt") throw new ClusterError("STORE_CORRUPT", "object data is corrupt");
   data.push(...parts);
-  return { type: "data", length: there };
+  return { type: "data", length: available };
 }
 
 async function callMethod(
   step: StepOf<"call">,
-  { draft, context: { classes, client, wallMs, onMethodError } }: Work,
+  { draft, context: { classes, client, wallMs, onMethodError } }: PlanState,
 ): Promise<StepResult> {
   const method = findMethod(step, classes);
   const name = `${step.class}.${step.method}`;
-  if (method === undefined) return fail("NO_CLASS", `there is no method ${JSON.stringify(name)}`);
+  if (method === undefined) return fail("NO_CLASS", `unknown class method ${JSON.stringify(name)}`);
   const context = new DraftContext(draft, { client, wallMs, isMutation: method.isMutation });
   try {
     return { type: "output", output: await method.run(context, step.input) };
   } catch (error) {
-    // Not what the method expects, or what it expects to find in the object.
+    // The input, or a value that the method found in the object, is malformed.
     if (error instanceof CodecError) fail("INVALID", `${name}: ${error.message}`);
-    if (error instanceof StepFailure || draft.rows.hasStoreFailed) throw error;
+    if (error instanceof StepFailure || draft.omap.hasStoreFailed) throw error;
     // The method has changed only the draft, so the OSD can continue. If it crashed instead, the
     // client would resend the operation and crash the next primary too.
     onMethodError(name, error);
@@ -212,8 +230,8 @@ function findMethod(step: StepOf<"call">, classes: ClassRegistry): Method | unde
 }
 
 function checkName(name: string): void {
-  if (name === "") fail("INVALID", "an object has a name");
-  limit("the name of the object has", utf8Size(name), OBJECT_NAME_SIZE_MAX);
+  if (name === "") fail("INVALID", "object name must not be empty");
+  checkLimit("object name too long", utf8Size(name), MAX_OBJECT_NAME_SIZE);
 }
 
 function resultSize(result: StepResult): number {
@@ -221,7 +239,7 @@ function resultSize(result: StepResult): number {
     case "output":
       return result.output.byteLength;
     case "rows":
-      return result.rows.reduce((size, row) => size + rowSize(row), 0);
+      return result.rows.reduce((size, row) => size + omapEntrySize(row), 0);
     case "attributes":
       return attributesSize(result.attributes);
     default:

@@ -1,8 +1,8 @@
 import type { OperationFailure } from "../../cluster/message/osd-op.ts";
 
 /**
- * Ends a step, and with it the operation. It is thrown because a method of a class has to end too, however deep it is in its
- * own code; `plan` makes a value of it.
+ * Fails a step (sub-operation), and with it the operation. It is an exception so that it can unwind
+ * a class method; `plan` converts it to a result.
  */
 export class StepFailure extends Error {
   override readonly name = "StepFailure";
@@ -18,7 +18,7 @@ export function fail(code: OperationFailure, detail: string): never {
   throw new StepFailure(code, detail);
 }
 
-/** `what` is a sentence without its end: "the object would have". */
-export function limit(what: string, size: number, max: number, unit = "bytes"): void {
-  if (size > max) fail("INVALID", `${what} ${size} ${unit}; ${max} are allowed`);
+/** Fails with INVALID if `size` exceeds `max`. `what` starts the message: "object too large". */
+export function checkLimit(what: string, size: number, max: number, unit = "bytes"): void {
+  if (size > max) fail("INVALID", `${what}: ${size} ${unit} (limit ${max})`);
 }

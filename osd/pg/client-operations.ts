@@ -1,11 +1,14 @@
 /**
- * Operations of clients at the primary of their PG. Each has its object to itself, or shares it with others that read, until
- * it is planned; a write is then on its way, and the next one is planned against what it will have made (O3). So writes of one
- * object share syncs, and yet each sees all before it.
+ * Executes client operations on the primary (Ceph's PrimaryLogPG::do_op).
  *
- * Nobody is told of a write that could still vanish: a write is answered when every member has it, anything else that was
- * decided by what the object is like when the writes have committed that it saw, and only under a lease (O2).
+ * An operation holds its object's lock only until it is planned. The next operation is planned
+ * against the projected state, so writes to one object are pipelined and share syncs.
+ *
+ * No response depends on a write that could still be lost (invariant O3). A write is acknowledged
+ * once it has committed. Reads and errors derived from object state wait for the writes that they
+ * observed, and require a read lease (invariant O2).
  */
+import { assert } from "../../cluster/base/assert.ts";
 import { successorOf } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
@@ -13,115 +16,122 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { Failure, Operate } from "../../cluster/message/osd-op.ts";
-import type { Outgoing } from "../../cluster/net/transport.ts";
+import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import type { Plan } from "../op/plan.ts";
 import type { ListedObject, OpenObject, Position } from "../store/object-store.ts";
 import { type PositionRange, positionOf } from "../store/position.ts";
+import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
+import type { WriteBlocker } from "./backend/chunk.ts";
 import type { Interval } from "./backend/interval.ts";
 import type { ObjectLocks } from "./backend/object-locks.ts";
 import type { PgHost } from "./backend/pg-host.ts";
-import type { PgMember } from "./backend/pg-peer.ts";
+import type { PgPeer } from "./backend/pg-peer.ts";
 import type { Replication } from "./backend/replication.ts";
-import type { WriteGate } from "./backend/write-gate.ts";
-import type { NamedObject } from "./peering/merge-log.ts";
 import type { Recovery } from "./recovery/recovery.ts";
-import type { Answered } from "./state/duplicates.ts";
-import type { PgCopy } from "./state/local-pg.ts";
-import type { LogEntry } from "./state/log-entry.ts";
+import type { RecordedResult } from "./state/duplicates.ts";
+import type { LocalPg } from "./state/local-pg.ts";
 import type { MissingObject } from "./state/missing-set.ts";
 
-export interface OperationParts {
+export interface ClientOperationContext {
   readonly host: PgHost;
-  readonly copy: PgCopy;
+  readonly local: LocalPg;
   readonly interval: Interval;
   readonly locks: ObjectLocks;
   readonly replication: Replication;
   readonly recovery: Recovery;
-  readonly gate: WriteGate;
-  readonly members: readonly PgMember[];
+  readonly gate: WriteBlocker;
+  readonly peers: readonly PgPeer[];
 }
 
-/** Between two looks whether a lease is there. */
-const LEASE_AGAIN_MS = 10;
-/** Who had an object last may only be starting again: for so long after somebody went, clients wait instead of hearing that it is unfound. */
-const UNFOUND_MS = 15_000;
-const UNFOUND_AGAIN_MS = 250;
+/** Polling period while waiting for a read lease. */
+const LEASE_POLL_MS = 10;
+/**
+ * Time from the start of an interval during which operations on unfound objects wait instead of
+ * failing with UNFOUND, because the OSD that has the object may only be restarting.
+ */
+const UNFOUND_GRACE_MS = 15_000;
+const UNFOUND_RETRY_MS = 250;
 
-export interface AskedOperation {
+export interface ClientRequest {
   readonly client: PeerName;
   readonly operation: Operate;
-  /** Of the object's name. */
+  /** Hash of the object name. */
   readonly hash: number;
   readonly payload: Uint8Array;
 }
 
-type Answer = Outgoing<OsdMessage>;
-type Changing = Extract<Plan, { readonly type: "change" }>;
+type OsdResponse = OutboundMessage<OsdMessage>;
+type WritePlan = Extract<Plan, { readonly type: "change" }>;
 
 export class ClientOperations {
-  readonly #parts: OperationParts;
+  readonly #context: ClientOperationContext;
 
-  constructor(parts: OperationParts) {
-    this.#parts = parts;
+  constructor(context: ClientOperationContext) {
+    this.#context = context;
   }
 
-  /** Throws IntervalOver: it is unknown whether the operation had an effect, and its client asks again. */
-  async operate(asked: AskedOperation): Promise<Answer> {
-    const { host, locks, interval } = this.#parts;
-    const { operation } = asked;
+  /** Throws IntervalEnded if the outcome is unknown; the client then retries. */
+  async operate(request: ClientRequest): Promise<OsdResponse> {
+    const { host, locks, interval } = this.#context;
+    const { operation } = request;
     const isMutation = host.planner.isMutation(operation.steps);
     const waiting = locks.acquire(operation.object, isMutation);
     if (waiting !== undefined) await waiting;
-    const turn = new Turn(this.#parts, { isMutation, ...asked });
+    const running = new RunningOperation(this.#context, { isMutation, ...request });
     let isHeld = true;
     const release = (): void => {
       if (isHeld) locks.release(operation.object);
       isHeld = false;
     };
     try {
-      interval.check();
-      return await turn.take(release);
+      interval.throwIfEnded();
+      return await running.execute(release);
     } finally {
       release();
     }
   }
 
-  /** What is there by all writes that were acknowledged before the question. */
+  /** Lists one page of objects. It reflects every write acknowledged before the request. */
   async list(range: PositionRange, limit: number): Promise<OsdMessageOf<"listed">> {
-    const { host, copy, interval, recovery, replication } = this.#parts;
-    const { pool } = copy.pg;
+    const { host, local, interval, recovery, replication } = this.#context;
+    const { pool } = local.pg;
     const { from } = range;
     let { until } = range;
-    if (copy.missing.size > 0) {
-      // What the log speaks of and is not here yet would be left out. What comes behind the page can wait.
-      until = behindPage(await host.store.list({ pool, from, until, limit }), limit) ?? until;
-      await recovery.recoverOwn({ from, until });
+    if (local.missing.size > 0) {
+      // Recover missing objects first, or the listing would omit them. Only this page's range
+      // matters.
+      until = nextCursor(await host.store.list({ pool, from, until, limit }), limit) ?? until;
+      await recovery.recoverRange({ from, until });
     }
     const found = await host.store.list({ pool, from, until, limit });
-    const listed = withUnfound(found, copy.missing.within({ from, until }), limit);
+    const listed = withUnfound(found, local.missing.within({ from, until }), limit);
     await replication.untilAllCommitted();
-    await underLease(this.#parts);
-    interval.check();
+    await waitForLease(this.#context);
+    interval.throwIfEnded();
     return {
       type: "listed",
       objects: listed.map(({ key: { name }, size }) => ({ name, size })),
-      cursor: behindPage(listed, limit) ?? (until === range.until ? undefined : until),
+      cursor: nextCursor(listed, limit) ?? (until === range.until ? undefined : until),
     };
   }
 }
 
-type Entry = Pick<ListedObject, "position" | "size"> & { readonly key: { readonly name: string } };
+type ListEntry = Pick<ListedObject, "position" | "size"> & {
+  readonly key: { readonly name: string };
+};
 
-/** What is still missed was not found. It is there all the same: whoever reads it hears so. */
+/**
+ * Adds unfound objects to a listing. They still exist, although reading them fails with UNFOUND.
+ */
 function withUnfound(
-  listed: readonly Entry[],
-  missed: readonly MissingObject[],
+  listed: readonly ListEntry[],
+  missing: readonly MissingObject[],
   limit: number,
-): readonly Entry[] {
-  if (missed.length === 0) return listed;
+): readonly ListEntry[] {
+  if (missing.length === 0) return listed;
   const names = new Set(listed.map(({ key }) => key.name));
-  const unfound = missed
+  const unfound = missing
     .filter(({ object }) => !names.has(object))
     .map(({ object: name, hash }) => ({
       key: { name },
@@ -132,155 +142,173 @@ function withUnfound(
   return all.sort((left, right) => Buffer.compare(left.position, right.position)).slice(0, limit);
 }
 
-/** Undefined if the client may be served. */
-export function refusalOf({ blocklist }: OsdMap, client: PeerName): Failure | undefined {
+/** Returns a BLOCKED failure if the client is on the blocklist. */
+export function checkBlocklist({ blocklist }: OsdMap, client: PeerName): Failure | undefined {
   if (!blocklist.has(client)) return undefined;
-  const detail = `${client} is on the blocklist; kelp blocklist ls shows until when`;
+  const detail = `${client} is blocklisted; run kelp blocklist ls to see when the entry expires`;
   return { code: "BLOCKED", step: 0, detail };
 }
 
-/** Undefined if it is the last one. */
-function behindPage(listed: readonly Entry[], limit: number): Position | undefined {
+/** Returns the position after a full page, or undefined for the last page. */
+function nextCursor(listed: readonly ListEntry[], limit: number): Position | undefined {
   const last = listed[limit - 1];
   return last && successorOf(last.position);
 }
 
-/** What was read is the newest if all members let this primary read at a moment after that (O2). */
-async function underLease({ host, interval }: OperationParts): Promise<void> {
-  const members = membersOf(interval.situation.acting).filter((osd) => osd !== host.self);
-  if (members.length === 0) return;
-  while (host.leaseUntilMs(members, interval.since) <= host.clock.nowMs()) {
-    host.renewLeases(members);
-    await interval.pause(LEASE_AGAIN_MS);
+/**
+ * Waits until this OSD holds a read lease from every replica, which proves that data read earlier
+ * was not stale (invariant O2).
+ */
+async function waitForLease({ host, interval }: ClientOperationContext): Promise<void> {
+  const replicas = membersOf(interval.mapping.acting).filter((osd) => osd !== host.self);
+  if (replicas.length === 0) return;
+  while (host.leaseUntilMs(replicas, interval.since) <= host.clock.nowMs()) {
+    host.renewLeases(replicas);
+    await interval.sleep(LEASE_POLL_MS);
   }
 }
 
-interface Asked extends AskedOperation {
+interface ClassifiedRequest extends ClientRequest {
   readonly isMutation: boolean;
 }
 
-/** One operation while it has its object. */
-class Turn {
-  readonly #parts: OperationParts;
-  readonly #asked: Asked;
-  readonly #object: NamedObject;
+/** One client operation, from the time it acquires its object's lock. */
+class RunningOperation {
+  readonly #context: ClientOperationContext;
+  readonly #request: ClassifiedRequest;
+  readonly #object: ObjectRef;
 
-  constructor(parts: OperationParts, asked: Asked) {
-    this.#parts = parts;
-    this.#asked = asked;
-    this.#object = { object: asked.operation.object, hash: asked.hash };
+  constructor(context: ClientOperationContext, request: ClassifiedRequest) {
+    this.#context = context;
+    this.#request = request;
+    this.#object = { object: request.operation.object, hash: request.hash };
   }
 
-  async take(release: () => void): Promise<Answer> {
-    const { host, copy, interval, recovery, gate } = this.#parts;
-    const { isMutation, operation, client, payload } = this.#asked;
+  async execute(release: () => void): Promise<OsdResponse> {
+    const { host, local, interval, recovery, gate } = this.#context;
+    const { isMutation, operation, client, payload } = this.#request;
     const { object: name, hash } = this.#object;
     for (;;) {
-      const unfound = await this.#madeWhole();
+      const unfound = await this.#waitForRecovery();
       if (unfound !== undefined) {
-        // It may be this very write that nobody has: neither that it is done nor that nothing was changed would be true.
-        if (isMutation && this.#recorded() !== undefined) {
+        // The unfound version may have been written by this very request, so its outcome is
+        // unknown. Make the client retry.
+        if (isMutation && this.#findRecordedResult() !== undefined) {
           return { message: { type: "retarget", epoch: host.map.epoch } };
         }
         return { message: { type: "failed", ...unfound } };
       }
-      const known = isMutation ? await this.#answeredBefore() : undefined;
-      if (known !== undefined) return known;
-      const key = { pool: copy.pg.pool, hash, name };
+      const recorded = isMutation ? await this.#replayDuplicate() : undefined;
+      if (recorded !== undefined) return recorded;
+      const key = { pool: local.pg.pool, hash, name };
       const object = host.store.openNow(key) ?? (await this.#open(key));
       if (object === undefined) continue;
       try {
         const plan = await host.planner.plan(object, operation.steps, payload, client);
-        interval.check();
-        if (plan.type === "damaged") {
-          await recovery.damaged(this.#object, object.head?.version);
+        interval.throwIfEnded();
+        if (plan.type === "corrupt") {
+          await recovery.markCorrupt(this.#object, object.head?.version);
           continue;
         }
         if (plan.type === "change") {
-          const busy = gate.blocks(this.#object);
-          const isReady = busy === undefined && !recovery.isDegraded(name);
-          if (isReady) return await this.#change(object, plan, release);
-          // A copy of what it was planned on is repaired, which may make another object of it.
-          await busy;
-          interval.check();
+          const unblocked = gate.untilUnblocked(this.#object);
+          const isReady = unblocked === undefined && !recovery.isDegraded(name);
+          if (isReady) return await this.#write(object, plan, release);
+          // Scrub or recovery may replace the object that the plan is based on, so plan again.
+          await unblocked;
+          interval.throwIfEnded();
           continue;
         }
         const version = object.head?.version;
-        const seen = this.#untilSettled();
+        const observedWrites = this.#untilObjectCommitted();
         release();
-        return await this.#answerRead(plan, version, seen);
+        return await this.#respondToRead(plan, version, observedWrites);
       } finally {
         object.close();
       }
     }
   }
 
-  /** Undefined once the object is what the log says wherever this operation needs it. */
-  async #madeWhole(): Promise<Failure | undefined> {
-    const { recovery, interval } = this.#parts;
+  /**
+   * Recovers the object on the OSDs that this operation needs. Returns a failure if the object
+   * stays unfound.
+   */
+  async #waitForRecovery(): Promise<Failure | undefined> {
+    const { recovery, interval } = this.#context;
     const { object } = this.#object;
     const isReady = (): boolean =>
-      this.#asked.isMutation ? !recovery.isDegraded(object) : recovery.isReadable(object);
+      this.#request.isMutation ? !recovery.isDegraded(object) : recovery.isReadable(object);
     while (!isReady()) {
       if ((await recovery.recover(this.#object)) === "unfound") {
-        if (interval.ageMs >= UNFOUND_MS) {
-          const detail = `no OSD that is up has ${object} as it was written last`;
+        if (interval.ageMs >= UNFOUND_GRACE_MS) {
+          const detail = `object ${object} is unfound: no OSD that is up has its latest version`;
           return { code: "UNFOUND", step: 0, detail };
         }
-        await interval.pause(UNFOUND_AGAIN_MS);
+        await interval.sleep(UNFOUND_RETRY_MS);
       }
-      interval.check();
+      interval.throwIfEnded();
     }
     return undefined;
   }
 
-  /** What the PG knows of this request, if it came before. */
-  #recorded(): Answered | undefined {
-    const { copy } = this.#parts;
-    const { client, operation } = this.#asked;
+  /** The result recorded in the log or the duplicate table, if this request is a retry. */
+  #findRecordedResult(): RecordedResult | undefined {
+    const { local } = this.#context;
+    const { client, operation } = this.#request;
     const request = { client, number: operation.number };
-    return copy.log.ofRequest(request) ?? copy.duplicates.get(request);
+    return local.log.findByRequest(request) ?? local.duplicates.get(request);
   }
 
-  /** A request that came before is not carried out again (O4). */
-  async #answeredBefore(): Promise<Answer | undefined> {
-    const { copy, replication } = this.#parts;
-    const { client, operation } = this.#asked;
-    const known = this.#recorded();
-    if (known === undefined && copy.duplicates.isOver({ client, number: operation.number })) {
-      const detail = "its client has had the answer to this operation";
+  /**
+   * Returns the recorded response to a retried request, which must not execute twice
+   * (invariant O4).
+   */
+  async #replayDuplicate(): Promise<OsdResponse | undefined> {
+    const { local, replication } = this.#context;
+    const { client, operation } = this.#request;
+    const recorded = this.#findRecordedResult();
+    if (
+      recorded === undefined &&
+      local.duplicates.isStaleRetry({ client, number: operation.number })
+    ) {
+      const detail = "stale retry: the client has already received the response to this request";
       return { message: { type: "failed", code: "INVALID", step: 0, detail } };
     }
-    if (known === undefined) return undefined;
-    await replication.untilCommitted(known.version.number);
-    const version = known.isRemoval ? undefined : known.version;
-    return { message: { type: "operated", version, results: known.results } };
+    if (recorded === undefined) return undefined;
+    await replication.untilCommitted(recorded.version.number);
+    const version = recorded.isRemoval ? undefined : recorded.version;
+    return { message: { type: "operated", version, results: recorded.results } };
   }
 
-  /** Undefined if it was damaged: it counts as missing then. */
+  /** Opens the object. If it is corrupt, marks it missing and returns undefined. */
   async #open(key: OpenObject["key"]): Promise<OpenObject | undefined> {
-    const { host, recovery, interval } = this.#parts;
+    const { host, recovery, interval } = this.#context;
     try {
       const object = await host.store.open(key);
-      if (!interval.isOver) return object;
+      if (!interval.hasEnded) return object;
       object.close();
     } catch (error) {
       if (!isClusterError(error, "STORE_CORRUPT")) throw error;
-      await recovery.damaged(this.#object);
+      await recovery.markCorrupt(this.#object);
     }
-    interval.check();
+    interval.throwIfEnded();
     return undefined;
   }
 
-  async #change(object: OpenObject, plan: Changing, release: () => void): Promise<Answer> {
-    const { host, copy, replication } = this.#parts;
+  async #write(object: OpenObject, plan: WritePlan, release: () => void): Promise<OsdResponse> {
+    const { host, local, interval, locks, replication } = this.#context;
+    assert(interval.hasMinSize, "a PG below min_size must not accept writes");
+    assert(
+      locks.isHeld(this.#object.object),
+      "an object must stay locked until its write is logged",
+    );
     const { results, data, changedRows, payload } = plan;
     const { head } = object;
-    const refusal = this.#refusal(plan, head?.size ?? 0);
-    if (refusal !== undefined) return { message: { type: "failed", ...refusal } };
-    const { client, operation } = this.#asked;
+    const failure = this.#checkWritable(plan, head?.size ?? 0);
+    if (failure !== undefined) return { message: { type: "failed", ...failure } };
+    const { client, operation } = this.#request;
     const { number, unanswered } = operation;
-    const version = { epoch: host.map.epoch, number: copy.log.head.number + 1 };
+    const version = { epoch: host.map.epoch, number: local.log.head.number + 1 };
     const change = { ...plan.change, version };
     const entry: LogEntry = {
       version,
@@ -288,7 +316,7 @@ class Turn {
       ...this.#object,
       isRemoval: !change.exists,
       request: { client, number, unanswered },
-      // A copy has no room for more, as one that grew has; the log keeps many.
+      // Copy to drop the array's spare capacity, because the log retains many entries.
       results: results.slice(),
       rows: changedRows,
       objects: Number(change.exists) - Number(head !== undefined),
@@ -303,33 +331,36 @@ class Turn {
     };
   }
 
-  /** Full OSDs take only what frees space. And the client may have been blocked while its operation waited. */
-  #refusal({ change, isFreeing }: Changing, size: number): Failure | undefined {
-    const { host, copy, interval } = this.#parts;
+  /**
+   * Rejects a write that needs space when an OSD is full or the pool is over quota. Also rechecks
+   * the blocklist, which may have changed while the operation waited.
+   */
+  #checkWritable({ change, allowedWhenFull }: WritePlan, size: number): Failure | undefined {
+    const { host, local, interval } = this.#context;
     const { map } = host;
-    const blocked = refusalOf(map, this.#asked.client);
+    const blocked = checkBlocklist(map, this.#request.client);
     if (blocked !== undefined) return blocked;
-    const setsRows = change.rows.some(({ value }) => value !== undefined);
-    const isGrowing = change.exists && (change.size > size || setsRows);
-    if (!isGrowing || isFreeing) return undefined;
-    const { acting, up } = interval.situation;
-    // Those that are being filled take most writes, too.
+    const setsOmapValues = change.rows.some(({ value }) => value !== undefined);
+    const isGrowing = change.exists && (change.size > size || setsOmapValues);
+    if (!isGrowing || allowedWhenFull) return undefined;
+    const { acting, up } = interval.mapping;
+    // Backfill targets receive writes too.
     const writers = [...membersOf(acting), ...membersOf(up)];
     const full = writers.find((osd) => map.osds.get(osd)?.fullness === "full");
     if (full !== undefined) return { code: "FULL", step: 0, detail: `osd.${full} is full` };
-    if (map.pools.get(copy.pg.pool)?.isQuotaFull !== true) return undefined;
-    return { code: "FULL", step: 0, detail: "the pool's quota is used up" };
+    if (map.pools.get(local.pg.pool)?.isQuotaFull !== true) return undefined;
+    return { code: "FULL", step: 0, detail: "pool quota exceeded" };
   }
 
-  async #answerRead(
-    plan: Exclude<Plan, Changing | { readonly type: "damaged" }>,
+  async #respondToRead(
+    plan: Exclude<Plan, WritePlan | { readonly type: "corrupt" }>,
     version: ObjectVersion | undefined,
-    seen: Promise<void> | undefined,
-  ): Promise<Answer> {
-    const { interval } = this.#parts;
-    if (seen !== undefined) await seen;
-    await underLease(this.#parts);
-    interval.check();
+    observedWrites: Promise<void> | undefined,
+  ): Promise<OsdResponse> {
+    const { interval } = this.#context;
+    if (observedWrites !== undefined) await observedWrites;
+    await waitForLease(this.#context);
+    interval.throwIfEnded();
     if (plan.type === "failed") return { message: { type: "failed", ...plan.failure } };
     return {
       message: { type: "operated", version, results: plan.results },
@@ -337,7 +368,7 @@ class Turn {
     };
   }
 
-  #untilSettled(): Promise<void> | undefined {
-    return this.#parts.replication.untilSettled(this.#object.object);
+  #untilObjectCommitted(): Promise<void> | undefined {
+    return this.#context.replication.untilObjectCommitted(this.#object.object);
   }
 }

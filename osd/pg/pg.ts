@@ -1,289 +1,375 @@
 /**
- * A PG on this OSD: its copy, and the part that the OSD has in it now, as leader, follower or mere holder. With every epoch it
- * looks whether its interval goes on; what belongs to one that is over is dropped here (O5).
+ * A placement group on one OSD: its persistent state and its current role (primary, replica or
+ * stray).
+ *
+ * Each new map is checked for an interval change, which cancels all work of the old interval
+ * (invariant O5). This corresponds to Ceph's PG class.
  */
+import { assert } from "../../cluster/base/assert.ts";
 import { type Epoch, epoch, type OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
-  isSameSituation,
+  isSamePgMapping,
   membersOf,
-  type PgSituation,
-  situationOf,
+  type PgMapping,
+  pgMappingOf,
 } from "../../cluster/map/pg-interval.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
-import type { Outgoing } from "../../cluster/net/transport.ts";
+import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import type { OsdMessage } from "../message/peer-messages.ts";
-import { Interval, IntervalOver } from "./backend/interval.ts";
+import { positionsOfPg } from "../store/position.ts";
+import { scan } from "./backend/chunk.ts";
+import { Interval, IntervalEnded } from "./backend/interval.ts";
 import type { PgHost } from "./backend/pg-host.ts";
-import { CopyWriter } from "./backend/pg-writer.ts";
+import { PgWriter } from "./backend/pg-writer.ts";
 import {
-  answerLog,
-  answerMissing,
-  answerPull,
-  type CopyParts,
-  scan,
-} from "./peering/peer-queries.ts";
-import { Leader } from "./primary.ts";
-import { removePg } from "./removal.ts";
-import { Follower } from "./replica.ts";
-import { scrubRange } from "./scrub/scrub.ts";
-import type { PgCopy } from "./state/local-pg.ts";
-import { withInterval, writtenInterval } from "./state/past-intervals.ts";
+  type QueryContext,
+  readLogPage,
+  readMissingPage,
+  readRecoveryChunk,
+} from "./peer-queries.ts";
+import { Primary } from "./primary.ts";
+import { Replica } from "./replica.ts";
+import { buildScrubMap } from "./scrub/scrub.ts";
+import type { LocalPg } from "./state/local-pg.ts";
+import { addPastInterval, toPastInterval } from "./state/past-intervals.ts";
 import { NOTHING_BACKFILLED } from "./state/pg-info.ts";
+import { PgKeys } from "./state/pg-keys.ts";
 
-/** Members are asked by their primary; whoever is not has to say that it is there. */
-const INTRODUCE_MS = 1_000;
-const STRAY_MS = 5_000;
+const REMOVAL_BATCH_SIZE = 64;
+const REMOVAL_COST_BYTES = 4_096;
 
-type Answer = Outgoing<OsdMessage>;
+/**
+ * Delay between notify messages to the primary. A member of the up or acting set repeats its notify
+ * until the primary activates it. A stray repeats it until it is told to delete its copy of the PG.
+ */
+const MEMBER_NOTIFY_MS = 1_000;
+const STRAY_NOTIFY_MS = 5_000;
+
+type OsdResponse = OutboundMessage<OsdMessage>;
 
 export class Pg {
-  readonly copy: PgCopy;
-  leader: Leader | undefined;
-  follower: Follower | undefined;
+  readonly local: LocalPg;
+  primary: Primary | undefined;
+  replica: Replica | undefined;
   readonly #host: PgHost;
-  readonly #writer: CopyWriter;
-  #situation: PgSituation | undefined;
+  readonly #writer: PgWriter;
+  #mapping: PgMapping | undefined;
   #interval: Interval | undefined;
-  /** Until then a primary before the present one may read by what this OSD granted it (O2). */
+  /** Until this time, an earlier primary may hold a read lease from this OSD (invariant O2). */
   #leaseEndMs: number;
 
   constructor(
     host: PgHost,
-    copy: PgCopy,
-    known: { readonly situation: PgSituation | undefined; readonly leaseEndMs: number },
+    local: LocalPg,
+    initial: { readonly mapping: PgMapping | undefined; readonly leaseEndMs: number },
   ) {
     this.#host = host;
-    this.copy = copy;
-    this.#writer = new CopyWriter(host.store, copy, host.fail);
-    this.#situation = known.situation;
-    this.#leaseEndMs = known.leaseEndMs;
+    this.local = local;
+    this.#writer = new PgWriter(host.store, local, host.fail);
+    this.#mapping = initial.mapping;
+    this.#leaseEndMs = initial.leaseEndMs;
   }
 
-  get situation(): PgSituation | undefined {
-    return this.#situation;
-  }
-
-  /** Otherwise somebody has to say when the present one began. */
-  get knowsInterval(): boolean {
-    return this.copy.since !== UNKNOWN;
+  get mapping(): PgMapping | undefined {
+    return this.#mapping;
   }
 
   /**
-   * The next epoch. Undefined if the interval goes on; else it has ended, and the promise resolves when that is written down. An
-   * epoch that was followed before the OSD stopped may come again.
+   * Whether same_interval_since is known. False after a gap in the map history, until a peer
+   * supplies it.
    */
-  follow(before: OsdMap, map: OsdMap): Promise<void> | undefined {
-    const situation = situationOf(map, this.copy.pg);
-    if (isSameSituation(this.#situation, situation)) return undefined;
-    const old = this.#situation;
-    this.#situation = situation;
-    this.rest();
-    const { since } = this.copy;
-    if (since === UNKNOWN || since >= map.epoch) return Promise.resolve();
-    const { pastIntervals, history, pgNum } = this.copy.info;
-    const written = old && writtenInterval(before, old, since);
+  get knowsInterval(): boolean {
+    return this.local.sameIntervalSince !== UNKNOWN_EPOCH;
+  }
+
+  /**
+   * Processes the next epoch. If the epoch ends the interval, returns a promise that resolves when
+   * the updated PG info is durable; otherwise returns undefined. Epochs may be replayed after a
+   * restart.
+   */
+  advanceMap(before: OsdMap, map: OsdMap): Promise<void> | undefined {
+    const mapping = pgMappingOf(map, this.local.pg);
+    if (isSamePgMapping(this.#mapping, mapping)) return undefined;
+    const old = this.#mapping;
+    this.#mapping = mapping;
+    this.endInterval();
+    const { sameIntervalSince: since } = this.local;
+    if (since === UNKNOWN_EPOCH || since >= map.epoch) return Promise.resolve();
+    const { pastIntervals, history, pgNum } = this.local.info;
+    const pastInterval = old && toPastInterval(before, old, since);
     const primary = old?.acting.primary;
     if (primary !== undefined && primary !== this.#host.self) {
       this.#leaseEndMs = Math.max(this.#leaseEndMs, this.#host.grantedUntilMs(primary));
     }
-    const row = this.copy.set({
-      since: map.epoch,
-      pgNum: (situation ?? old)?.pgNum ?? pgNum,
-      ...(written && { pastIntervals: withInterval(pastIntervals, history, written, before) }),
+    const row = this.local.updateInfo({
+      sameIntervalSince: map.epoch,
+      pgNum: (mapping ?? old)?.pgNum ?? pgNum,
+      ...(pastInterval && {
+        pastIntervals: addPastInterval(pastIntervals, history, pastInterval, before),
+      }),
     });
     return this.#writer.write([row]);
   }
 
-  /** Takes the part that the map gives this OSD, unless it has it already: an interval begins once. */
-  begin(): void {
-    const { since } = this.copy;
+  /**
+   * Assumes the role that the map assigns to this OSD. Does nothing if the interval has already
+   * started.
+   */
+  startInterval(): void {
+    const { sameIntervalSince: since } = this.local;
     if (this.#interval?.since === since) return;
-    this.rest();
-    const situation = this.#situation;
-    const isMember = situation !== undefined && isMemberOf(situation, this.#host.self);
-    if (since === UNKNOWN && isMember) return;
-    const { pgNum } = this.copy.info;
-    const interval = new Interval(since, situation ?? { ...NOWHERE, pgNum }, this.#host.clock);
+    this.endInterval();
+    const mapping = this.#mapping;
+    const isMember = mapping !== undefined && isMemberOf(mapping, this.#host.self);
+    if (since === UNKNOWN_EPOCH && isMember) return;
+    const { pgNum } = this.local.info;
+    const interval = new Interval(since, mapping ?? { ...UNMAPPED, pgNum }, this.#host.clock);
     this.#interval = interval;
-    const { primary } = interval.situation.acting;
-    const isOfNoUse = situation === undefined || since === UNKNOWN;
-    if (isOfNoUse) this.#run(interval, () => this.#remove(interval));
-    else if (primary === this.#host.self) this.#lead(interval);
-    else if (primary !== undefined) this.#follow(interval, primary);
+    assert(
+      this.primary === undefined && this.replica === undefined,
+      "the previous role must end before an interval starts",
+    );
+    const { primary } = interval.mapping.acting;
+    const isObsolete = mapping === undefined || since === UNKNOWN_EPOCH;
+    if (isObsolete) this.#run(interval, () => this.#remove(interval));
+    else if (primary === this.#host.self) this.#startPrimary(interval);
+    else if (primary !== undefined) this.#startReplica(interval, primary);
   }
 
-  /** No part in anything until it begins again. */
-  rest(): void {
+  /** Cancels all work. The PG is inactive until `startInterval` is called. */
+  endInterval(): void {
     this.#interval?.end();
     this.#interval = undefined;
-    this.leader = undefined;
-    this.follower = undefined;
+    this.primary = undefined;
+    this.replica = undefined;
   }
 
-  /** What happened to the PG meanwhile is not to be had any more, and it went on without this copy. */
-  becomeOutdated(map: OsdMap): Promise<void> {
-    this.rest();
-    const situation = situationOf(map, this.copy.pg);
-    const pgNum = (situation ?? this.#situation)?.pgNum ?? this.copy.info.pgNum;
-    this.#situation = situation;
-    const rows = this.copy.reset(NOTHING);
-    const unknown = this.copy.set({ since: UNKNOWN, pastIntervals: [], pgNum });
+  /**
+   * Discards the PG's log and past intervals. Called when this OSD has missed map epochs that have
+   * since been trimmed, so the PG's history can no longer be reconstructed.
+   */
+  resetAfterMapGap(map: OsdMap): Promise<void> {
+    this.endInterval();
+    const mapping = pgMappingOf(map, this.local.pg);
+    const pgNum = (mapping ?? this.#mapping)?.pgNum ?? this.local.info.pgNum;
+    this.#mapping = mapping;
+    const rows = this.local.reset(EMPTY_STATE);
+    const unknown = this.local.updateInfo({
+      sameIntervalSince: UNKNOWN_EPOCH,
+      pastIntervals: [],
+      pgNum,
+    });
     return this.#writer.write([...rows, unknown]);
   }
 
-  /** Makes a copy last that was just made. */
+  /** Persists a newly created PG. */
   save(): Promise<void> {
-    return this.#writer.write([this.copy.infoRow()]);
+    return this.#writer.write([this.local.infoRow()]);
   }
 
-  /** Whether a message is of the present interval, and this OSD has a part in it. */
+  /** Whether `since` identifies the current interval and that interval has started on this OSD. */
   isCurrent(since: Epoch): boolean {
-    return this.#interval !== undefined && this.copy.since === since;
+    return this.#interval !== undefined && this.local.sameIntervalSince === since;
   }
 
-  async answer(from: OsdId, message: OsdMessage, payload: Uint8Array): Promise<Answer> {
+  async handleRequest(from: OsdId, message: OsdMessage, payload: Uint8Array): Promise<OsdResponse> {
     const { store } = this.#host;
-    const parts: CopyParts = { store, copy: this.copy, writer: this.#writer };
+    const context: QueryContext = { store, local: this.local, writer: this.#writer };
     switch (message.type) {
-      case "askInfo":
-        await this.#writer.settled();
+      case "queryInfo":
+        await this.#writer.flush();
         return {
-          message: { type: "info", info: this.copy.info, leaseLeftMs: this.#leaseLeftMs() },
+          message: { type: "info", info: this.local.info, leaseLeftMs: this.#leaseLeftMs() },
         };
-      case "askLog":
-        return { message: await answerLog(parts, message) };
-      case "askMissing":
-        return { message: answerMissing(parts, message) };
+      case "queryLog":
+        return { message: await readLogPage(context, message) };
+      case "queryMissing":
+        return { message: readMissingPage(context, message) };
       case "pull": {
-        const piece = await answerPull(parts, message);
+        const chunk = await readRecoveryChunk(context, message);
         return {
-          message: { type: "pulled", piece: piece?.piece },
-          ...(piece !== undefined && { payload: piece.payload }),
+          message: { type: "pulled", piece: chunk?.piece },
+          ...(chunk !== undefined && { payload: chunk.payload }),
         };
       }
       case "scan": {
-        await this.#writer.settled();
-        return { message: { type: "scanned", ...(await scan(parts, message)) } };
+        await this.#writer.flush();
+        return { message: { type: "scanned", ...(await scan(context, message)) } };
       }
       case "scrub": {
-        await this.#writer.settled();
+        await this.#writer.flush();
         const { from: start, until, isDeep } = message;
-        const objects = await scrubRange(this.#host, this.copy, { from: start, until }, isDeep);
+        const objects = await buildScrubMap(this.#host, this.local, { from: start, until }, isDeep);
         return { message: { type: "scrubbed", objects } };
       }
       case "notify":
-        this.leader?.noted(from);
-        return { message: { type: "noted", isToRemove: this.#isStray(from) } };
+        this.primary?.handleNotify(from);
+        return { message: { type: "notifyAck", shouldRemove: this.#isRemovableStray(from) } };
       default:
-        return await this.#answerLeader(from, message, payload);
+        return await this.#handlePrimaryRequest(from, message, payload);
     }
   }
 
   receive(from: OsdId, message: OsdMessage, payload: Uint8Array): void {
-    if (message.type === "replicated") this.leader?.replicated(from, message);
-    if (from !== this.#situation?.acting.primary) return;
-    if (message.type === "replicate") this.follower?.replicate(message, payload);
+    if (message.type === "replicated") this.primary?.handleAck(from, message);
+    if (from !== this.#mapping?.acting.primary) return;
+    if (message.type === "replicate") this.replica?.replicate(message, payload);
   }
 
   tick(nowMs: number): void {
-    this.leader?.tick(nowMs);
+    this.primary?.tick(nowMs);
   }
 
-  /** What only the primary may ask for. */
-  async #answerLeader(from: OsdId, message: OsdMessage, payload: Uint8Array): Promise<Answer> {
-    const { follower } = this;
+  /** Handles the requests that only the primary may send. */
+  async #handlePrimaryRequest(
+    from: OsdId,
+    message: OsdMessage,
+    payload: Uint8Array,
+  ): Promise<OsdResponse> {
+    const { replica } = this;
     try {
-      if (follower !== undefined && from === this.#situation?.acting.primary) {
-        if (message.type === "activate") return { message: await follower.activate(message) };
-        if (message.type === "push") return { message: await follower.push(message, payload) };
-        if (message.type === "filled") return { message: await follower.fill(message) };
-        if (message.type === "history") return { message: await follower.learn(message) };
+      if (replica !== undefined && from === this.#mapping?.acting.primary) {
+        if (message.type === "activate") return { message: await replica.activate(message) };
+        if (message.type === "push") return { message: await replica.push(message, payload) };
+        if (message.type === "backfillProgress")
+          return { message: await replica.advanceBackfill(message) };
+        if (message.type === "history") return { message: await replica.updateHistory(message) };
       }
     } catch (error) {
-      if (!(error instanceof IntervalOver)) throw error;
+      if (!(error instanceof IntervalEnded)) throw error;
     }
-    return { message: { type: "over", epoch: this.#host.map.epoch } };
+    return { message: { type: "staleInterval", epoch: this.#host.map.epoch } };
   }
 
   #leaseLeftMs(): number {
     return Math.max(0, this.#leaseEndMs - this.#host.clock.nowMs());
   }
 
-  #isStray(osd: OsdId): boolean {
-    if (this.leader?.isClean !== true) return false;
-    return !isMemberOf(this.leader.interval.situation, osd);
+  #isRemovableStray(osd: OsdId): boolean {
+    if (this.primary?.isClean !== true) return false;
+    return !isMemberOf(this.primary.interval.mapping, osd);
   }
 
-  #lead(interval: Interval): void {
-    const leader = new Leader({
+  #startPrimary(interval: Interval): void {
+    const primary = new Primary({
       host: this.#host,
-      copy: this.copy,
+      local: this.local,
       writer: this.#writer,
       interval,
       leaseLeftMs: () => this.#leaseLeftMs(),
     });
-    this.leader = leader;
-    this.#run(interval, () => leader.run());
+    this.primary = primary;
+    this.#run(interval, () => primary.run());
   }
 
-  #follow(interval: Interval, primary: OsdId): void {
-    const parts = { host: this.#host, copy: this.copy, writer: this.#writer };
-    this.follower = new Follower({ ...parts, interval, primary });
-    this.#run(interval, () => this.#introduce(interval, primary));
+  #startReplica(interval: Interval, primary: OsdId): void {
+    const context = { host: this.#host, local: this.local, writer: this.#writer };
+    this.replica = new Replica({ ...context, interval, primary });
+    this.#run(interval, () => this.#notifyPrimary(interval, primary));
   }
 
-  /** A primary that is new to the PG learns of it from those who have it; strays hear when nobody needs them any more. */
-  async #introduce(interval: Interval, primary: OsdId): Promise<void> {
-    const isMember = isMemberOf(interval.situation, this.#host.self);
+  /**
+   * Sends notify messages to the primary, which may not know of the PG yet. The response tells a
+   * stray OSD when to delete its copy of the PG.
+   */
+  async #notifyPrimary(interval: Interval, primary: OsdId): Promise<void> {
+    const isMember = isMemberOf(interval.mapping, this.#host.self);
     for (;;) {
-      if (isMember && this.follower?.isKnown) return;
-      await this.#writer.settled();
-      interval.check();
-      const about = { sender: this.#host.sender, pg: this.copy.pg, since: interval.since };
-      const notify = { type: "notify", ...about, info: this.copy.info } as const;
-      const answer = await this.#host.ask(interval, primary, notify, "noted");
-      if (answer?.message.isToRemove) return await this.#remove(interval);
-      await interval.pause(isMember ? INTRODUCE_MS : STRAY_MS);
+      if (isMember && this.replica?.hasReceivedActivate) return;
+      await this.#writer.flush();
+      interval.throwIfEnded();
+      const header = { sender: this.#host.sender, pg: this.local.pg, since: interval.since };
+      const notify = { type: "notify", ...header, info: this.local.info } as const;
+      const response = await this.#host.call(interval, primary, notify, "notifyAck");
+      if (response?.message.shouldRemove) return await this.#remove(interval);
+      await interval.sleep(isMember ? MEMBER_NOTIFY_MS : STRAY_NOTIFY_MS);
     }
   }
 
-  /** Nothing of it counts from its first moment on, so that a half of it is never taken for a whole (O6). */
+  /**
+   * Resets the PG info durably before deleting objects, so that a half-removed PG never looks
+   * complete (invariant O6).
+   */
   async #remove(interval: Interval): Promise<void> {
-    interval.check();
-    await this.#writer.write(this.copy.reset(NOTHING));
-    interval.check();
-    await removePg(this.#host, { copy: this.copy, writer: this.#writer, interval });
-    // Else it was written down again how its interval ended, and a start would find a copy that has not seen what came after.
-    interval.check();
-    this.#host.forget(this.copy.pg);
+    interval.throwIfEnded();
+    await this.#writer.write(this.local.reset(EMPTY_STATE));
+    interval.throwIfEnded();
+    await removePg(this.#host, { local: this.local, writer: this.#writer, interval });
+    // If the interval has ended, the PG info has been written again. Unregistering the PG now would
+    // leave that info on disk, and a restart would load a PG that has missed later maps.
+    interval.throwIfEnded();
+    this.#host.unregisterPg(this.local.pg);
   }
 
   #run(interval: Interval, work: () => Promise<void>): void {
     work().catch((error: unknown) => {
-      if (!(error instanceof IntervalOver) || !interval.isOver) this.#host.fail(error);
+      if (!(error instanceof IntervalEnded) || !interval.hasEnded) this.#host.fail(error);
     });
   }
 }
 
-function isMemberOf({ up, acting }: PgSituation, osd: OsdId): boolean {
+function isMemberOf({ up, acting }: PgMapping, osd: OsdId): boolean {
   return membersOf(up).includes(osd) || membersOf(acting).includes(osd);
 }
 
-/** What a copy has that counts for nothing. */
-const NOTHING = {
+/**
+ * PG state with an empty log and no backfill progress. Peering ignores any objects that are still
+ * stored.
+ */
+const EMPTY_STATE = {
   version: VERSION_ZERO,
-  backfilledTo: NOTHING_BACKFILLED,
+  lastBackfill: NOTHING_BACKFILLED,
   counts: { objects: 0, bytes: 0 },
 };
-/** The present interval began in an epoch that is not to be had; whoever knows will say. */
-const UNKNOWN = epoch(0);
+/** Value of `sameIntervalSince` after a gap in the map history. */
+const UNKNOWN_EPOCH = epoch(0);
 
-/** Of a PG whose pool is gone. */
-const NOWHERE: Omit<PgSituation, "pgNum"> = {
+/** Mapping of a PG whose pool has been deleted. */
+const UNMAPPED: Omit<PgMapping, "pgNum"> = {
   up: { osds: [], primary: undefined },
   acting: { osds: [], primary: undefined },
   size: 0,
   minSize: 0,
   upFrom: [],
 };
+
+/**
+ * Deletes a PG's objects in throttled batches, then its metadata. The caller must reset the PG info
+ * first.
+ */
+async function removePg(
+  host: PgHost,
+  context: {
+    readonly local: LocalPg;
+    readonly writer: PgWriter;
+    readonly interval: Interval;
+  },
+): Promise<void> {
+  const { local, writer, interval } = context;
+  const { pool } = local.pg;
+  const all = positionsOfPg(local.pg, interval.mapping.pgNum);
+  let { from } = all;
+  for (;;) {
+    const listed = await host.store.list({
+      pool,
+      from,
+      until: all.until,
+      limit: REMOVAL_BATCH_SIZE,
+    });
+    interval.throwIfEnded();
+    const last = listed.at(-1);
+    if (last === undefined) break;
+    await host.admit("trim", listed.length * REMOVAL_COST_BYTES, interval.signal);
+    interval.throwIfEnded();
+    const objects = listed.map(({ key: { name, hash } }) => ({ object: name, hash }));
+    await writer.remove(objects, []);
+    from = last.position;
+  }
+  const rows = [];
+  for await (const [key] of host.store.scanRows(new PgKeys(local.pg).range)) {
+    rows.push({ type: "delete", key: Uint8Array.from(key) } as const);
+  }
+  interval.throwIfEnded();
+  await writer.write(rows);
+}

@@ -1,392 +1,443 @@
 /**
- * The primary of a PG, for one interval: it agrees with the others on the log, has them take it over, serves clients, and mends
- * what copies lack until the PG is clean. It is one line of work from the interval's beginning, and its end takes it away.
+ * The primary of a PG for one interval.
+ *
+ * `run` peers, activates the replicas, waits out old read leases (invariant O2), starts serving
+ * clients, and then drives recovery, backfill and scrub. It is cancelled when the interval ends.
+ * This corresponds to the Primary states of Ceph's PeeringState.
  */
-import { present } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
 import { compareVersions } from "../../cluster/message/object-version.ts";
-import type { PgOrder } from "../../cluster/message/osd-op.ts";
-import type { Outgoing } from "../../cluster/net/transport.ts";
+import type { PgCommand } from "../../cluster/message/osd-op.ts";
+import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import type { PositionRange } from "../store/position.ts";
-import { type Interval, IntervalOver } from "./backend/interval.ts";
+import type { ObjectRef } from "../types/log-entry.ts";
+import { WriteBlocker } from "./backend/chunk.ts";
+import { type Interval, IntervalEnded } from "./backend/interval.ts";
 import { ObjectLocks } from "./backend/object-locks.ts";
 import type { PgHost } from "./backend/pg-host.ts";
-import { PgMember } from "./backend/pg-peer.ts";
-import type { CopyWriter } from "./backend/pg-writer.ts";
+import { PgPeer } from "./backend/pg-peer.ts";
+import type { PgWriter } from "./backend/pg-writer.ts";
 import { Replication } from "./backend/replication.ts";
-import { WriteGate } from "./backend/write-gate.ts";
-import { type AskedOperation, ClientOperations } from "./client-operations.ts";
-import { isWhole, settledActing } from "./peering/authoritative-log.ts";
-import type { NamedObject } from "./peering/merge-log.ts";
-import { type Agreement, agree, type Trouble } from "./peering/peering.ts";
-import { Backfill, hasRoom } from "./recovery/backfill.ts";
+import { ClientOperations, type ClientRequest } from "./client-operations.ts";
+import { chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
+import { type PeeringBlocker, type PeeringResult, runPeering } from "./peering/peering.ts";
+import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
 import { Recovery } from "./recovery/recovery.ts";
-import { giveUpUnfound, type UnfoundParts } from "./recovery/unfound.ts";
-import { Scrubbing } from "./scrub/scrub-scheduler.ts";
-import type { PgCopy } from "./state/local-pg.ts";
+import { markUnfoundLost, type UnfoundContext } from "./recovery/unfound.ts";
+import { ScrubScheduler } from "./scrub/scrub-scheduler.ts";
+import type { LocalPg } from "./state/local-pg.ts";
 import { NOTHING_BACKFILLED, type PgInfo } from "./state/pg-info.ts";
 
-/** Between two attempts at what could not be done. */
-const AGAIN_MS = 1_000;
+const RETRY_MS = 1_000;
 
-export interface LeaderOptions {
+export interface PrimaryOptions {
   readonly host: PgHost;
-  readonly copy: PgCopy;
-  readonly writer: CopyWriter;
+  readonly local: LocalPg;
+  readonly writer: PgWriter;
   readonly interval: Interval;
-  /** For how long an earlier primary may still read by what this copy granted it. */
+  /** Time left on the read lease that this OSD granted to an earlier primary. */
   readonly leaseLeftMs: () => number;
 }
 
-/** How far it has come. */
+/** A "peered" PG has finished peering but is below min_size, so it serves no clients. */
 export type Phase = "peering" | "activating" | "active" | "peered";
 
-interface Serving {
-  readonly members: readonly PgMember[];
+interface ActiveServices {
+  readonly peers: readonly PgPeer[];
   readonly replication: Replication;
-  readonly unfoundParts: UnfoundParts;
+  readonly unfoundContext: UnfoundContext;
   readonly recovery: Recovery;
   readonly backfill: Backfill;
   readonly operations: ClientOperations;
-  readonly scrubbing: Scrubbing;
+  readonly scrubScheduler: ScrubScheduler;
 }
 
-export class Leader {
+export class Primary {
   readonly interval: Interval;
   phase: Phase = "peering";
-  /** Why it does not go on. */
-  trouble: Trouble | undefined;
+  /** Why peering cannot proceed. */
+  blocker: PeeringBlocker | undefined;
   isClean = false;
-  /** What it mends at the moment. */
-  mending: "recovery" | "backfill" | "backfill_wait" | undefined;
-  readonly #options: LeaderOptions;
-  /** Who said that it has a copy, asked or not. */
-  readonly #holders = new Set<OsdId>();
+  recoveryState: "recovery" | "backfill" | "backfill_wait" | undefined;
+  readonly #options: PrimaryOptions;
+  /** OSDs that have sent a notify in this interval. */
+  readonly #notifiers = new Set<OsdId>();
   readonly #locks = new ObjectLocks();
-  /** For the PG to become active, or for the interval's end. */
+  /** Woken when the PG becomes active or the interval ends. */
   readonly #waiting = new Waiters();
-  #serving: Serving | undefined;
-  #others: readonly OsdId[] = [];
+  #services: ActiveServices | undefined;
+  #probedOsds: readonly OsdId[] = [];
 
-  constructor(options: LeaderOptions) {
+  constructor(options: PrimaryOptions) {
+    assert(
+      options.interval.mapping.acting.primary === options.host.self,
+      "only the acting primary may run peering",
+    );
     this.#options = options;
     this.interval = options.interval;
-    this.interval.whenOver(() => this.#waiting.wake());
+    this.interval.onEnd(() => this.#waiting.wakeAll());
   }
 
-  noted(holder: OsdId): void {
-    this.#holders.add(holder);
+  handleNotify(from: OsdId): void {
+    this.#notifiers.add(from);
   }
 
-  get members(): readonly PgMember[] {
-    return this.#serving?.members ?? [];
+  get peers(): readonly PgPeer[] {
+    return this.#services?.peers ?? [];
   }
 
-  /** Whether somebody is to be filled whose disk has no room for that. */
-  get isTargetTooFull(): boolean {
+  /** Whether a backfill target is too full to continue. */
+  get isBackfillTooFull(): boolean {
     const { map } = this.#options.host;
-    return this.members.some(({ osd, isWhole }) => !isWhole && !hasRoom(map, osd));
+    return this.peers.some((peer) => !peer.isComplete && !hasBackfillSpace(map, peer.osd));
   }
 
-  /** Whether somebody is to be given what it missed whose disk has no room for that. */
+  /** Whether an OSD with missing objects is full. */
   get isRecoveryTooFull(): boolean {
-    return this.#serving?.recovery.isTooFull === true;
+    return this.#services?.recovery.isTooFull === true;
   }
 
-  /** Undefined until the log is agreed. */
-  get scrubbing(): Scrubbing | undefined {
-    return this.#serving?.scrubbing;
+  /** Undefined until the replicas have been activated. */
+  get scrubScheduler(): ScrubScheduler | undefined {
+    return this.#services?.scrubScheduler;
   }
 
-  /** Names of objects of which no copy is found that is as the log says. */
+  /** Missing objects whose needed version was not found on any OSD. */
   get unfound(): readonly string[] {
-    return [...(this.#serving?.recovery.unfound ?? [])];
+    return [...(this.#services?.recovery.unfound ?? [])];
   }
 
   get unfoundCount(): number {
-    return this.#serving?.recovery.unfound.size ?? 0;
+    return this.#services?.recovery.unfound.size ?? 0;
   }
 
-  /** Throws IntervalOver when it is. */
+  /** Runs until the interval ends, then throws IntervalEnded. */
   async run(): Promise<void> {
-    const agreement = await agree({ ...this.#options, holders: this.#holders }, (trouble) => {
-      this.trouble = trouble;
-    });
+    const peering = await runPeering(
+      { ...this.#options, extraOsds: this.#notifiers },
+      (blocker) => {
+        this.blocker = blocker;
+      },
+    );
     this.phase = "activating";
-    const members = await this.#activateAll(agreement);
-    const serving = this.#serve(members);
-    this.#serving = serving;
-    await this.#untilLeasesEnd(agreement);
-    if (this.interval.hasEnoughMembers) {
-      await this.#noteStart(members);
+    const peers = await this.#activateAll(peering);
+    const services = this.#createServices(peers);
+    this.#services = services;
+    await this.#untilLeasesEnd(peering);
+    if (this.interval.hasMinSize) {
+      await this.#recordActivation(peers);
       this.phase = "active";
-      this.#waiting.wake();
+      this.#waiting.wakeAll();
     } else this.phase = "peered";
-    await this.#mend(serving);
+    await this.#runRecoveryLoop(services);
   }
 
-  /** Also returns when the signal is aborted. Throws IntervalOver. */
+  /** Waits until the PG is active or `signal` is aborted. Throws IntervalEnded. */
   async untilActive(signal?: AbortSignal): Promise<void> {
-    this.interval.check();
+    this.interval.throwIfEnded();
     if (this.phase === "active") return;
-    await this.#waiting.next(signal);
-    this.interval.check();
+    await this.#waiting.wait(signal);
+    this.interval.throwIfEnded();
   }
 
-  /** Waits until the PG is active. Throws IntervalOver: the client asks again, here or elsewhere. */
-  async operate(asked: AskedOperation): Promise<Outgoing<OsdMessage>> {
-    const serving = this.phase === "active" ? this.#serving : await this.#whenActive();
-    return await (serving as Serving).operations.operate(asked);
+  /**
+   * Executes a client operation once the PG is active. Throws IntervalEnded; the client then
+   * retries.
+   */
+  async operate(request: ClientRequest): Promise<OutboundMessage<OsdMessage>> {
+    const services = this.phase === "active" ? this.#services : await this.#whenActive();
+    return await (services as ActiveServices).operations.operate(request);
   }
 
-  /** Objects of a range in the order of their positions. Throws IntervalOver. */
+  /** Lists the objects of a range in position order. Throws IntervalEnded. */
   async list(range: PositionRange, limit: number): Promise<OsdMessageOf<"listed">> {
-    const serving = await this.#whenActive();
-    return await serving.operations.list(range, limit);
+    const services = await this.#whenActive();
+    return await services.operations.list(range, limit);
   }
 
-  /** Says what will be done, or was. Throws IntervalOver. */
-  async order(order: PgOrder): Promise<string> {
-    const serving = await this.#whenActive();
-    const { name } = this.#options.copy;
-    if (order === "revert-unfound" || order === "delete-unfound") {
-      const isBack = order === "revert-unfound";
-      const { reverted, deleted } = await giveUpUnfound(serving.unfoundParts, isBack);
-      return `PG ${name}: ${reverted} objects went back to an older version, ${deleted} are gone`;
+  /** Executes an operator command and returns a message for the operator. Throws IntervalEnded. */
+  async runCommand(command: PgCommand): Promise<string> {
+    const services = await this.#whenActive();
+    const { name } = this.#options.local;
+    if (command === "revert-unfound" || command === "delete-unfound") {
+      const shouldRevert = command === "revert-unfound";
+      const { reverted, deleted } = await markUnfoundLost(services.unfoundContext, shouldRevert);
+      return `PG ${name}: ${reverted} objects reverted to an older version, ${deleted} deleted`;
     }
-    serving.scrubbing.order({ isDeep: order !== "scrub", forces: order === "repair" });
-    return `PG ${name} is scrubbed as soon as it is clean`;
+    services.scrubScheduler.request({
+      isDeep: command !== "scrub",
+      trustPrimary: command === "repair",
+    });
+    return `PG ${name} will be scrubbed as soon as it is clean`;
   }
 
-  replicated(from: OsdId, message: OsdMessageOf<"replicated">): void {
-    const serving = this.#serving;
-    if (serving === undefined) return;
-    serving.replication.acked(from, message);
-    const member = serving.members.find(({ osd }) => osd === from);
-    if (member === undefined) return;
-    for (const object of message.lost) {
-      if (member.missing.has(object.object)) continue;
-      serving.recovery.replace(object, member).catch((error: unknown) => {
-        if (!(error instanceof IntervalOver)) this.#options.host.fail(error);
+  handleAck(from: OsdId, message: OsdMessageOf<"replicated">): void {
+    const services = this.#services;
+    if (services === undefined) return;
+    services.replication.handleAck(from, message);
+    const peer = services.peers.find(({ osd }) => osd === from);
+    if (peer === undefined) return;
+    for (const object of message.corrupt) {
+      if (peer.missing.has(object.object)) continue;
+      services.recovery.repair(object, peer).catch((error: unknown) => {
+        if (!(error instanceof IntervalEnded)) this.#options.host.fail(error);
       });
     }
   }
 
   tick(nowMs: number): void {
-    this.#serving?.replication.tick(nowMs);
+    this.#services?.replication.tick(nowMs);
   }
 
-  async #whenActive(): Promise<Serving> {
+  async #whenActive(): Promise<ActiveServices> {
     await this.untilActive();
-    return present(this.#serving, "what an active PG serves with");
+    assert(this.phase === "active", "a PG must be active to serve requests");
+    return assertDefined(this.#services, "the services of an active PG");
   }
 
-  #serve(members: readonly PgMember[]): Serving {
-    const { host, copy, writer, interval } = this.#options;
+  #createServices(peers: readonly PgPeer[]): ActiveServices {
+    const { host, local, writer, interval } = this.#options;
     const locks = this.#locks;
-    const repair = (object: NamedObject): Promise<void> => recovery.replace(object);
-    const replication = new Replication(host, copy, interval, members, repair);
-    const others = () => this.#possibleHolders();
-    const common = { host, copy, writer, interval, locks, replication, members };
-    const recovery = new Recovery({ ...common, others });
-    const gate = new WriteGate(replication);
+    const repair = (object: ObjectRef): Promise<void> => recovery.repair(object);
+    const replication = new Replication(host, local, interval, peers, repair);
+    const mightHaveUnfound = () => this.#mightHaveUnfound();
+    const common = { host, local, writer, interval, locks, replication, peers };
+    const recovery = new Recovery({ ...common, mightHaveUnfound });
+    const gate = new WriteBlocker(replication);
     const backfill = new Backfill({ ...common, recovery, gate });
     const operations = new ClientOperations({ ...common, recovery, gate });
-    const scrubbing = new Scrubbing({ ...common, recovery, gate });
+    const scrubScheduler = new ScrubScheduler({ ...common, recovery, gate });
     return {
-      members,
+      peers,
       replication,
-      unfoundParts: { ...common, others, recovery, gate },
+      unfoundContext: { ...common, mightHaveUnfound, recovery, gate },
       recovery,
       backfill,
       operations,
-      scrubbing,
+      scrubScheduler,
     };
   }
 
-  /** Who may have an object that no member has: whoever was heard in peering or was a member since the PG was clean. */
-  #possibleHolders(): OsdId[] {
-    const { host, copy } = this.#options;
-    const before = copy.info.pastIntervals.flatMap(({ acting }) => acting);
-    return [...new Set([...this.#others, ...before])].filter(
+  /**
+   * OSDs that may have an unfound object: those probed in peering and members of past intervals.
+   */
+  #mightHaveUnfound(): OsdId[] {
+    const { host, local } = this.#options;
+    const pastMembers = local.info.pastIntervals.flatMap(({ acting }) => acting);
+    return [...new Set([...this.#probedOsds, ...pastMembers])].filter(
       (osd) => osd !== host.self && host.map.osds.get(osd)?.up === true,
     );
   }
 
-  async #activateAll({ roster, infos }: Agreement): Promise<PgMember[]> {
-    const { host, copy, writer, interval } = this.#options;
-    this.#others = [...infos.keys()];
+  async #activateAll({ choice, infos }: PeeringResult): Promise<PgPeer[]> {
+    const { host, local, writer, interval } = this.#options;
+    assert(
+      !choice.backfillTargets.includes(host.self),
+      "the primary must not be a backfill target",
+    );
+    this.#probedOsds = [...infos.keys()];
     const { since } = interval;
-    if (interval.hasEnoughMembers) {
-      await interval.until(writer.write([copy.set({ started: since })]));
+    if (interval.hasMinSize) {
+      await interval.waitFor(writer.write([local.updateInfo({ lastIntervalStarted: since })]));
     }
-    const acting = roster.acting.filter((osd) => osd !== host.self);
-    const members = await Promise.all([
+    const acting = choice.acting.filter((osd) => osd !== host.self);
+    const peers = await Promise.all([
       ...acting.map((osd) => this.#activate(osd, undefined)),
-      ...roster.targets.map((osd) => this.#activate(osd, this.#borderOf(infos.get(osd)))),
+      ...choice.backfillTargets.map((osd) =>
+        this.#activate(osd, this.#findBackfillStart(infos.get(osd))),
+      ),
     ]);
-    await this.#untilAlive();
-    // Without enough members a new PG does not exist yet: the one disk that has it may be lost.
-    if (interval.hasEnoughMembers) await this.#untilCreated();
-    return members;
+    await this.#untilUpThru();
+    // Below min_size, a new PG is not reported as created, because it may exist on only one disk,
+    // which could be lost.
+    if (interval.hasMinSize) await this.#untilCreated();
+    return peers;
   }
 
   /**
-   * From now on nobody is asked who was a member only before, and a copy that knows of this interval has to be found: so never
-   * without enough members, when it takes no writes. Nor before the leases have ended that earlier members gave: if this interval
-   * ends first, the next primary has to hear of them, too (O2).
+   * Advances `history.lastIntervalStarted`. Later peering then ignores earlier intervals and
+   * requires an OSD that activated in this one.
+   *
+   * This must not happen below min_size, or before earlier read leases have expired: if the
+   * interval ends first, the next primary still needs to learn of those leases (invariant O2).
    */
-  async #noteStart(members: readonly PgMember[]): Promise<void> {
-    const { copy, writer, interval } = this.#options;
-    const history = { ...copy.info.history, started: interval.since };
-    await interval.until(writer.write([copy.set({ history })]));
-    this.#tellHistory(members);
+  async #recordActivation(peers: readonly PgPeer[]): Promise<void> {
+    const { local, writer, interval } = this.#options;
+    assert(
+      interval.hasEnded || local.info.lastIntervalStarted === interval.since,
+      "the primary must activate before the history records it",
+    );
+    const history = { ...local.info.history, lastIntervalStarted: interval.since };
+    await interval.waitFor(writer.write([local.updateInfo({ history })]));
+    this.#shareHistory(peers);
   }
 
-  /** From where on a copy has to be compared: one that was being filled when an interval ended goes on there. */
-  #borderOf(info: PgInfo | undefined): Uint8Array {
-    const { log } = this.#options.copy;
-    if (info === undefined || isWhole(info)) return NOTHING_BACKFILLED;
-    // Its log can have gone further than this one, and begin there: who had the writes between was given up.
-    const shared = log.newestUpTo(info.lastUpdate);
-    const isReached = shared !== undefined && compareVersions(shared, info.logTail) >= 0;
-    return (isReached ? info.backfilledTo : undefined) ?? NOTHING_BACKFILLED;
+  /** Returns where to start backfill. An interrupted backfill resumes if the logs still overlap. */
+  #findBackfillStart(info: PgInfo | undefined): Uint8Array {
+    const { log } = this.#options.local;
+    if (info === undefined || isComplete(info)) return NOTHING_BACKFILLED;
+    // The target's log tail can be newer than the local log head if the OSDs that held the
+    // intervening writes were lost.
+    const shared = log.latestAtOrBefore(info.lastUpdate);
+    const logsOverlap = shared !== undefined && compareVersions(shared, info.logTail) >= 0;
+    return (logsOverlap ? info.lastBackfill : undefined) ?? NOTHING_BACKFILLED;
   }
 
-  async #activate(osd: OsdId, fillsFrom: Uint8Array | undefined): Promise<PgMember> {
-    const { host, copy, interval } = this.#options;
-    const member = new PgMember(osd, fillsFrom);
-    const about = { sender: host.sender, pg: copy.pg, since: interval.since };
+  async #activate(osd: OsdId, backfillFrom: Uint8Array | undefined): Promise<PgPeer> {
+    const { host, local, interval } = this.#options;
+    const peer = new PgPeer(osd, backfillFrom);
+    const header = { sender: host.sender, pg: local.pg, since: interval.since };
     for (;;) {
-      const message = { type: "activate", ...about, info: copy.info, fillsFrom } as const;
-      const answer = await host.ask(interval, osd, message, "activated");
-      if (answer !== undefined && (await this.#learnMissing(member, answer.message.missingCount))) {
-        return member;
+      const message = { type: "activate", ...header, info: local.info, backfillFrom } as const;
+      const response = await host.call(interval, osd, message, "activated");
+      if (
+        response !== undefined &&
+        (await this.#fetchMissing(peer, response.message.missingCount))
+      ) {
+        return peer;
       }
-      // It is gone, and so the interval will be when the next map comes.
-      await interval.pause(AGAIN_MS);
+      // The peer is down, so a new map is about to end the interval.
+      await interval.sleep(RETRY_MS);
     }
   }
 
-  async #learnMissing(member: PgMember, count: number): Promise<boolean> {
-    const { host, copy, interval } = this.#options;
-    const about = { sender: host.sender, pg: copy.pg, since: interval.since };
+  async #fetchMissing(peer: PgPeer, count: number): Promise<boolean> {
+    const { host, local, interval } = this.#options;
+    const header = { sender: host.sender, pg: local.pg, since: interval.since };
     let after = "";
-    while (member.missing.size < count) {
-      const question = { type: "askMissing", ...about, after } as const;
-      const answer = await host.ask(interval, member.osd, question, "missing");
-      if (answer === undefined) return false;
-      for (const object of answer.message.objects) member.missing.set(object);
-      if (answer.message.isLast) return true;
-      after = answer.message.objects.at(-1)?.object ?? after;
+    while (peer.missing.size < count) {
+      const request = { type: "queryMissing", ...header, after } as const;
+      const response = await host.call(interval, peer.osd, request, "missing");
+      if (response === undefined) return false;
+      for (const object of response.message.objects) peer.missing.set(object);
+      if (response.message.isLast) return true;
+      after = response.message.objects.at(-1)?.object ?? after;
     }
     return true;
   }
 
-  /** The map has to say that this primary was alive in the interval before it takes a write in it (past-intervals.ts). */
-  async #untilAlive(): Promise<void> {
+  /** Waits for the map to record up_thru, which must precede any write (see past-intervals.ts). */
+  async #untilUpThru(): Promise<void> {
     const { host, interval } = this.#options;
-    const isKnown = (): boolean => (host.map.osds.get(host.self)?.upThru ?? 0) >= interval.since;
-    while (!isKnown()) {
-      host.askUpThru(interval.since);
-      await this.#nextMap();
+    const isRecorded = (): boolean => (host.map.osds.get(host.self)?.upThru ?? 0) >= interval.since;
+    while (!isRecorded()) {
+      host.requestUpThru(interval.since);
+      await this.#waitForMap();
     }
   }
 
-  /** While the map lists the PG as being created, anybody may begin it anew: nothing is written before that is over (C7). */
+  /**
+   * Waits until the map no longer lists the PG as creating. Until then no write is accepted,
+   * because another primary could still create the PG empty (invariant C7).
+   */
   async #untilCreated(): Promise<void> {
-    const { host, copy } = this.#options;
-    while (pgEntry(host.map.creating, copy.pg) !== undefined) {
-      host.tellCreated(copy.pg);
-      await this.#nextMap();
+    const { host, local } = this.#options;
+    while (pgEntry(host.map.creating, local.pg) !== undefined) {
+      host.reportCreated(local.pg);
+      await this.#waitForMap();
     }
   }
 
-  async #untilLeasesEnd({ leasesEndMs }: Agreement): Promise<void> {
+  async #untilLeasesEnd({ leasesEndMs }: PeeringResult): Promise<void> {
     const { host, interval } = this.#options;
     const leftMs = leasesEndMs - host.clock.nowMs();
-    if (leftMs > 0) await interval.pause(leftMs);
+    if (leftMs > 0) await interval.sleep(leftMs);
   }
 
-  async #nextMap(): Promise<void> {
+  async #waitForMap(): Promise<void> {
     const { host, interval } = this.#options;
-    await interval.until(host.nextMap(AGAIN_MS));
+    await interval.waitFor(host.waitForMap(RETRY_MS));
   }
 
-  /** Until every copy is whole and where it belongs, and again when that is no longer so. */
-  async #mend(serving: Serving): Promise<void> {
+  /**
+   * Recovers and backfills until the PG is clean, then runs due scrubs. Repeats until the interval
+   * ends.
+   */
+  async #runRecoveryLoop(services: ActiveServices): Promise<void> {
     for (;;) {
-      if (await this.#mendOnce(serving)) await this.#finish(serving);
-      if (this.isClean) await serving.scrubbing.runDue();
-      await this.#nextMap();
+      if (await this.#recoverOnce(services)) await this.#finishRecovery(services);
+      if (this.isClean) await services.scrubScheduler.runDue();
+      await this.#waitForMap();
     }
   }
 
-  /** Whether nothing is left that can be done with these members. */
-  async #mendOnce({ members, recovery, backfill }: Serving): Promise<boolean> {
-    const { host, copy } = this.#options;
+  /**
+   * Runs one round of recovery and backfill. Returns true if no work remains for this acting set.
+   */
+  async #recoverOnce({ peers, recovery, backfill }: ActiveServices): Promise<boolean> {
+    const { host, local } = this.#options;
     const { flags } = host.map;
-    // Who has no room for what it missed may be about to leave, and then has to be let go.
-    const isMended = (): boolean =>
-      !recovery.isMissed || (recovery.isTooFull && recovery.unfound.size === 0);
-    if (recovery.isMissed) {
+    // A full OSD with missing objects must not block the pg_temp change that moves the PG off it.
+    const isRecovered = (): boolean =>
+      !recovery.hasMissing || (recovery.isTooFull && recovery.unfound.size === 0);
+    if (recovery.hasMissing) {
       this.isClean = false;
       if (flags.has("norecover")) return false;
-      this.mending = "recovery";
+      this.recoveryState = "recovery";
       await recovery.run();
-      this.mending = undefined;
-      // What nobody has holds up only the end: who serves may be the last to have an older version of it.
+      this.recoveryState = undefined;
+      // Unfound objects do not block backfill. They do prevent a change of acting set, because a
+      // current member may hold the last copy of an older version.
       if (recovery.hasWork) return false;
     }
-    const targets = members.filter(({ isWhole }) => !isWhole);
-    if (targets.length === 0) return isMended();
-    // Moving whole copies can wait; making up for one that is gone cannot.
-    const isDegraded = 1 + members.length - targets.length < this.interval.situation.size;
+    const targets = peers.filter((peer) => !peer.isComplete);
+    if (targets.length === 0) return isRecovered();
+    assert(!this.isClean, "a clean PG must have no backfill targets");
+    // norebalance defers backfill only if the PG is not degraded.
+    const isDegraded = 1 + peers.length - targets.length < this.interval.mapping.size;
     if (flags.has("nobackfill") || (flags.has("norebalance") && !isDegraded)) return false;
-    const fitting = targets.filter(({ osd }) => hasRoom(host.map, osd));
-    if (fitting.length === 0) return false;
-    this.mending = "backfill_wait";
-    const osds = fitting.map(({ osd }) => osd);
+    const withSpace = targets.filter(({ osd }) => hasBackfillSpace(host.map, osd));
+    if (withSpace.length === 0) return false;
+    this.recoveryState = "backfill_wait";
+    const osds = withSpace.map(({ osd }) => osd);
     const wanted = { kind: "backfill", osds, isUrgent: isDegraded } as const;
-    const release = await host.reserve(this.interval, copy.pg, wanted);
+    const release = await host.reserve(this.interval, local.pg, wanted);
     try {
-      this.mending = "backfill";
-      for (const target of fitting) if (!(await backfill.fill(target))) return false;
-      return fitting.length === targets.length && isMended();
+      this.recoveryState = "backfill";
+      for (const target of withSpace) if (!(await backfill.run(target))) return false;
+      return withSpace.length === targets.length && isRecovered();
     } finally {
-      this.mending = undefined;
+      this.recoveryState = undefined;
       release();
     }
   }
 
-  async #finish({ members, recovery }: Serving): Promise<void> {
-    const { host, copy, writer, interval } = this.#options;
-    const { acting, size } = interval.situation;
-    // All of the up set have everything now, or know what they miss, so they can serve.
-    const wanted = settledActing(interval.situation);
+  async #finishRecovery({ peers, recovery }: ActiveServices): Promise<void> {
+    const { host, local, writer, interval } = this.#options;
+    const { acting, size } = interval.mapping;
+    // Every member of the up set is now complete, so it can become the acting set.
+    const wanted = chooseFinalActing(interval.mapping);
     if (wanted !== undefined) {
-      host.askPgTemp(copy.pg, wanted);
+      host.requestPgTemp(local.pg, wanted);
       return;
     }
-    if (recovery.isMissed || membersOf(acting).length < size || this.isClean) return;
+    if (recovery.hasMissing || membersOf(acting).length < size || this.isClean) return;
+    assert(
+      peers.every((peer) => peer.isComplete),
+      "backfill must finish before a PG becomes clean",
+    );
     this.isClean = true;
-    const history = { started: interval.since, clean: interval.since };
-    await writer.set({ history, pastIntervals: [] });
-    this.#tellHistory(members);
+    const history = { lastIntervalStarted: interval.since, lastIntervalClean: interval.since };
+    await writer.updateInfo({ history, pastIntervals: [] });
+    this.#shareHistory(peers);
   }
 
-  /** Until they have heard it: who did not would look for copies that nobody needs, and wait for them. */
-  #tellHistory(members: readonly PgMember[]): void {
-    const { host, copy, interval } = this.#options;
-    const about = { sender: host.sender, pg: copy.pg, since: interval.since };
-    const news = { type: "history", ...about, history: copy.info.history } as const;
-    for (const { osd } of members) {
-      host.ask(interval, osd, news, "done").catch((error: unknown) => {
-        if (!(error instanceof IntervalOver)) host.fail(error);
+  /**
+   * Sends the history to each peer, with retries. A peer that became primary with a stale history
+   * could wait for OSDs that are no longer needed.
+   */
+  #shareHistory(peers: readonly PgPeer[]): void {
+    const { host, local, interval } = this.#options;
+    const header = { sender: host.sender, pg: local.pg, since: interval.since };
+    const update = { type: "history", ...header, history: local.info.history } as const;
+    for (const { osd } of peers) {
+      host.call(interval, osd, update, "done").catch((error: unknown) => {
+        if (!(error instanceof IntervalEnded)) host.fail(error);
       });
     }
   }

@@ -1,6 +1,9 @@
 /**
- * An OSD's part in a PG that another one leads: it takes over the primary's log, then its writes, one after the other, and
- * objects that it misses. What it says it has is on its disk.
+ * A replica or backfill target of a PG for one interval.
+ *
+ * It merges the primary's log on activation, then applies replicated writes in log order and
+ * accepts pushes. It acknowledges only durable state. This corresponds to Ceph's ReplicaActive
+ * state.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -8,106 +11,113 @@ import type { Write } from "../../cluster/kv/store.ts";
 import { isSameVersion } from "../../cluster/message/object-version.ts";
 import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import type { OpenObject } from "../store/object-store.ts";
-import { type Interval, IntervalOver } from "./backend/interval.ts";
+import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
+import { type Interval, IntervalEnded } from "./backend/interval.ts";
 import type { PgHost } from "./backend/pg-host.ts";
-import type { CopyWriter } from "./backend/pg-writer.ts";
-import type { NamedObject } from "./peering/merge-log.ts";
-import { fetchLog, takeOver } from "./peering/peering.ts";
-import { Arrivals } from "./recovery/push-receiver.ts";
-import type { PgCopy } from "./state/local-pg.ts";
-import type { LogEntry } from "./state/log-entry.ts";
-import { NOTHING_BACKFILLED, newerHistory } from "./state/pg-info.ts";
+import type { PgWriter } from "./backend/pg-writer.ts";
+import { fetchLog, mergeFetchedLog } from "./peering/peering.ts";
+import { PushReceiver } from "./recovery/push-receiver.ts";
+import type { LocalPg } from "./state/local-pg.ts";
+import { mergeHistory, NOTHING_BACKFILLED } from "./state/pg-info.ts";
 
-export class Follower {
+export class Replica {
   readonly #host: PgHost;
-  readonly #copy: PgCopy;
-  readonly #writer: CopyWriter;
+  readonly #local: LocalPg;
+  readonly #writer: PgWriter;
   readonly #interval: Interval;
   readonly #primary: OsdId;
-  readonly #arrivals: Arrivals;
+  readonly #receiver: PushReceiver;
   #activation: Promise<void> | undefined;
   #isActive = false;
-  /** Of the newest write that is on the disk with all before it. */
+  /** Highest PG log sequence number that is durable on this replica. */
   #durableNumber = 0;
-  #isAckPlanned = false;
-  /** Objects that were found to be damaged, and the first write that could not be carried out because of that. */
-  readonly #lost = new Map<string, NamedObject & { readonly number: number }>();
-  /** Something came that does not follow; said once until something does. */
+  #isAckScheduled = false;
+  /**
+   * Objects found corrupt, each with the number of the first write that could not be applied to it.
+   */
+  readonly #corrupt = new Map<string, ObjectRef & { readonly number: number }>();
+  /** A write arrived out of sequence. This triggers one immediate ack per gap. */
   #isBehind = false;
 
   constructor(options: {
     readonly host: PgHost;
-    readonly copy: PgCopy;
-    readonly writer: CopyWriter;
+    readonly local: LocalPg;
+    readonly writer: PgWriter;
     readonly interval: Interval;
     readonly primary: OsdId;
   }) {
+    assert(options.primary !== options.host.self, "an OSD must not be its own replica");
     this.#host = options.host;
-    this.#copy = options.copy;
+    this.#local = options.local;
     this.#writer = options.writer;
     this.#interval = options.interval;
     this.#primary = options.primary;
-    this.#arrivals = new Arrivals(options.host.store, options.copy, options.writer);
-    options.interval.whenOver(() => this.#arrivals.clear());
+    this.#receiver = new PushReceiver(options.host.store, options.local, options.writer);
+    options.interval.onEnd(() => this.#receiver.clear());
   }
 
-  /** Whether the primary has spoken to it in this interval. */
-  get isKnown(): boolean {
+  /** Whether the primary has sent an activate request in this interval. */
+  get hasReceivedActivate(): boolean {
     return this.#activation !== undefined;
   }
 
-  /** May be asked again when its answer was lost. */
+  /** Idempotent, because the primary retries if the response is lost. */
   async activate(message: OsdMessageOf<"activate">): Promise<OsdMessage> {
-    this.#activation ??= this.#takePart(message);
+    this.#activation ??= this.#activate(message);
     try {
       await this.#activation;
     } catch (error) {
-      if (!(error instanceof IntervalOver)) throw error;
+      if (!(error instanceof IntervalEnded)) throw error;
       this.#activation = undefined;
-      return { type: "over", epoch: this.#host.map.epoch };
+      return { type: "staleInterval", epoch: this.#host.map.epoch };
     }
-    return { type: "activated", missingCount: this.#copy.missing.size };
+    return { type: "activated", missingCount: this.#local.missing.size };
   }
 
-  async #takePart({ info, fillsFrom }: OsdMessageOf<"activate">): Promise<void> {
-    const copy = this.#copy;
-    await this.#writer.settled();
-    this.#interval.check();
-    if (fillsFrom !== undefined && fillsFrom.byteLength === 0) {
-      // The log comes along whole: once filled, this copy has to know requests that were answered before (O4).
+  async #activate({ info, backfillFrom }: OsdMessageOf<"activate">): Promise<void> {
+    assert(!this.#isActive, "a replica must activate only once per interval");
+    const local = this.#local;
+    await this.#writer.flush();
+    this.#interval.throwIfEnded();
+    if (backfillFrom !== undefined && backfillFrom.byteLength === 0) {
+      // Rewind to the primary's log tail and fetch its entire log, which is needed to detect
+      // retried requests after backfill (invariant O4).
       const { logTail: version, counts } = info;
-      const rows = copy.reset({ version, backfilledTo: NOTHING_BACKFILLED, counts });
+      const rows = local.reset({ version, lastBackfill: NOTHING_BACKFILLED, counts });
       await this.#writer.write(rows);
-      this.#interval.check();
+      this.#interval.throwIfEnded();
     }
-    if (!isSameVersion(copy.log.head, info.lastUpdate)) {
-      const parts = { host: this.#host, copy, interval: this.#interval, writer: this.#writer };
-      const log = await fetchLog(parts, this.#primary);
-      this.#interval.check();
-      if (log === undefined) throw new IntervalOver("its primary is gone");
-      await takeOver(parts, log);
+    if (!isSameVersion(local.log.head, info.lastUpdate)) {
+      const context = { host: this.#host, local, interval: this.#interval, writer: this.#writer };
+      const log = await fetchLog(context, this.#primary);
+      this.#interval.throwIfEnded();
+      if (log === undefined) throw new IntervalEnded("the primary is down");
+      await mergeFetchedLog(context, log);
     }
-    assert(isSameVersion(copy.log.head, info.lastUpdate), "a member has the log of its primary");
+    assert(
+      isSameVersion(local.log.head, info.lastUpdate),
+      "an activated replica's log head must equal the primary's",
+    );
     const { history, pastIntervals } = info;
-    const { since, hasEnoughMembers } = this.#interval;
-    const started = hasEnoughMembers ? since : copy.info.started;
-    const merged = newerHistory(copy.info.history, history);
-    // Who is to have everything and had no copy is a member of a PG that is just being made.
-    const whole = fillsFrom === undefined ? { backfilledTo: undefined } : {};
-    const changes = { ...whole, started, history: merged, pastIntervals };
-    await this.#writer.write([copy.set(changes)]);
-    this.#interval.check();
-    this.#durableNumber = copy.log.head.number;
+    const { since, hasMinSize } = this.#interval;
+    const lastIntervalStarted = hasMinSize ? since : local.info.lastIntervalStarted;
+    const merged = mergeHistory(local.info.history, history);
+    // A replica that needs no backfill is complete, even if the PG is only now being created on it.
+    const complete = backfillFrom === undefined ? { lastBackfill: undefined } : {};
+    const changes = { ...complete, lastIntervalStarted, history: merged, pastIntervals };
+    await this.#writer.write([local.updateInfo(changes)]);
+    this.#interval.throwIfEnded();
+    this.#durableNumber = local.log.head.number;
     this.#isActive = true;
   }
 
   replicate({ entry, change, trimTo }: OsdMessageOf<"replicate">, payload: Uint8Array): void {
     if (!this.#isActive) return;
-    const copy = this.#copy;
+    const local = this.#local;
     const { number } = entry.version;
-    const next = copy.log.head.number + 1;
+    const next = local.log.head.number + 1;
     if (number !== next) {
-      if (number < next) this.#planAck();
+      if (number < next) this.#scheduleAck();
       else if (!this.#isBehind) {
         this.#isBehind = true;
         this.#acknowledge();
@@ -116,120 +126,135 @@ export class Follower {
     }
     this.#isBehind = false;
     const nowMs = this.#host.clock.nowMs();
-    const rows = [copy.append(entry, nowMs)];
-    rows.push(...copy.trimTo(trimTo, { nowMs }));
+    const rows = [local.append(entry, nowMs)];
+    rows.push(...local.trimTo(trimTo, { nowMs }));
     const { object: name, hash } = entry;
-    if (entry.isRemoval) rows.push(...copy.found(name));
-    const isMissed = copy.holds(entry) && (change === undefined || copy.missing.has(name));
-    if (isMissed) rows.push(copy.missed(entry));
-    const isChanged = change !== undefined && !isMissed;
-    let isDamaged = false;
+    if (entry.isRemoval) rows.push(...local.clearMissing(name));
+    const isMissing =
+      local.isBackfilled(entry) && (change === undefined || local.missing.has(name));
+    if (isMissing) rows.push(local.addMissing(entry));
+    const isChanged = change !== undefined && !isMissing;
+    let isCorrupt = false;
     this.#writer
       .apply(
-        isChanged ? [{ pool: copy.pg.pool, hash, name }] : [],
+        isChanged ? [{ pool: local.pg.pool, hash, name }] : [],
         ([object]) => {
           if (!isChanged) return { rows };
-          if (isDamaged) return { rows: [...rows, ...this.#lose(entry)] };
+          if (isCorrupt) return { rows: [...rows, ...this.#markCorrupt(entry)] };
           const changes = [{ object: object as OpenObject, change, payload }];
-          const ifPartDamaged = (): void => {
-            this.#writer.write(this.#lose(entry)).catch(() => {}); // The writer has said it to the host.
+          const onCorruptData = (): void => {
+            this.#writer.write(this.#markCorrupt(entry)).catch(() => {}); // PgWriter has reported the failure.
           };
-          return { changes, rows, ifDamaged: ifPartDamaged };
+          return { changes, rows, onCorrupt: onCorruptData };
         },
         {
           isNew: entry.prior.number === 0,
-          ifDamaged: () => {
-            isDamaged = !entry.isRemoval && !change?.isFresh;
+          onCorrupt: () => {
+            isCorrupt = !entry.isRemoval && !change?.isFresh;
           },
         },
       )
       .then(
         () => {
-          this.#host.committed(payload.byteLength, this.#host.clock.nowMs() - nowMs);
+          this.#host.recordCommit(payload.byteLength, this.#host.clock.nowMs() - nowMs);
           this.#durableNumber = Math.max(this.#durableNumber, number);
-          // There is nothing to repair any more.
-          if (entry.isRemoval) this.#lost.delete(name);
-          this.#planAck();
+          // A removed object needs no repair.
+          if (entry.isRemoval) this.#corrupt.delete(name);
+          this.#scheduleAck();
         },
-        () => {}, // The writer has said it to the host.
+        () => {}, // PgWriter has reported the failure.
       );
   }
 
   async push({ at, piece }: OsdMessageOf<"push">, payload: Uint8Array): Promise<OsdMessage> {
-    // It was overtaken by a write, which it would undo.
-    if (this.#copy.log.mayHaveSince(at, piece.object)) {
-      return { type: "pushed", arrival: "unexpected" };
+    // Reject a push that was overtaken by a write to the object: applying it would undo the write.
+    if (this.#local.log.mayHaveChangedSince(at, piece.object)) {
+      return { type: "pushed", result: "unexpected" };
     }
-    const arrival = await this.#arrivals.take({ piece, payload });
-    if (arrival === "arrived" && this.#lost.delete(piece.object)) this.#planAck();
-    return { type: "pushed", arrival };
+    const result = await this.#receiver.receive({ piece, payload });
+    if (result === "complete" && this.#corrupt.delete(piece.object)) this.#scheduleAck();
+    return { type: "pushed", result };
   }
 
-  /** Everything before that position is here or known to be missed, and nothing else (O6). */
-  async fill({ to, removed, missed }: OsdMessageOf<"filled">): Promise<OsdMessage> {
-    const border = this.#copy.info.backfilledTo;
-    const isNews = border !== undefined && (to === undefined || Buffer.compare(to, border) > 0);
-    if (!isNews) {
-      // It came before. What it says is gone may be there again.
-      await this.#writer.settled();
+  /**
+   * Advances `lastBackfill`. Below that position, this OSD's objects and missing set match the
+   * primary's (invariant O6).
+   */
+  async advanceBackfill({
+    to,
+    removed,
+    missing,
+  }: OsdMessageOf<"backfillProgress">): Promise<OsdMessage> {
+    const current = this.#local.info.lastBackfill;
+    const isAdvance =
+      current !== undefined && (to === undefined || Buffer.compare(to, current) > 0);
+    if (!isAdvance) {
+      // Ignore a duplicate message: the objects that it removes may have been created again.
+      await this.#writer.flush();
       return { type: "done" };
     }
-    const rows = missed.map((object) => this.#copy.lost(object, object.need));
-    rows.push(this.#copy.set({ backfilledTo: to }));
+    const rows = missing.map((object) => this.#local.markMissing(object, object.need));
+    rows.push(this.#local.updateInfo({ lastBackfill: to }));
     await this.#writer.remove(removed, rows);
     return { type: "done" };
   }
 
-  /** Others matter no more that were needed before. What is said late adds nothing. */
-  async learn({ history }: OsdMessageOf<"history">): Promise<OsdMessage> {
-    const merged = newerHistory(this.#copy.info.history, history);
-    const pastIntervals = this.#copy.info.pastIntervals.filter(({ last }) => last >= merged.clean);
-    await this.#writer.write([this.#copy.set({ history: merged, pastIntervals })]);
+  /**
+   * Merges the primary's history and drops obsolete past intervals. A late message has no effect.
+   */
+  async updateHistory({ history }: OsdMessageOf<"history">): Promise<OsdMessage> {
+    const merged = mergeHistory(this.#local.info.history, history);
+    const pastIntervals = this.#local.info.pastIntervals.filter(
+      ({ last }) => last >= merged.lastIntervalClean,
+    );
+    await this.#writer.write([this.#local.updateInfo({ history: merged, pastIntervals })]);
     return { type: "done" };
   }
 
   /**
-   * What a write is to change turns out to be damaged. The log has the write, and this OSD says that it has it only when the
-   * primary has given it the whole object.
+   * Records that a write found its object corrupt. The entry stays in the log, but the write is not
+   * acknowledged until the primary has pushed the full object.
    */
-  #lose({ object, hash, version }: LogEntry): Write[] {
-    this.#host.log.warn(`PG ${this.#copy.name}: ${object} is damaged here and is repaired`);
-    const known = this.#lost.get(object)?.number ?? version.number;
-    this.#lost.set(object, { object, hash, number: Math.min(known, version.number) });
-    const { log } = this.#copy;
-    // Then nothing is missed, though it may be there anew.
+  #markCorrupt({ object, hash, version }: LogEntry): Write[] {
+    this.#host.log.warn(`PG ${this.#local.name}: local copy of ${object} is corrupt; repairing`);
+    const firstNumber = this.#corrupt.get(object)?.number ?? version.number;
+    this.#corrupt.set(object, { object, hash, number: Math.min(firstNumber, version.number) });
+    const { log } = this.#local;
+    // If a later log entry removes the object, it does not need recovery, even if it has been
+    // created again since.
     const isRemoved = log
       .after(version)
       .some((later) => later.isRemoval && later.object === object);
-    const need = isRemoved ? undefined : log.newestOf(object);
-    return need === undefined ? [] : [this.#copy.lost({ object, hash }, need)];
+    const need = isRemoved ? undefined : log.latestVersionOf(object);
+    return need === undefined ? [] : [this.#local.markMissing({ object, hash }, need)];
   }
 
-  /** Writes that became durable together are acknowledged together. */
-  #planAck(): void {
-    if (this.#isAckPlanned) return;
-    this.#isAckPlanned = true;
+  /** Coalesces the acks of writes that became durable together. */
+  #scheduleAck(): void {
+    if (this.#isAckScheduled) return;
+    this.#isAckScheduled = true;
     void Promise.resolve().then(() => {
-      this.#isAckPlanned = false;
+      this.#isAckScheduled = false;
       this.#acknowledge();
     });
   }
 
   #acknowledge(): void {
-    if (this.#interval.isOver) return;
+    if (this.#interval.hasEnded) return;
+    assert(this.#isActive, "a replica must be activated before it sends acks");
     const { sender } = this.#host;
-    const about = { sender, pg: this.#copy.pg, since: this.#interval.since };
-    const lost = [...this.#lost.values()];
+    const header = { sender, pg: this.#local.pg, since: this.#interval.since };
+    const corrupt = [...this.#corrupt.values()];
     const logged = this.#durableNumber;
-    const number = Math.min(logged, ...lost.map((object) => object.number - 1));
+    const number = Math.min(logged, ...corrupt.map((object) => object.number - 1));
     const isBehind = this.#isBehind;
     this.#host.send(this.#primary, {
       type: "replicated",
-      ...about,
+      ...header,
       number,
       logged,
       isBehind,
-      lost,
+      corrupt,
     });
   }
 }

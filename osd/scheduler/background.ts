@@ -1,197 +1,208 @@
 /**
- * Core: how background work shares an OSD with clients. Those are never held up; background work asks before each piece, and
- * goes on while one of these holds:
+ * Admission policy for background work, as a pure state machine. It has the role of Ceph's mClock
+ * scheduler.
+ *
+ * Client operations are never delayed. A background work item is admitted if any of these holds:
  *
  * - Clients are idle.
- * - It has credit. Whatever clients are served earns some, in the proportion in which the two are to share the OSD: background
- *   work may have what clients leave free, and at least `shareMin`.
- * - It has had less than `bytesPerSecondMin`, so that it makes progress however busy clients are.
+ * - There is credit. Client operations earn credit in proportion to the background share, which is
+ *   the capacity that clients leave idle but at least `minShare`.
+ * - Background throughput is below `minBytesPerSecond`, which guarantees progress.
  *
- * What they leave free is learnt from how they fare, for nobody knows what a machine can do. By Little's law the time that
- * operations took, divided by the time that passed, is how many were in flight: below one, it is the part of the time in
- * which clients needed the OSD at all. It grows when background work slows them down, which then gets less.
+ * The OSD's capacity is unknown, so client load is estimated from latency. By Little's law, total
+ * operation time divided by elapsed time is the mean number of operations in flight; below 1, it
+ * approximates utilization. If background work slows clients down, the load rises and the
+ * background share falls.
  *
- * Kinds of background work share what there is by weight; one that has waited for nothing saves nothing up.
+ * The kinds of background work share by weighted fair queueing. An idle kind accumulates no credit.
  */
 import { assert } from "../../cluster/base/assert.ts";
 
-/** By their weight: what endangers data goes first, and nothing stands still. */
+/** Work that restores redundancy has the highest weight. No kind is starved. */
 const WEIGHTS = { recovery: 8, backfill: 4, scrub: 1, trim: 1 } as const;
 export type BackgroundKind = keyof typeof WEIGHTS;
 export const BACKGROUND_KINDS = Object.keys(WEIGHTS) as readonly BackgroundKind[];
 
-/** What an operation costs beside its bytes: a sync, rows, messages. */
-export const OPERATION_WORK_BYTES = 64 << 10;
-/** How long clients count as busy after their last operation, and over what time their load is an average. */
-const MEMORY_MS = 500;
-/** Operations of clients in flight, on average, below which they are idle. */
+/** Fixed cost of an operation (sync, metadata, messages), in bytes. */
+export const OPERATION_COST_BYTES = 64 << 10;
+/** Time constant of the moving average of client load. */
+const LOAD_DECAY_MS = 500;
+/** Clients count as idle up to this mean number of operations in flight. */
 const IDLE_LOAD = 0.1;
-/** What is saved up while nothing waits, and the most that can be owed. */
-const CREDIT_MAX = 4 << 20;
-/** By how much a piece can be late and its successor still keeps to the plan. */
-const LATENESS_MS_MAX = 250;
+/** Bounds both credit and debt, in bytes. */
+const MAX_CREDIT = 4 << 20;
+/** An item may be admitted this late without delaying the schedule of later items. */
+const MAX_LATENESS_MS = 250;
 
 export interface BackgroundLimits {
-  readonly shareMin: number;
-  readonly bytesPerSecondMin: number;
-  /** Of scrubs, clients or not; 0 for no limit. */
-  readonly scrubBytesPerSecondMax: number;
+  readonly minShare: number;
+  readonly minBytesPerSecond: number;
+  /** Scrub rate limit, which applies even when clients are idle; 0 for no limit. */
+  readonly maxScrubBytesPerSecond: number;
 }
 
-interface Waiting<Piece> {
-  readonly piece: Piece;
-  readonly work: number;
+interface QueuedItem<Item> {
+  readonly item: Item;
+  readonly cost: number;
 }
 
-interface Lane<Piece> {
+interface KindQueue<Item> {
   readonly kind: BackgroundKind;
-  readonly waiting: Waiting<Piece>[];
-  /** Work that was let go, by weight: the lane that has had least is next. */
-  served: number;
-  /** A limit lets nothing go before. */
-  openMs: number;
+  readonly waiting: QueuedItem<Item>[];
+  /** Admitted cost divided by weight. The queue with the lowest value goes next. */
+  virtualTime: number;
+  /** The rate limit admits nothing from this queue before this time. */
+  notBeforeMs: number;
 }
 
-export interface BackgroundState<Piece> {
+export interface BackgroundState<Item> {
   limits: BackgroundLimits;
-  readonly lanes: readonly Lane<Piece>[];
-  /** Of the lane that went last: those that come back start here. */
-  served: number;
-  /** Of clients, as it was at `loadMs`. At most 1, so that it is soon forgotten. */
+  readonly queues: readonly KindQueue<Item>[];
+  /** Virtual time of the queue served last. A queue that was empty resumes from here. */
+  virtualTime: number;
+  /** Client load at `loadMs`. Capped at 1, so that it decays quickly. */
   load: number;
   loadMs: number;
   credit: number;
-  /** When the next piece goes whatever clients do. */
+  /** When the minimum bandwidth admits the next item, regardless of client load. */
   dueMs: number;
 }
 
-export type Next<Piece> =
-  | { readonly type: "go"; readonly piece: Piece }
-  /** Nothing before then, unless clients are served. */
+export type Admission<Item> =
+  | { readonly type: "admit"; readonly item: Item }
+  /** Nothing can be admitted before `untilMs`, unless client operations earn credit. */
   | { readonly type: "wait"; readonly untilMs: number };
 
-export function createBackground<Piece>(
+export function createBackground<Item>(
   limits: BackgroundLimits,
   nowMs: number,
-): BackgroundState<Piece> {
-  const lanes = BACKGROUND_KINDS.map((kind) => ({ kind, waiting: [], served: 0, openMs: nowMs }));
-  return { limits, lanes, served: 0, load: 0, loadMs: nowMs, credit: 0, dueMs: nowMs };
+): BackgroundState<Item> {
+  const queues = BACKGROUND_KINDS.map((kind) => ({
+    kind,
+    waiting: [],
+    virtualTime: 0,
+    notBeforeMs: nowMs,
+  }));
+  return { limits, queues, virtualTime: 0, load: 0, loadMs: nowMs, credit: 0, dueMs: nowMs };
 }
 
-/** What was planned by the limits before is forgotten. */
-export function limit(
+/** Replaces the limits and clears the delays computed from the old ones. */
+export function setLimits(
   state: BackgroundState<unknown>,
   limits: BackgroundLimits,
   nowMs: number,
 ): void {
   state.limits = limits;
   state.dueMs = Math.min(state.dueMs, nowMs);
-  for (const lane of state.lanes) lane.openMs = Math.min(lane.openMs, nowMs);
+  for (const queue of state.queues) queue.notBeforeMs = Math.min(queue.notBeforeMs, nowMs);
 }
 
-/** An operation of a client has ended. */
-export function clientServed(
+/** Updates the load estimate and the credit when a client operation finishes. */
+export function recordClientOperation(
   state: BackgroundState<unknown>,
   { bytes, latencyMs }: { readonly bytes: number; readonly latencyMs: number },
   nowMs: number,
 ): void {
-  state.load = Math.min(1, loadAt(state, nowMs) + latencyMs / MEMORY_MS);
+  state.load = Math.min(1, loadAt(state, nowMs) + latencyMs / LOAD_DECAY_MS);
   state.loadMs = nowMs;
-  const share = Math.max(state.limits.shareMin, 1 - state.load);
-  const earned = share < 1 ? (workOf(bytes) * share) / (1 - share) : CREDIT_MAX;
-  state.credit = Math.min(state.credit + earned, CREDIT_MAX);
+  const share = Math.max(state.limits.minShare, 1 - state.load);
+  const earned = share < 1 ? (costOf(bytes) * share) / (1 - share) : MAX_CREDIT;
+  state.credit = Math.min(state.credit + earned, MAX_CREDIT);
 }
 
-export function askForPiece<Piece>(
-  state: BackgroundState<Piece>,
-  { kind, bytes, piece }: { kind: BackgroundKind; bytes: number; piece: Piece },
+export function enqueueItem<Item>(
+  state: BackgroundState<Item>,
+  { kind, bytes, item }: { kind: BackgroundKind; bytes: number; item: Item },
 ): void {
-  const lane = laneOf(state, kind);
-  if (lane.waiting.length === 0) lane.served = Math.max(lane.served, state.served);
-  lane.waiting.push({ piece, work: workOf(bytes) });
+  const queue = queueOf(state, kind);
+  if (queue.waiting.length === 0)
+    queue.virtualTime = Math.max(queue.virtualTime, state.virtualTime);
+  queue.waiting.push({ item, cost: costOf(bytes) });
 }
 
-export function withdrawPiece<Piece>(
-  state: BackgroundState<Piece>,
-  { kind, piece }: { readonly kind: BackgroundKind; readonly piece: Piece },
+export function cancelItem<Item>(
+  state: BackgroundState<Item>,
+  { kind, item }: { readonly kind: BackgroundKind; readonly item: Item },
 ): void {
-  const { waiting } = laneOf(state, kind);
-  const index = waiting.findIndex((each) => each.piece === piece);
+  const { waiting } = queueOf(state, kind);
+  const index = waiting.findIndex((each) => each.item === item);
   if (index >= 0) waiting.splice(index, 1);
 }
 
-/** Undefined if nothing waits. A piece that goes is no longer there. */
-export function nextPiece<Piece>(
-  state: BackgroundState<Piece>,
+/** Dequeues the next item or says how long to wait. Returns undefined if all queues are empty. */
+export function admitNext<Item>(
+  state: BackgroundState<Item>,
   nowMs: number,
-): Next<Piece> | undefined {
-  const lanes = state.lanes.filter(({ waiting }) => waiting.length > 0);
-  if (lanes.length === 0) return undefined;
-  const open = lanes.filter(({ openMs }) => openMs <= nowMs);
-  const openMs = Math.min(...lanes.map((lane) => lane.openMs));
-  if (open.length === 0) return { type: "wait", untilMs: openMs };
+): Admission<Item> | undefined {
+  const queues = state.queues.filter(({ waiting }) => waiting.length > 0);
+  if (queues.length === 0) return undefined;
+  const eligible = queues.filter(({ notBeforeMs }) => notBeforeMs <= nowMs);
+  const notBeforeMs = Math.min(...queues.map((queue) => queue.notBeforeMs));
+  if (eligible.length === 0) return { type: "wait", untilMs: notBeforeMs };
   const isIdle = loadAt(state, nowMs) <= IDLE_LOAD;
   if (!isIdle && state.credit <= 0 && state.dueMs > nowMs) {
-    return { type: "wait", untilMs: Math.min(state.dueMs, idleMs(state)) };
+    return { type: "wait", untilMs: Math.min(state.dueMs, idleAtMs(state)) };
   }
-  const lane = open.reduce((least, each) => (each.served < least.served ? each : least));
-  const first = lane.waiting.shift();
-  assert(first !== undefined, "a lane that is chosen has something waiting");
-  account(state, lane, { work: first.work, isIdle, nowMs });
-  return { type: "go", piece: first.piece };
+  const queue = eligible.reduce((least, each) =>
+    each.virtualTime < least.virtualTime ? each : least,
+  );
+  const first = queue.waiting.shift();
+  assert(first !== undefined, "the selected queue must not be empty");
+  account(state, queue, { cost: first.cost, isIdle, nowMs });
+  return { type: "admit", item: first.item };
 }
 
-/** A piece went without asking, because somebody waits for it: those that ask wait for longer. */
-export function spend(
+/** Charges work that ran without admission, which delays the queued items. */
+export function chargeCost(
   state: BackgroundState<unknown>,
   { kind, bytes }: { readonly kind: BackgroundKind; readonly bytes: number },
   nowMs: number,
 ): void {
-  const work = workOf(bytes);
-  const dueMs = Math.max(state.dueMs, nowMs) + msOf(state, work);
+  const cost = costOf(bytes);
+  const dueMs = Math.max(state.dueMs, nowMs) + durationAtMinBandwidth(state, cost);
   const isIdle = loadAt(state, nowMs) <= IDLE_LOAD;
-  account(state, laneOf(state, kind), { work, isIdle, nowMs });
-  state.dueMs = Math.min(dueMs, nowMs + msOf(state, CREDIT_MAX));
+  account(state, queueOf(state, kind), { cost, isIdle, nowMs });
+  state.dueMs = Math.min(dueMs, nowMs + durationAtMinBandwidth(state, MAX_CREDIT));
 }
 
 function account(
   state: BackgroundState<unknown>,
-  lane: Lane<unknown>,
-  { work, isIdle, nowMs }: { readonly work: number; readonly isIdle: boolean; nowMs: number },
+  queue: KindQueue<unknown>,
+  { cost, isIdle, nowMs }: { readonly cost: number; readonly isIdle: boolean; nowMs: number },
 ): void {
-  const { scrubBytesPerSecondMax } = state.limits;
-  state.served = lane.served;
-  lane.served += work / WEIGHTS[lane.kind];
-  if (!isIdle) state.credit = Math.max(state.credit - work, -CREDIT_MAX);
-  // What went before it was due is no reason to wait for longer, later.
-  const plannedMs = Math.min(nowMs, Math.max(state.dueMs, nowMs - LATENESS_MS_MAX));
-  state.dueMs = plannedMs + msOf(state, work);
-  if (lane.kind === "scrub" && scrubBytesPerSecondMax > 0) {
-    const openMs = Math.max(lane.openMs, nowMs - LATENESS_MS_MAX);
-    lane.openMs = openMs + (1000 * work) / scrubBytesPerSecondMax;
+  const { maxScrubBytesPerSecond } = state.limits;
+  state.virtualTime = queue.virtualTime;
+  queue.virtualTime += cost / WEIGHTS[queue.kind];
+  if (!isIdle) state.credit = Math.max(state.credit - cost, -MAX_CREDIT);
+  // Work admitted ahead of schedule does not accumulate delay for later items.
+  const plannedMs = Math.min(nowMs, Math.max(state.dueMs, nowMs - MAX_LATENESS_MS));
+  state.dueMs = plannedMs + durationAtMinBandwidth(state, cost);
+  if (queue.kind === "scrub" && maxScrubBytesPerSecond > 0) {
+    const notBeforeMs = Math.max(queue.notBeforeMs, nowMs - MAX_LATENESS_MS);
+    queue.notBeforeMs = notBeforeMs + (1000 * cost) / maxScrubBytesPerSecond;
   }
 }
 
-/** At the least bandwidth. */
-function msOf({ limits }: BackgroundState<unknown>, work: number): number {
-  return (1000 * work) / limits.bytesPerSecondMin;
+/** Time needed for `cost` at the minimum bandwidth. */
+function durationAtMinBandwidth({ limits }: BackgroundState<unknown>, cost: number): number {
+  return (1000 * cost) / limits.minBytesPerSecond;
 }
 
-function workOf(bytes: number): number {
-  return bytes + OPERATION_WORK_BYTES;
+function costOf(bytes: number): number {
+  return bytes + OPERATION_COST_BYTES;
 }
 
-function laneOf<Piece>(state: BackgroundState<Piece>, kind: BackgroundKind): Lane<Piece> {
-  const lane = state.lanes.find((each) => each.kind === kind);
-  assert(lane !== undefined, `there is a lane for ${kind}`);
-  return lane;
+function queueOf<Item>(state: BackgroundState<Item>, kind: BackgroundKind): KindQueue<Item> {
+  const queue = state.queues.find((each) => each.kind === kind);
+  assert(queue !== undefined, `a queue must exist for ${kind}`);
+  return queue;
 }
 
 function loadAt({ load, loadMs }: BackgroundState<unknown>, nowMs: number): number {
-  return load * Math.exp((loadMs - nowMs) / MEMORY_MS);
+  return load * Math.exp((loadMs - nowMs) / LOAD_DECAY_MS);
 }
 
 /** When clients count as idle if they do nothing more. */
-function idleMs({ load, loadMs }: BackgroundState<unknown>): number {
-  return loadMs + MEMORY_MS * Math.log(load / IDLE_LOAD);
+function idleAtMs({ load, loadMs }: BackgroundState<unknown>): number {
+  return loadMs + LOAD_DECAY_MS * Math.log(load / IDLE_LOAD);
 }

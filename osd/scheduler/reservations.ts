@@ -1,76 +1,145 @@
-/** Places for work that only so many may do at once: first for what is urgent, then for who asked first. */
+/**
+ * Reservations limit concurrent backfills and scrubs per OSD (Ceph's AsyncReserver). Urgent
+ * requests are granted first, the rest in FIFO order.
+ */
 import type { Clock } from "../../cluster/base/clock.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import type { PgId } from "../../cluster/map/pg-id.ts";
+import { type Interval, IntervalEnded } from "../pg/backend/interval.ts";
+import type { PgHost, ReservationRequest } from "../pg/backend/pg-host.ts";
 
-/** Who is refused asks again, so that nobody holds one place for long while it waits for another. */
-export const WAIT_MS_MAX = 500;
+/**
+ * A request is denied after this long, so that a PG does not hold one reservation while it waits
+ * indefinitely for another.
+ */
+const MAX_WAIT_MS = 500;
 
-interface Waiting {
+interface Waiter {
   readonly holder: string;
   readonly isNeeded: () => boolean;
   readonly isUrgent: boolean;
-  readonly answer: (isGranted: boolean) => void;
+  readonly respond: (isGranted: boolean) => void;
 }
 
 export class Reservations {
   readonly #max: () => number;
   readonly #clock: Clock;
-  /** With the question whether the holder still needs it: who lost it need not say so. */
+  /**
+   * Maps each holder to a check of whether it still needs the reservation. Stale holders are
+   * evicted.
+   */
   readonly #held = new Map<string, () => boolean>();
-  /** In the order in which they asked. */
-  readonly #waiting = new Set<Waiting>();
-  /** Urgent ones that gave a place back unused: until somebody else had a turn, they wait for it like all. */
-  readonly #givingWay = new Set<string>();
+  /** Pending requests, in arrival order. */
+  readonly #waiting = new Set<Waiter>();
+  /**
+   * Holders that had to release a reservation without using it. Their urgent requests lose priority
+   * until a non-urgent request has been granted.
+   */
+  readonly #backingOff = new Set<string>();
 
-  /** `max` is asked each time: it is a setting. */
+  /** `max` is a function because the limit can change at runtime. */
   constructor(max: () => number, clock: Clock) {
     this.#max = max;
     this.#clock = clock;
   }
 
-  /** Whether the holder has a place, if need be after waiting for one a little. It may ask for the one that it has. */
-  take(holder: string, isNeeded: () => boolean, isUrgent = false): Promise<boolean> {
+  /**
+   * Resolves to whether the reservation was granted within MAX_WAIT_MS. Idempotent for a current
+   * holder.
+   */
+  acquire(holder: string, isNeeded: () => boolean, isUrgent = false): Promise<boolean> {
     return new Promise((resolve) => {
-      const answer = (isGranted: boolean): void => {
-        this.#waiting.delete(waiting);
+      const respond = (isGranted: boolean): void => {
+        this.#waiting.delete(waiter);
         timer.cancel();
         resolve(isGranted);
       };
-      const waiting = { holder, isNeeded, isUrgent, answer };
-      const timer = this.#clock.after(WAIT_MS_MAX, () => {
+      const waiter = { holder, isNeeded, isUrgent, respond };
+      const timer = this.#clock.after(MAX_WAIT_MS, () => {
         this.#grant();
-        answer(false);
+        respond(false);
       });
-      this.#waiting.add(waiting);
+      this.#waiting.add(waiter);
       this.#grant();
     });
   }
 
-  /** Unused, if there was none elsewhere that it needs as well. */
-  release(holder: string, isUsed = true): void {
-    if (isUsed) this.#givingWay.delete(holder);
-    else this.#givingWay.add(holder);
+  /** `wasUsed` is false if the holder is backing off because another OSD denied its request. */
+  release(holder: string, wasUsed = true): void {
+    if (wasUsed) this.#backingOff.delete(holder);
+    else this.#backingOff.add(holder);
     if (this.#held.delete(holder)) this.#grant();
   }
 
   /**
-   * A place goes to who has waited for it. Were it free for a moment, who gave it back could ask again and have it first, time after
-   * time, though it only waits with it for a place elsewhere.
+   * Hands free slots directly to waiters. Otherwise a holder that keeps backing off and retrying
+   * could reacquire the slot every time and starve them.
    */
   #grant(): void {
     for (const [holder, isNeeded] of this.#held) {
       if (!isNeeded()) this.#held.delete(holder);
     }
-    const isFirst = ({ holder, isUrgent }: Waiting) => isUrgent && !this.#givingWay.has(holder);
-    const inTurn = [...this.#waiting].toSorted(
-      (left, right) => Number(isFirst(right)) - Number(isFirst(left)),
+    const hasPriority = ({ holder, isUrgent }: Waiter) => isUrgent && !this.#backingOff.has(holder);
+    const ordered = [...this.#waiting].toSorted(
+      (left, right) => Number(hasPriority(right)) - Number(hasPriority(left)),
     );
-    for (const { holder, isNeeded, isUrgent, answer } of inTurn) {
-      if (!isNeeded()) answer(false);
+    for (const { holder, isNeeded, isUrgent, respond } of ordered) {
+      if (!isNeeded()) respond(false);
       else if (this.#held.has(holder) || this.#held.size < this.#max()) {
         this.#held.set(holder, isNeeded);
-        if (!isUrgent) this.#givingWay.clear();
-        answer(true);
+        if (!isUrgent) this.#backingOff.clear();
+        respond(true);
       }
     }
+  }
+}
+
+export interface ReservationContext {
+  /** The local reservations for this kind of work. */
+  readonly local: Reservations;
+  readonly peers: Pick<PgHost, "call" | "sender">;
+  readonly fail: (error: unknown) => void;
+}
+
+/**
+ * Acquires the local reservation and all remote ones. If one is denied, releases the others and
+ * starts over. Returns a function that releases them. Throws IntervalEnded.
+ */
+export async function acquireReservations(
+  { local, peers, fail }: ReservationContext,
+  interval: Interval,
+  { pg, kind, osds, isUrgent = false }: ReservationRequest & { readonly pg: PgId },
+): Promise<() => void> {
+  const holder = `${pg.pool}.${pg.seed}`;
+  const header = { pg, since: interval.since, kind };
+  // Acquire in OSD order, so that competing primaries cannot livelock.
+  const sorted = osds.toSorted((left, right) => left - right);
+  const release = (granted: readonly OsdId[], wasUsed = true): void => {
+    local.release(holder, wasUsed);
+    for (const osd of granted) {
+      const message = { type: "release", sender: peers.sender, ...header } as const;
+      // Retry until acknowledged. Otherwise the reservation lasts until the interval ends.
+      peers.call(interval, osd, message, "done").catch((error: unknown) => {
+        if (!(error instanceof IntervalEnded)) fail(error);
+      });
+    }
+  };
+  for (;;) {
+    while (!(await local.acquire(holder, () => !interval.hasEnded, isUrgent)))
+      interval.throwIfEnded();
+    const granted: OsdId[] = [];
+    try {
+      for (const osd of sorted) {
+        const message = { type: "reserve", sender: peers.sender, ...header, isUrgent } as const;
+        const response = await peers.call(interval, osd, message, "reserved");
+        if (response?.message.isGranted !== true) break;
+        granted.push(osd);
+      }
+    } catch (error) {
+      release(granted);
+      throw error;
+    }
+    if (granted.length === osds.length) return () => release(granted);
+    release(granted, false);
   }
 }

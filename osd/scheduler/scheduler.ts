@@ -1,36 +1,36 @@
 /**
- * Shell: whoever has background work to do asks here before each piece of it, and waits until it may go on; what clients were
- * served is told here. The decisions are background.ts's.
+ * Throttles background work. Callers await `admit` before each work item, and the OSD reports
+ * finished client operations. The policy is in background.ts.
  */
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import type { OsdSettings } from "../daemon/osd-config.ts";
+import type { OsdSettings } from "../config/osd-config.ts";
 import {
-  askForPiece,
+  admitNext,
   type BackgroundKind,
   type BackgroundLimits,
   type BackgroundState,
-  clientServed,
+  cancelItem,
+  chargeCost,
   createBackground,
-  limit,
-  nextPiece,
-  spend,
-  withdrawPiece,
+  enqueueItem,
+  recordClientOperation,
+  setLimits,
 } from "./background.ts";
 
-/** Of one kind. Each PG has a few at most, so more are a bug of whoever asks, or an OSD with far too many PGs. */
-export const WAITING_MAX = 10_000;
+/** Maximum queued items per kind. Each PG queues only a few, so reaching it indicates a bug. */
+export const MAX_QUEUED_ITEMS = 10_000;
 
 export type SchedulerSettings = Pick<
   OsdSettings,
   "backgroundShare" | "recoveryBandwidthMin" | "scrubBandwidthMax"
 >;
 
-type Go = () => void;
+type StartCallback = () => void;
 
 export class Scheduler {
   readonly #clock: Clock;
-  readonly #state: BackgroundState<Go>;
+  readonly #state: BackgroundState<StartCallback>;
   #timer: { readonly timeMs: number; readonly timer: Timer } | undefined;
 
   constructor({
@@ -41,69 +41,74 @@ export class Scheduler {
     this.#state = createBackground(limitsOf(settings), clock.nowMs());
   }
 
-  /** Takes effect at once. */
   setSettings(settings: SchedulerSettings): void {
-    limit(this.#state, limitsOf(settings), this.#clock.nowMs());
-    this.#turn();
+    setLimits(this.#state, limitsOf(settings), this.#clock.nowMs());
+    this.#admitReady();
   }
 
-  /** An operation of a client is done here, as the primary or for one. */
-  served(bytes: number, latencyMs: number): void {
-    clientServed(this.#state, { bytes, latencyMs }, this.#clock.nowMs());
-    if (this.#timer !== undefined) this.#turn();
+  /** Records a client operation that finished on this OSD, as primary or replica. */
+  recordClientOperation(bytes: number, latencyMs: number): void {
+    recordClientOperation(this.#state, { bytes, latencyMs }, this.#clock.nowMs());
+    if (this.#timer !== undefined) this.#admitReady();
   }
 
-  /** Resolves when a piece of such a size may go. Rejects with OVERLOADED if too many wait, and with the signal's reason. */
+  /** Resolves when the work may start. Rejects with OVERLOADED or with the signal's reason. */
   admit(kind: BackgroundKind, bytes: number, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      if (this.waitingCount(kind) >= WAITING_MAX) {
-        throw new ClusterError("OVERLOADED", `${WAITING_MAX} pieces of ${kind} wait to go on`);
+      if (this.waitingCount(kind) >= MAX_QUEUED_ITEMS) {
+        throw new ClusterError(
+          "OVERLOADED",
+          `the ${kind} queue is full (${MAX_QUEUED_ITEMS} items)`,
+        );
       }
-      const giveUp = (): void => {
-        withdrawPiece(this.#state, { kind, piece });
+      const cancel = (): void => {
+        cancelItem(this.#state, { kind, item });
         reject(signal?.reason);
       };
-      const piece = (): void => {
-        signal?.removeEventListener("abort", giveUp);
+      const item = (): void => {
+        signal?.removeEventListener("abort", cancel);
         resolve();
       };
-      signal?.addEventListener("abort", giveUp, { once: true });
-      askForPiece(this.#state, { kind, bytes, piece });
-      this.#turn();
+      signal?.addEventListener("abort", cancel, { once: true });
+      enqueueItem(this.#state, { kind, bytes, item });
+      this.#admitReady();
     });
   }
 
-  /** A piece of such a size went without asking: somebody waits for what it holds up. */
-  spent(kind: BackgroundKind, bytes: number): void {
-    spend(this.#state, { kind, bytes }, this.#clock.nowMs());
+  /** Charges work that ran without admission because clients were waiting for it. */
+  charge(kind: BackgroundKind, bytes: number): void {
+    chargeCost(this.#state, { kind, bytes }, this.#clock.nowMs());
   }
 
   waitingCount(kind: BackgroundKind): number {
-    return this.#state.lanes.find((lane) => lane.kind === kind)?.waiting.length ?? 0;
+    return this.#state.queues.find((queue) => queue.kind === kind)?.waiting.length ?? 0;
   }
 
-  /** Nothing that waits goes on any more. */
+  /** Drops all queued items. Their promises never settle. */
   close(): void {
     this.#timer?.timer.cancel();
     this.#timer = undefined;
-    for (const { waiting } of this.#state.lanes) waiting.length = 0;
+    for (const { waiting } of this.#state.queues) waiting.length = 0;
   }
 
-  #turn(): void {
+  #admitReady(): void {
     const nowMs = this.#clock.nowMs();
-    let next = nextPiece(this.#state, nowMs);
-    for (; next?.type === "go"; next = nextPiece(this.#state, nowMs)) next.piece();
-    if (next !== undefined) this.#lookAt(next.untilMs, nowMs);
+    let next = admitNext(this.#state, nowMs);
+    for (; next?.type === "admit"; next = admitNext(this.#state, nowMs)) next.item();
+    if (next !== undefined) this.#wakeAt(next.untilMs, nowMs);
   }
 
-  /** Looking too early costs a look; a new timer for each operation of a client would cost more. */
-  #lookAt(timeMs: number, nowMs: number): void {
+  /**
+   * Keeps an existing earlier timer: an early wakeup is cheaper than a new timer per client
+   * operation.
+   */
+  #wakeAt(timeMs: number, nowMs: number): void {
     if (this.#timer !== undefined && this.#timer.timeMs <= timeMs) return;
     this.#timer?.timer.cancel();
     const timer = this.#clock.after(timeMs - nowMs, () => {
       this.#timer = undefined;
-      this.#turn();
+      this.#admitReady();
     });
     this.#timer = { timeMs, timer };
   }
@@ -111,8 +116,8 @@ export class Scheduler {
 
 function limitsOf(settings: SchedulerSettings): BackgroundLimits {
   return {
-    shareMin: settings.backgroundShare,
-    bytesPerSecondMin: settings.recoveryBandwidthMin,
-    scrubBytesPerSecondMax: settings.scrubBandwidthMax,
+    minShare: settings.backgroundShare,
+    minBytesPerSecond: settings.recoveryBandwidthMin,
+    maxScrubBytesPerSecond: settings.scrubBandwidthMax,
   };
 }

@@ -2,19 +2,25 @@
  * Returns the space of deleted data to the file system. LevelDB compacts only in response to
  * writes, and extent keys ascend, so old tables would otherwise keep their deleted values forever.
  *
- * The compactor works on one window of about 32 MiB at a time. It measures the live bytes with a
- * scan and compacts the window only if enough of it is garbage, which bounds write amplification.
- * The garbage ledger says which windows of the extent database to measure. The metadata database
- * is much smaller and is measured as a whole, after a start and after enough writes.
+ * The compactor works on one key range ("window") of about 32 MiB at a time. It measures the live
+ * bytes with a scan and compacts the window only if enough of it is garbage, which bounds write
+ * amplification. The garbage ledger says which windows of the extent database to measure. The
+ * metadata database is much smaller and is measured as a whole, at startup and after enough writes.
  */
+
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import type { LevelStore } from "../../cluster/kv/level-store.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import {
+  END_KEY,
+  type LevelStore,
+  TABLE_ROW_OVERHEAD_BYTES,
+} from "../../cluster/kv/level-store.ts";
+import type { CompactableBlobStore } from "../blob/blob-store.ts";
 import { type GarbageLedger, SEGMENT_EXTENTS } from "./garbage-ledger.ts";
-import type { ExtentRange, Numbering } from "./id-allocator.ts";
-import { extentKey } from "./meta-keys.ts";
+import type { ExtentRange, IdAllocator } from "./id-allocator.ts";
 import type { ReclaimOptions } from "./object-store.ts";
-import { INLINE_VALUE_MAX } from "./row-values.ts";
+import { MAX_INLINE_VALUE_BYTES } from "./omap-values.ts";
 
 const MIB = 1 << 20;
 const WINDOW_BYTES = 32 * MIB;
@@ -22,56 +28,65 @@ const MIN_GARBAGE_BYTES = MIB;
 /** A window is compacted when this share of it is garbage. */
 const GARBAGE_SHARE = 0.15;
 const URGENT_GARBAGE_SHARE = 0.015;
-/** Estimates must exceed the threshold by this factor, or each delete near it would cause a scan. */
+/** Factor by which an estimate must exceed the threshold, so not every delete causes a scan. */
 const SCAN_HYSTERESIS = 4 / 3;
 /** Free space that a compaction needs in addition to its expected output. */
 const SPARE_BYTES = 16 * MIB;
-/** A metadata table can overlap ten 32 MiB tables on the next level, which are rewritten with it. */
+/** Worst-case output of a metadata compaction: one 32 MiB table and the ten that it overlaps. */
 const MAX_META_OUTPUT_BYTES = 384 * MIB;
-/** Sequence number, lengths and filter bits that a table stores with each row. */
-const ROW_OVERHEAD_BYTES = 16;
+
 const ANCHORS_PER_WINDOW = 128;
-/** Keeps a long audit from delaying the compaction of recent deletes. */
-const AUDIT_WINDOWS_PER_ROUND = 32;
-/** A concurrent write can absorb LevelDB's flush request, and a snapshot can pin deleted rows. */
+/**
+ * Windows scanned per pass for garbage that the ledger does not list. The limit keeps this audit
+ * from delaying the reclamation of recent deletes.
+ */
+const AUDIT_WINDOWS_PER_PASS = 32;
+/**
+ * Compactions tried per window. A compaction can fail to free space if a concurrent write absorbs
+ * LevelDB's flush request or a snapshot pins deleted records.
+ */
 const MAX_ATTEMPTS = 3;
-/** Greater than every key of both databases. */
-const END_KEY = Uint8Array.of(0xff);
 
 export interface CompactionTarget {
   readonly meta: LevelStore;
-  readonly extents: LevelStore;
+  readonly blobs: CompactableBlobStore;
   /** Free space on the file system, including the reserve. */
   readonly freeBytes: () => Promise<number>;
 }
 
+/** A measured range of either database. */
 interface MeasuredWindow {
-  readonly from: Uint8Array;
-  readonly to: Uint8Array;
   readonly liveBytes: number;
   /** Estimated temporary space for compacting the window. */
   readonly outputBytes: number;
+  readonly diskBytes: () => Promise<number>;
+  readonly compact: () => Promise<void>;
+}
+
+interface MetaWindow {
+  readonly to: Uint8Array;
+  readonly liveBytes: number;
   readonly anchors: readonly Uint8Array[];
 }
 
 export class Compactor {
   readonly ledger: GarbageLedger;
   readonly #target: CompactionTarget;
-  readonly #numbering: Numbering;
+  readonly #allocator: IdAllocator;
   /** `rowsWritten` of the metadata database at its last scan. */
   #metaScannedAt = Number.NEGATIVE_INFINITY;
   #metaBytes = 0;
   #wasUrgent = false;
-  /** The least free space that a compaction postponed for lack of space needs. */
+  /** Smallest amount of free space that a postponed compaction is waiting for. */
   #awaitedFreeBytes: number | undefined;
 
-  constructor(target: CompactionTarget, ledger: GarbageLedger, numbering: Numbering) {
+  constructor(target: CompactionTarget, ledger: GarbageLedger, allocator: IdAllocator) {
     this.#target = target;
     this.ledger = ledger;
-    this.#numbering = numbering;
+    this.#allocator = allocator;
   }
 
-  /** Runs one round. Does not touch the databases if nothing has changed since the last round. */
+  /** Runs one pass. Does not touch the databases if nothing has changed since the last pass. */
   async run(options: ReclaimOptions): Promise<void> {
     const { ledger } = this;
     if ((options.isUrgent && !this.#wasUrgent) || (await this.#hasAwaitedSpace())) {
@@ -80,8 +95,8 @@ export class Compactor {
       this.#awaitedFreeBytes = undefined;
     }
     this.#wasUrgent = options.isUrgent;
-    // Descending, because a scan runs past its upper bound until it finds a live key. In ascending
-    // order, each window would read all the deleted data after it.
+    // Visit windows in descending order, because a scan runs past its upper bound until it finds a
+    // live key. In ascending order, each window would read all the deleted data after it.
     let visitedFrom = Number.POSITIVE_INFINITY;
     for (const extent of ledger.takeDue()) {
       if (extent >= visitedFrom) continue;
@@ -89,12 +104,12 @@ export class Compactor {
       if (await this.#isWorthScanning(window, options)) await this.#reclaimExtents(window, options);
       visitedFrom = window.first;
     }
-    for (let count = 0; count < AUDIT_WINDOWS_PER_ROUND && ledger.auditEnd > 0; count++) {
+    for (let count = 0; count < AUDIT_WINDOWS_PER_PASS && ledger.auditEnd > 0; count++) {
       const window = await this.#findWindow(ledger.auditEnd - 1);
       await this.#reclaimExtents(window, options);
       await ledger.setAuditEnd(window.first);
     }
-    // Metadata keys are written in no order, so under load LevelDB compacts them by itself.
+    // Metadata keys are written in random order, so under load LevelDB compacts them by itself.
     if (options.isIdle) await this.#reclaimMeta(options);
   }
 
@@ -103,79 +118,76 @@ export class Compactor {
     return awaited !== undefined && (await this.#target.freeBytes()) >= awaited;
   }
 
-  /** The largest aligned run of segments around an extent that fits in `WINDOW_BYTES`. */
+  /** Returns the largest aligned run of segments around an extent that fits in `WINDOW_BYTES`. */
   async #findWindow(extent: number): Promise<ExtentRange> {
     const aligned = (count: number): ExtentRange => {
       const first = extent - (extent % count);
       return { first, end: first + count };
     };
     let count = SEGMENT_EXTENTS;
-    while (count < this.#numbering.nextExtent) {
-      if ((await this.#sizeOf(aligned(2 * count))) > WINDOW_BYTES) break;
+    while (count < this.#allocator.nextExtent) {
+      if ((await this.#target.blobs.diskBytes(aligned(2 * count))) > WINDOW_BYTES) break;
       count *= 2;
     }
     return aligned(count);
   }
 
-  #sizeOf({ first, end }: ExtentRange): Promise<number> {
-    return this.#target.extents.approximateSize(extentKey(first), extentKey(end));
-  }
-
   async #isWorthScanning(window: ExtentRange, options: ReclaimOptions): Promise<boolean> {
     const estimate = this.ledger.entriesIn(window).reduce((sum, [, bytes]) => sum + bytes, 0);
-    return estimate >= SCAN_HYSTERESIS * garbageThreshold(await this.#sizeOf(window), options);
+    return (
+      estimate >=
+      SCAN_HYSTERESIS * garbageThreshold(await this.#target.blobs.diskBytes(window), options)
+    );
   }
 
   async #reclaimExtents(window: ExtentRange, options: ReclaimOptions): Promise<void> {
-    const { extents } = this.#target;
-    await options.throttle(await this.#sizeOf(window));
+    const { blobs } = this.#target;
+    await options.throttle(await blobs.diskBytes(window));
     const { first } = window;
-    const end = Math.min(window.end, this.#numbering.nextExtent);
+    const end = Math.min(window.end, this.#allocator.nextExtent);
     const estimates = this.ledger.entriesIn(window);
-    await extents.flush();
-    const range = { from: extentKey(first), to: extentKey(end) };
-    const measured = await measure(extents, range, options);
+    const range = { first, end };
+    const liveBytes = await skipIfUnreadable(blobs.liveBytes(range), options.log);
     // The ledger keeps its estimates, so an unreadable window is tried again after a restart.
-    if (measured === undefined) return;
-    // Spread by number, not taken from live keys: a table may hold no live key at all.
-    const anchors = Array.from({ length: ANCHORS_PER_WINDOW }, (_, index) =>
-      extentKey(first + Math.floor(((end - first) * index) / ANCHORS_PER_WINDOW)),
+    if (liveBytes === undefined) return;
+    const diskBytes = () => blobs.diskBytes(range);
+    const compact = () => blobs.compact(range);
+    const left = await this.#compact(
+      { liveBytes, outputBytes: liveBytes, diskBytes, compact },
+      options,
     );
-    const left = await this.#compact(extents, { ...measured, anchors }, options);
     await this.ledger.replace(estimates, [first, left]);
   }
 
   async #reclaimMeta(options: ReclaimOptions): Promise<void> {
     const { meta } = this.#target;
-    // Each write makes at most one row obsolete, and large values are not in this database.
-    const estimate = (meta.rowsWritten - this.#metaScannedAt) * INLINE_VALUE_MAX;
+    // Each write makes at most one record obsolete, and large values are not in this database.
+    const estimate = (meta.rowsWritten - this.#metaScannedAt) * MAX_INLINE_VALUE_BYTES;
     if (estimate < garbageThreshold(Math.max(this.#metaBytes, WINDOW_BYTES), options)) return;
     this.#metaScannedAt = meta.rowsWritten;
     await meta.flush();
-    const totalBytes = await tableBytes(meta);
+    const totalBytes = await meta.tableBytes();
     for (let from: Uint8Array = EMPTY_BYTES; from !== END_KEY; ) {
-      const measured = await measure(meta, { from, to: END_KEY, maxBytes: WINDOW_BYTES }, options);
-      if (measured === undefined) break;
-      await options.throttle(measured.liveBytes);
-      const isWhole = from === EMPTY_BYTES && measured.to === END_KEY;
-      const outputBytes = isWhole
-        ? measured.liveBytes
-        : Math.min(totalBytes, MAX_META_OUTPUT_BYTES);
-      await this.#compact(meta, { ...measured, outputBytes }, options);
-      from = measured.to;
+      const start = from;
+      const window = await skipIfUnreadable(measureMetaWindow(meta, start), options.log);
+      if (window === undefined) break;
+      const { to, liveBytes, anchors } = window;
+      await options.throttle(liveBytes);
+      const isOnlyWindow = start === EMPTY_BYTES && to === END_KEY;
+      const outputBytes = isOnlyWindow ? liveBytes : Math.min(totalBytes, MAX_META_OUTPUT_BYTES);
+      const diskBytes = () => meta.approximateSize(start, to);
+      const compact = () => meta.compact(start, to, anchors).then(() => meta.flush());
+      await this.#compact({ liveBytes, outputBytes, diskBytes, compact }, options);
+      from = to;
     }
-    this.#metaBytes = await tableBytes(meta);
+    this.#metaBytes = await meta.tableBytes();
   }
 
   /** Compacts a window if that is worthwhile and fits on the disk. Returns the garbage left. */
-  async #compact(
-    store: LevelStore,
-    window: MeasuredWindow,
-    options: ReclaimOptions,
-  ): Promise<number> {
-    const { from, to, liveBytes, outputBytes, anchors } = window;
+  async #compact(window: MeasuredWindow, options: ReclaimOptions): Promise<number> {
+    const { liveBytes, outputBytes } = window;
     for (let attempt = 0; ; attempt++) {
-      const size = await store.approximateSize(from, to);
+      const size = await window.diskBytes();
       const garbage = Math.max(0, size - liveBytes);
       if (garbage < garbageThreshold(size, options) || attempt === MAX_ATTEMPTS) return garbage;
       await options.throttle(liveBytes);
@@ -188,15 +200,9 @@ export class Compactor {
         this.#awaitedFreeBytes = Math.min(this.#awaitedFreeBytes ?? needed, needed);
         return garbage;
       }
-      await store.compact(from, to, anchors);
-      await store.flush();
+      await window.compact();
     }
   }
-}
-
-/** Size of all tables of a database. Its log is not included. */
-export function tableBytes(store: LevelStore): Promise<number> {
-  return store.approximateSize(EMPTY_BYTES, END_KEY);
 }
 
 function garbageThreshold(windowBytes: number, { isUrgent }: ReclaimOptions): number {
@@ -206,33 +212,30 @@ function garbageThreshold(windowBytes: number, { isUrgent }: ReclaimOptions): nu
   );
 }
 
-/**
- * Sums the live rows of a range, ending the window early at `maxBytes`. Returns undefined if the
- * range is unreadable: compacting a corrupt table would make LevelDB refuse all further writes.
- */
-async function measure(
-  store: LevelStore,
-  range: { readonly from: Uint8Array; readonly to: Uint8Array; readonly maxBytes?: number },
-  { log }: ReclaimOptions,
-): Promise<MeasuredWindow | undefined> {
-  const { from, maxBytes = Number.POSITIVE_INFINITY } = range;
-  let { to } = range;
+/** Scans the metadata database from `from` until it has seen `WINDOW_BYTES` of live records. */
+async function measureMetaWindow(meta: LevelStore, from: Uint8Array): Promise<MetaWindow> {
   let liveBytes = 0;
   const anchors: Uint8Array[] = [];
+  for await (const [key, value] of meta.iterate({ gte: from, lt: END_KEY })) {
+    if (liveBytes >= WINDOW_BYTES) return { to: key, liveBytes, anchors };
+    if (liveBytes >= anchors.length * (WINDOW_BYTES / ANCHORS_PER_WINDOW)) anchors.push(key);
+    liveBytes += key.byteLength + value.byteLength + TABLE_ROW_OVERHEAD_BYTES;
+  }
+  return { to: END_KEY, liveBytes, anchors };
+}
+
+/**
+ * Returns undefined if the measured range is unreadable. The caller must then skip the range:
+ * compacting a corrupt table would make LevelDB refuse all further writes.
+ */
+async function skipIfUnreadable<T>(measurement: Promise<T>, log: Log): Promise<T | undefined> {
   try {
-    for await (const [key, value] of store.iterate({ gte: from, lt: to })) {
-      if (liveBytes >= maxBytes) {
-        to = key;
-        break;
-      }
-      if (liveBytes >= anchors.length * (WINDOW_BYTES / ANCHORS_PER_WINDOW)) anchors.push(key);
-      liveBytes += key.byteLength + value.byteLength + ROW_OVERHEAD_BYTES;
-    }
+    return await measurement;
   } catch (error) {
-    if (!isClusterError(error, "STORE_CORRUPT") && !isClusterError(error, "STORE_FAILED"))
+    if (!isClusterError(error, "STORE_CORRUPT") && !isClusterError(error, "STORE_FAILED")) {
       throw error;
+    }
     log.warn("compaction skipped an unreadable key range; run kelp osd fsck", { error });
     return undefined;
   }
-  return { from, to, liveBytes, outputBytes: liveBytes, anchors };
 }

@@ -1,86 +1,122 @@
 /**
- * What removed and overwritten objects leave behind: their extents, and the rows of their omaps. The transaction that removes
- * them only lists it, in a row of its own. It is deleted later and many at once, because a few deletes among new extents make
- * a table that overlaps every other one, which LevelDB would then rewrite again and again (R3).
+ * Deferred deletion of the extents and omap entries of removed or overwritten objects.
+ *
+ * A transaction only records what it frees, in a delete list that it writes to the metadata
+ * database. The data is deleted later and in bulk: a few tombstones among new extents would produce
+ * a LevelDB table that overlaps all others and is rewritten over and over (invariant R3). A list is
+ * removed only after its deletes are durable, so a crash cannot leak data.
  */
 
-import type { SealedStore } from "../../cluster/kv/checksummed-store.ts";
-import type { KvStore, Write } from "../../cluster/kv/store.ts";
+import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import type { Write } from "../../cluster/kv/store.ts";
 import { decode, encode, list, record, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import type { BlobStore } from "../blob/blob-store.ts";
 import type { GarbageLedger } from "./garbage-ledger.ts";
 import { NO_OMAP, type StoredHead } from "./head-row.ts";
-import { extentKey, kindRange, numberedKey } from "./meta-keys.ts";
-import { numbersOf } from "./object-data.ts";
-import type { ReadGate } from "./read-gate.ts";
-import { extentsReplaced } from "./row-values.ts";
+import { kindRange, numberedKey } from "./meta-keys.ts";
+import { listExtents } from "./object-data.ts";
+import { findReplacedExtents } from "./omap-values.ts";
 
-/** Of one transaction: its objects, and all that they can have. */
-const EXTENTS_MAX = 1 << 24;
-const leftover = versioned(
+/** The reads that began between two calls of `ReadTracker.waitForEarlierReads`. */
+export interface ReadGroup {
+  count: number;
+  onDrained: (() => void) | undefined;
+}
+
+/** Waits for the reads in flight without blocking new ones, like an RCU grace period. */
+export class ReadTracker {
+  #group: ReadGroup = { count: 0, onDrained: undefined };
+
+  /** Registers a read. Pass the result to `end`. */
+  begin(): ReadGroup {
+    this.#group.count += 1;
+    return this.#group;
+  }
+
+  end(group: ReadGroup): void {
+    group.count -= 1;
+    if (group.count === 0) group.onDrained?.();
+  }
+
+  /** Resolves when all reads begun so far have ended. Calls must not overlap. */
+  waitForEarlierReads(): Promise<void> {
+    const group = this.#group;
+    this.#group = { count: 0, onDrained: undefined };
+    if (group.count === 0) return Promise.resolve();
+    return new Promise((resolve) => {
+      group.onDrained = resolve;
+    });
+  }
+}
+
+/** Upper bound for decoding; far more than one transaction can free. */
+const MAX_LIST_LENGTH = 1 << 24;
+const deleteList = versioned(
   1,
   record({
-    extents: list(u53, { max: EXTENTS_MAX }),
-    /** Numbers of objects whose omaps go. */
-    omaps: list(u53, { max: EXTENTS_MAX }),
+    extents: list(u53, { max: MAX_LIST_LENGTH }),
+    /** Omaps whose entries are all to be deleted. */
+    omaps: list(u53, { max: MAX_LIST_LENGTH }),
   }),
 );
-export type Leftover = TypeOf<typeof leftover>;
+export type DeleteList = TypeOf<typeof deleteList>;
 
-/** So much gathers before it is removed: 128 MiB of extents. */
-const EXTENTS_KEPT = 512;
-const LEFTOVERS_KEPT = 1024;
+/** Start a sweep once this many extents (up to 128 MiB) or delete lists are pending. */
+const SWEEP_AFTER_EXTENTS = 512;
+const SWEEP_AFTER_LISTS = 1024;
 const ROWS_PER_BATCH = 1000;
-const OMAPS_AT_ONCE = 64;
+const OMAP_DELETE_CONCURRENCY = 64;
 const DURABLE = { durable: true };
 
-interface Listed extends Leftover {
-  /** Of the row that goes when all else is gone. */
+interface QueuedDeleteList extends DeleteList {
+  /** Key of this list in the metadata database. */
   readonly key: Uint8Array;
 }
 
-export class Leftovers {
-  readonly #meta: SealedStore;
-  readonly #extents: KvStore;
+export class DeferredDeletes {
+  readonly #meta: ChecksummedStore;
+  readonly #blobs: BlobStore;
   readonly #ledger: GarbageLedger | undefined;
-  readonly #gate: ReadGate;
+  readonly #readTracker: ReadTracker;
   readonly #fail: (error: unknown) => unknown;
-  #listed: Listed[] = [];
+  #queue: QueuedDeleteList[] = [];
   #extentCount = 0;
   #running: Promise<void> | undefined;
   #isClosed = false;
 
   constructor(options: {
-    readonly meta: SealedStore;
-    readonly extents: KvStore;
+    readonly meta: ChecksummedStore;
+    readonly blobs: BlobStore;
     readonly ledger?: GarbageLedger | undefined;
-    /** All reads of what may be left over. */
-    readonly gate: ReadGate;
+    /** Tracks the reads in flight, which may still need the listed data. */
+    readonly gate: ReadTracker;
     readonly fail: (error: unknown) => unknown;
   }) {
     this.#meta = options.meta;
-    this.#extents = options.extents;
+    this.#blobs = options.blobs;
     this.#ledger = options.ledger;
-    this.#gate = options.gate;
+    this.#readTracker = options.gate;
     this.#fail = options.fail;
   }
 
-  /** What the process before left, and nobody can be reading. */
+  /** Loads the delete lists left by the previous process. */
   async load(): Promise<void> {
     for await (const [key, value] of this.#meta.iterate(kindRange("l"))) {
-      this.add(key, decodeLeftover(value));
+      this.add(key, decodeDeleteList(value));
     }
   }
 
-  /** The stores have the transaction that listed it. */
-  add(key: Uint8Array, { extents, omaps }: Leftover): void {
-    this.#listed.push({ key, extents, omaps });
+  /** Queues a delete list. Call only after its transaction has been applied to the databases. */
+  add(key: Uint8Array, { extents, omaps }: DeleteList): void {
+    this.#queue.push({ key, extents, omaps });
     this.#extentCount += extents.length;
-    const isEnough = this.#extentCount >= EXTENTS_KEPT || this.#listed.length >= LEFTOVERS_KEPT;
-    if (isEnough && this.#running === undefined && !this.#isClosed) void this.sweep();
+    const isDue =
+      this.#extentCount >= SWEEP_AFTER_EXTENTS || this.#queue.length >= SWEEP_AFTER_LISTS;
+    if (isDue && this.#running === undefined && !this.#isClosed) void this.sweep();
   }
 
-  /** Deletes all that has been added. */
+  /** Deletes everything that has been queued so far. */
   async sweep(): Promise<void> {
     while (this.#running !== undefined) await this.#running;
     this.#running = this.#run().catch((error: unknown) => {
@@ -90,73 +126,73 @@ export class Leftovers {
     this.#running = undefined;
   }
 
-  /** Stops at the next step; the next start goes on. */
+  /** Stops a running sweep at its next step. The remaining lists are processed after a restart. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#running;
   }
 
   async #run(): Promise<void> {
-    const listed = this.#listed;
-    if (listed.length === 0 || this.#isClosed) return;
-    this.#listed = [];
+    const lists = this.#queue;
+    if (lists.length === 0 || this.#isClosed) return;
+    this.#queue = [];
     this.#extentCount = 0;
-    await this.#gate.earlierEnded();
-    const numbers = listed.flatMap(({ extents }) => extents).sort((left, right) => left - right);
+    await this.#readTracker.waitForEarlierReads();
+    const numbers = lists.flatMap(({ extents }) => extents).sort((left, right) => left - right);
     await this.#removeExtents(numbers);
-    const omaps = listed.flatMap((each) => each.omaps);
-    // Together, so that they share syncs.
-    for (let from = 0; from < omaps.length; from += OMAPS_AT_ONCE) {
-      const some = omaps.slice(from, from + OMAPS_AT_ONCE);
-      await Promise.all(some.map((number) => this.#removeOmap(number)));
+    const omaps = lists.flatMap((each) => each.omaps);
+    // Delete several omaps concurrently so that they share syncs.
+    for (let from = 0; from < omaps.length; from += OMAP_DELETE_CONCURRENCY) {
+      const group = omaps.slice(from, from + OMAP_DELETE_CONCURRENCY);
+      await Promise.all(group.map((number) => this.#removeOmap(number)));
     }
     if (this.#isClosed) return;
-    // Last, and after all of that is durable: a crash before only makes the next start do it again.
+    // Remove the lists last. A crash before this point only repeats the deletes after a restart.
     await this.#meta.batch(
-      listed.map(({ key }) => deletion(key)),
+      lists.map(({ key }) => deleteKey(key)),
       DURABLE,
     );
   }
 
   async #removeExtents(numbers: readonly number[]): Promise<void> {
-    const writes = numbers.map((number) => deletion(extentKey(number)));
-    await this.#extents.batch(writes, DURABLE);
+    await this.#blobs.delete(numbers, DURABLE);
     await this.#ledger?.recordDeleted(numbers);
   }
 
-  async #removeOmap(number: number): Promise<void> {
-    const lt = numberedKey("r", number + 1);
-    let gte = numberedKey("r", number);
+  async #removeOmap(omapId: number): Promise<void> {
+    const lt = numberedKey("r", omapId + 1);
+    let gte = numberedKey("r", omapId);
     while (!this.#isClosed) {
       const writes: Write[] = [];
-      // Damaged rows go like all others.
-      const page = this.#meta.survey({ gte, lt, limit: ROWS_PER_BATCH });
-      for await (const [key] of page) writes.push(deletion(key));
-      const extents = await extentsReplaced(this.#meta, writes);
-      // Before the rows that name them: a crash in between makes the next start do it again.
+      // Corrupt omap entries must be deleted too.
+      const page = this.#meta.iterateLenient({ gte, lt, limit: ROWS_PER_BATCH });
+      for await (const [key] of page) writes.push(deleteKey(key));
+      const extents = await findReplacedExtents(this.#meta, writes);
+      // Delete extents before the omap entries that reference them, or a crash in between would
+      // leak the extents.
       if (extents.length > 0) await this.#removeExtents(extents);
       if (writes.length > 0) await this.#meta.batch(writes, DURABLE);
       const last = writes.at(-1);
       if (last === undefined || writes.length < ROWS_PER_BATCH) return;
-      // Behind the rows just deleted: from the start, each page would step over all those before it.
+      // Resume at the last deleted key. Starting over would scan all earlier tombstones again.
       gte = last.key;
     }
   }
 }
 
-export function decodeLeftover(row: Uint8Array): Leftover {
-  return decode(leftover, row);
+export function decodeDeleteList(row: Uint8Array): DeleteList {
+  return decode(deleteList, row);
 }
 
-/** What an object leaves that had this head. */
-export function leftoverOf({ data, omap }: StoredHead): Leftover {
-  return { extents: numbersOf(data), omaps: omap === NO_OMAP ? [] : [omap] };
+/** Lists what is freed when an object with this head is removed. */
+export function listReferences({ data, omap }: StoredHead): DeleteList {
+  return { extents: listExtents(data), omaps: omap === NO_OMAP ? [] : [omap] };
 }
 
-export function leftoverRow(key: Uint8Array, value: Leftover): Write {
-  return { type: "put", key, value: encode(leftover, value) };
+export function putDeleteList(key: Uint8Array, value: DeleteList): Write {
+  return { type: "put", key, value: encode(deleteList, value) };
 }
 
-function deletion(key: Uint8Array): Write {
+function deleteKey(key: Uint8Array): Write {
   return { type: "delete", key };
 }

@@ -1,88 +1,141 @@
 /**
- * Reads everything that an object store holds, compares what belongs together, and says what is wrong. Nobody else may have the
- * store open. It needs some bytes of memory for each object.
+ * Offline consistency check of an object store, like `ceph-bluestore-tool fsck --deep`. It verifies
+ * every checksum and reference, and needs exclusive access and a few bytes of memory per object.
  *
- * What a crash leaves is no finding: extents that nobody came to name, and what removed objects left. The next start of the OSD
- * removes both. What an object had whose head was damaged and replaced stays, for nothing says what it was: only here, where
- * everything is read, it shows that it belongs to nobody. That alone can be removed; objects are repaired from peers.
+ * The normal effects of a crash are not reported: the next start cleans up uncommitted extents and
+ * pending delete lists. However, replacing a corrupt object head orphans the extents and omap
+ * entries that it referenced, and only a full scan can find those. Deleting orphans is the only
+ * repair that fsck performs; corrupt objects are repaired from peers.
  */
-import { lossyTextOf, utf8 } from "../../cluster/base/bytes.ts";
+
+import { assert } from "../../cluster/base/assert.ts";
+import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import {
-  batchRowsFlaw,
-  openSealedStore,
-  SealedStore,
-  type SurveyedRow,
+  ChecksummedStore,
+  type LenientRow,
+  openChecksummedStore,
+  verifyBatchRows,
 } from "../../cluster/kv/checksummed-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
-import { ExtentStore } from "../blob/extent-store.ts";
-import { decodeLeftover, type Leftover, leftoverOf } from "./deferred-deletes.ts";
+import type { BlobStore } from "../blob/blob-store.ts";
+import { type DeleteList, decodeDeleteList, listReferences } from "./deferred-deletes.ts";
+import { ExtentStore } from "./extent-store.ts";
 import { decodeHead, NO_OMAP, type StoredHead } from "./head-row.ts";
-import { markOf } from "./id-allocator.ts";
+import { readLowWaterMark } from "./id-allocator.ts";
 import type { JournalFile } from "./journal-file.ts";
-import {
-  extentKey,
-  keyInOmap,
-  kindRange,
-  numberedKey,
-  poolOfKey,
-  positionOfKey,
-} from "./meta-keys.ts";
-import { NumberRuns } from "./number-runs.ts";
+import { kindRange, numberedKey, poolOfKey, positionOfKey, stripOmapPrefix } from "./meta-keys.ts";
 import { EXTENT_BYTES } from "./object-data.ts";
-import { objectAt } from "./position.ts";
-import { extentOf } from "./row-values.ts";
+import { referencedExtent } from "./omap-values.ts";
+import { decodePosition } from "./position.ts";
 import { recoverJournal } from "./write-ahead-log.ts";
 
-/** Of one object, and of one key; who has more of them knows enough. */
-const FLAWS_MAX = 1000;
-const SHOWN_KEY_SIZE = 200;
+const COUNT_BITS = 16n;
+const MAX_RUN_LENGTH = 2 ** 16 - 1;
+const NUMBER_LIMIT = 2 ** 48;
+
+/** A run-length encoded multiset. Each run takes 8 bytes: 48 bits of start, 16 bits of length. */
+export class NumberRuns {
+  #runs = new BigUint64Array(1024);
+  #size = 0;
+  #isSorted = true;
+  /** The run that is being extended. */
+  #first = 0;
+  #count = 0;
+
+  add(number: number): void {
+    assert(number < NUMBER_LIMIT, `${number} does not fit in 48 bits`);
+    if (this.#count > 0 && this.#count < MAX_RUN_LENGTH && number === this.#first + this.#count) {
+      this.#count += 1;
+      return;
+    }
+    this.#finishRun();
+    this.#first = number;
+    this.#count = 1;
+  }
+
+  /** Yields the runs, sorted by their first number. */
+  *entries(): Generator<{ readonly first: number; readonly end: number }> {
+    this.#finishRun();
+    if (!this.#isSorted) this.#runs.subarray(0, this.#size).sort();
+    this.#isSorted = true;
+    for (let index = 0; index < this.#size; index++) {
+      const run = this.#runs[index] as bigint;
+      const first = Number(run >> COUNT_BITS);
+      yield { first, end: first + Number(run & BigInt(MAX_RUN_LENGTH)) };
+    }
+  }
+
+  #finishRun(): void {
+    if (this.#count === 0) return;
+    if (this.#size === this.#runs.length) {
+      const larger = new BigUint64Array(2 * this.#size);
+      larger.set(this.#runs);
+      this.#runs = larger;
+    }
+    this.#runs[this.#size] = (BigInt(this.#first) << COUNT_BITS) | BigInt(this.#count);
+    this.#size += 1;
+    this.#count = 0;
+    this.#isSorted = false;
+  }
+}
+
+/** Stop reporting an object's corrupt omap entries after this many problems. */
+const MAX_PROBLEMS_PER_OBJECT = 1000;
+const MAX_PRINTED_KEY_SIZE = 200;
 const ROWS_PER_BATCH = 1000;
-const NAMES = { name: "the object store", remedy: "scrub its PGs" };
+/**
+ * Repairs are not synced. Losing one is harmless, and a durable batch would need the store's
+ * current batch number (batch-rows.ts), which fsck does not load.
+ */
+const NOT_DURABLE = { durable: false };
+const STORE_OPTIONS = { name: "the object store", remedy: "scrub its PGs" };
 
 export interface Finding {
   readonly kind: "store" | "object" | "row" | "unnamed";
-  /** What and where, in words. */
+  /** Human-readable description. */
   readonly text: string;
   readonly isRepaired: boolean;
 }
 
 export interface FsckProgress {
-  /** Looked at so far. */
+  /** Objects checked so far. */
   readonly objects: number;
   readonly bytes: number;
 }
 
 export interface FsckOptions {
   readonly meta: KvStore;
-  readonly extents: KvStore;
+  readonly blobs: BlobStore;
   readonly journal: JournalFile;
-  /** Removes what belongs to nobody. Otherwise nothing is changed. */
+  /** Delete orphaned extents and omap entries. */
   readonly repairs?: boolean;
   readonly onProgress?: (progress: FsckProgress) => void;
 }
 
 export async function* fsck(options: FsckOptions): AsyncGenerator<Finding> {
-  const flaw = await recovered(options);
-  if (flaw !== undefined) yield found("store", flaw);
-  // What the stores lack could name what nobody else names.
-  const check = new Check(flaw === undefined ? options : { ...options, repairs: false });
-  yield* check.numbering();
-  yield* check.leftovers();
-  yield* check.temporaryObjects();
-  yield* check.objects();
-  yield* check.callerRows();
-  yield* check.unnamedExtents();
-  yield* check.omapsOfNobody();
+  const problem = await replayJournal(options);
+  if (problem !== undefined) yield createFinding("store", problem);
+  // If the journal could not be replayed, apparent orphans may be referenced by its transactions.
+  const checker = new StoreChecker(
+    problem === undefined ? options : { ...options, repairs: false },
+  );
+  yield* checker.checkAllocator();
+  yield* checker.checkDeleteLists();
+  yield* checker.checkTemporaryObjects();
+  yield* checker.checkObjects();
+  yield* checker.checkPgMetadata();
+  yield* checker.checkOrphanedExtents();
+  yield* checker.checkOrphanedOmaps();
 }
 
-/** The stores first get what they lack of the journal, as at a start. If that cannot be: why. */
-async function recovered({ meta, extents, journal }: FsckOptions): Promise<string | undefined> {
-  const flaw = await batchRowsFlaw(meta);
-  if (flaw !== undefined) return flaw;
+/** Replays the journal, as opening the store would. Returns the reason if that is impossible. */
+async function replayJournal({ meta, blobs, journal }: FsckOptions): Promise<string | undefined> {
+  const problem = await verifyBatchRows(meta);
+  if (problem !== undefined) return problem;
   try {
-    const sealed = await openSealedStore(meta, NAMES);
-    await recoverJournal(journal, { meta: sealed, extents });
+    const checksummed = await openChecksummedStore(meta, STORE_OPTIONS);
+    await recoverJournal(journal, { meta: checksummed, blobs });
     return undefined;
   } catch (error) {
     if (isClusterError(error, "STORE_CORRUPT")) return error.message;
@@ -90,187 +143,207 @@ async function recovered({ meta, extents, journal }: FsckOptions): Promise<strin
   }
 }
 
-class Check {
-  readonly #meta: SealedStore;
-  readonly #extentRows: KvStore;
+class StoreChecker {
+  readonly #meta: ChecksummedStore;
+  readonly #blobs: BlobStore;
   readonly #extents: ExtentStore;
   readonly #onProgress: (progress: FsckProgress) => void;
-  readonly #knownExtents = new NumberRuns();
-  readonly #knownOmaps = new NumberRuns();
-  /** False as soon as something is damaged that could name what nobody else names. */
-  #repairs: boolean;
+  readonly #referencedExtents = new NumberRuns();
+  readonly #referencedOmaps = new NumberRuns();
+  /**
+   * Whether orphans may be deleted. Cleared if any metadata is corrupt, because that metadata may
+   * reference the apparent orphans.
+   */
+  #canRepair: boolean;
   #mark = 0;
   #objects = 0;
   #bytes = 0;
 
-  constructor({ meta, extents, repairs = false, onProgress = () => {} }: FsckOptions) {
-    this.#meta = new SealedStore(meta, NAMES, 0);
-    this.#extentRows = extents;
-    this.#extents = new ExtentStore(extents);
-    this.#repairs = repairs;
+  constructor({ meta, blobs, repairs = false, onProgress = () => {} }: FsckOptions) {
+    this.#meta = new ChecksummedStore(meta, STORE_OPTIONS, 0);
+    this.#blobs = blobs;
+    this.#extents = new ExtentStore(blobs);
+    this.#canRepair = repairs;
     this.#onProgress = onProgress;
   }
 
-  async *numbering(): AsyncGenerator<Finding> {
+  async *checkAllocator(): AsyncGenerator<Finding> {
     try {
-      this.#mark = await markOf(this.#meta);
+      this.#mark = await readLowWaterMark(this.#meta);
     } catch (error) {
-      yield found("store", `what it knows of its numbers: ${String(error)}`);
+      yield createFinding("store", `cannot read the ID allocator state: ${String(error)}`);
     }
   }
 
-  async *leftovers(): AsyncGenerator<Finding> {
-    for await (const [key, row] of this.#meta.survey(kindRange("l"))) {
+  async *checkDeleteLists(): AsyncGenerator<Finding> {
+    for await (const [key, row] of this.#meta.iterateLenient(kindRange("l"))) {
       if (row === undefined) {
-        this.#repairs = false;
-        yield found("row", `a list of what removed objects left is damaged: ${shown(key)}`);
+        this.#canRepair = false;
+        yield createFinding("row", `deferred-delete list ${formatKey(key)} is corrupt`);
         continue;
       }
-      await this.#know(decodeLeftover(row));
+      await this.#markReferenced(decodeDeleteList(row));
     }
   }
 
-  /** The next start removes them, or has begun to. */
-  async *temporaryObjects(): AsyncGenerator<Finding> {
-    for await (const [, row] of this.#meta.survey(kindRange("t"))) {
+  /** Temporary objects are not verified: an earlier start may have begun to delete them. */
+  async *checkTemporaryObjects(): AsyncGenerator<Finding> {
+    for await (const [, row] of this.#meta.iterateLenient(kindRange("t"))) {
       if (row === undefined) {
-        this.#repairs = false;
-        yield found("object", "the head of a temporary object is damaged");
+        this.#canRepair = false;
+        yield createFinding("object", "the head of a temporary object is corrupt");
         continue;
       }
-      await this.#know(leftoverOf(decodeHead(row)));
+      await this.#markReferenced(listReferences(decodeHead(row)));
     }
   }
 
-  async *objects(): AsyncGenerator<Finding> {
-    for await (const [key, row] of this.#meta.survey(kindRange("o"))) {
-      if (row === undefined) this.#repairs = false;
-      const flaws =
-        row === undefined ? ["its head is damaged"] : await this.#flaws(decodeHead(row));
-      if (flaws.length > 0) yield found("object", `${objectName(key)}: ${flaws.join("; ")}`);
+  async *checkObjects(): AsyncGenerator<Finding> {
+    for await (const [key, row] of this.#meta.iterateLenient(kindRange("o"))) {
+      if (row === undefined) this.#canRepair = false;
+      const problems =
+        row === undefined ? ["head is corrupt"] : await this.#checkObject(decodeHead(row));
+      if (problems.length > 0)
+        yield createFinding("object", `${describeObject(key)}: ${problems.join("; ")}`);
       this.#objects += 1;
       this.#onProgress({ objects: this.#objects, bytes: this.#bytes });
     }
   }
 
-  async *callerRows(): AsyncGenerator<Finding> {
-    for await (const [key, row] of this.#meta.survey(kindRange("c"))) {
-      if (row === undefined) yield found("row", `a row of a PG is damaged: ${shown(key)}`);
+  async *checkPgMetadata(): AsyncGenerator<Finding> {
+    for await (const [key, row] of this.#meta.iterateLenient(kindRange("c"))) {
+      if (row === undefined)
+        yield createFinding("row", `PG metadata row ${formatKey(key)} is corrupt`);
     }
   }
 
-  async *unnamedExtents(): AsyncGenerator<Finding> {
+  async *checkOrphanedExtents(): AsyncGenerator<Finding> {
     let count = 0;
     let end = 0;
     const countUntil = async (first: number): Promise<void> => {
       if (first <= end) return;
-      const range = { gte: extentKey(end), lt: extentKey(Math.min(first, this.#mark)) };
-      count += await this.#unnamed(this.#extentRows, this.#extentRows.iterate(range));
+      const numbers = this.#blobs.list({ first: end, end: Math.min(first, this.#mark) });
+      count += await this.#collectOrphans(numbers, (batch) =>
+        this.#blobs.delete(batch, NOT_DURABLE),
+      );
     };
-    for (const run of this.#knownExtents.entries()) {
+    for (const run of this.#referencedExtents.entries()) {
       if (run.first < end) {
-        yield found("store", `extent ${run.first} belongs to two objects`);
+        yield createFinding("store", `extent ${run.first} is referenced by two objects`);
       }
       await countUntil(run.first);
       end = Math.max(end, run.end);
     }
     await countUntil(this.#mark);
-    if (count > 0) yield this.#ofNobody(`${count} extents`);
+    if (count > 0) yield this.#orphanFinding(`${count} orphaned extents`);
   }
 
-  async *omapsOfNobody(): AsyncGenerator<Finding> {
+  async *checkOrphanedOmaps(): AsyncGenerator<Finding> {
     let count = 0;
     let gte = kindRange("r").gte;
     const countUntil = async (lt: Uint8Array): Promise<void> => {
-      count += await this.#unnamed(this.#meta, this.#meta.survey({ gte, lt }));
+      count += await this.#collectOrphans(this.#meta.iterateLenient({ gte, lt }), (rows) => {
+        const writes = rows.map(([key]): Write => ({ type: "delete", key }));
+        return this.#meta.batch(writes, NOT_DURABLE);
+      });
     };
-    for (const { first, end } of this.#knownOmaps.entries()) {
+    for (const { first, end } of this.#referencedOmaps.entries()) {
       await countUntil(numberedKey("r", first));
       gte = numberedKey("r", end);
     }
     await countUntil(kindRange("r").lt);
-    if (count > 0) yield this.#ofNobody(`${count} omap rows`);
+    if (count > 0) yield this.#orphanFinding(`${count} orphaned omap entries`);
   }
 
-  #ofNobody(what: string): Finding {
-    const isRepaired = this.#repairs;
-    const text = `${what} belong to no object${isRepaired ? ", and are removed" : ""}`;
+  #orphanFinding(what: string): Finding {
+    const isRepaired = this.#canRepair;
+    const text = `${what}${isRepaired ? " (deleted)" : ""}`;
     return { kind: "unnamed", text, isRepaired };
   }
 
-  /** How many rows nobody names, which go if that is wanted. */
-  async #unnamed(store: KvStore, rows: AsyncIterable<SurveyedRow>): Promise<number> {
+  /** Counts orphans and, when repairing, deletes them in batches. */
+  async #collectOrphans<T>(
+    orphans: AsyncIterable<T>,
+    remove: (batch: readonly T[]) => Promise<void>,
+  ): Promise<number> {
     let count = 0;
-    let writes: Write[] = [];
+    let batch: T[] = [];
     const flush = async (): Promise<void> => {
-      // Nothing is lost if it does not last, and a synced batch would have to be known to the next start.
-      if (this.#repairs) await store.batch(writes, { durable: false });
-      writes = [];
+      if (this.#canRepair) await remove(batch);
+      batch = [];
     };
-    for await (const [key] of rows) {
+    for await (const orphan of orphans) {
       count += 1;
-      writes.push({ type: "delete", key });
-      if (writes.length === ROWS_PER_BATCH) await flush();
+      batch.push(orphan);
+      if (batch.length === ROWS_PER_BATCH) await flush();
     }
     await flush();
     return count;
   }
 
-  /** What is left over belongs to somebody until it is removed. */
-  async #know({ extents, omaps }: Leftover): Promise<void> {
-    for (const number of extents) this.#knownExtents.add(number);
+  /**
+   * Marks the contents of a delete list as referenced, so that they are not reported as orphans.
+   */
+  async #markReferenced({ extents, omaps }: DeleteList): Promise<void> {
+    for (const number of extents) this.#referencedExtents.add(number);
     for (const number of omaps) {
-      this.#knownOmaps.add(number);
-      for await (const [, value] of this.#omapRows(number)) {
-        const extent = value && extentOf(value);
-        if (extent !== undefined) this.#knownExtents.add(extent.number);
+      this.#referencedOmaps.add(number);
+      for await (const [, value] of this.#scanOmap(number)) {
+        const extent = value && referencedExtent(value);
+        if (extent !== undefined) this.#referencedExtents.add(extent.number);
       }
     }
   }
 
-  async #flaws({ data, omap }: StoredHead): Promise<string[]> {
-    const flaws: string[] = [];
+  async #checkObject({ data, omap }: StoredHead): Promise<string[]> {
+    const problems: string[] = [];
     if ("inline" in data) this.#bytes += data.inline.byteLength;
     else {
-      for (const [index, piece] of data.pieces.entries()) {
-        if (piece === undefined) continue;
-        this.#knownExtents.add(piece.extent.number);
-        this.#bytes += piece.length;
-        if ((await this.#extents.read(piece.extent)) !== undefined) continue;
-        flaws.push(`${piece.length} bytes from ${index * EXTENT_BYTES} on are missing or damaged`);
+      for (const [index, slice] of data.pieces.entries()) {
+        if (slice === undefined) continue;
+        this.#referencedExtents.add(slice.extent.number);
+        this.#bytes += slice.length;
+        if ((await this.#extents.read(slice.extent)) !== undefined) continue;
+        problems.push(
+          `${slice.length} bytes at offset ${index * EXTENT_BYTES} are missing or corrupt`,
+        );
       }
     }
-    if (omap === NO_OMAP) return flaws;
-    this.#knownOmaps.add(omap);
-    for await (const [key, stored] of this.#omapRows(omap)) {
-      if (stored === undefined) this.#repairs = false;
-      const value = stored && (await this.#valueOf(stored));
+    if (omap === NO_OMAP) return problems;
+    this.#referencedOmaps.add(omap);
+    for await (const [key, stored] of this.#scanOmap(omap)) {
+      if (stored === undefined) this.#canRepair = false;
+      const value = stored && (await this.#readValue(stored));
       if (value !== undefined) this.#bytes += value.byteLength;
-      else if (flaws.length < FLAWS_MAX) flaws.push(`its row ${shown(keyInOmap(key))} is damaged`);
+      else if (problems.length < MAX_PROBLEMS_PER_OBJECT)
+        problems.push(`omap entry ${formatKey(stripOmapPrefix(key))} is corrupt`);
     }
-    return flaws;
+    return problems;
   }
 
-  #omapRows(omap: number): AsyncIterable<SurveyedRow> {
-    return this.#meta.survey({ gte: numberedKey("r", omap), lt: numberedKey("r", omap + 1) });
+  #scanOmap(omap: number): AsyncIterable<LenientRow> {
+    return this.#meta.iterateLenient({
+      gte: numberedKey("r", omap),
+      lt: numberedKey("r", omap + 1),
+    });
   }
 
-  async #valueOf(stored: Uint8Array): Promise<Uint8Array | undefined> {
-    const extent = extentOf(stored);
+  async #readValue(stored: Uint8Array): Promise<Uint8Array | undefined> {
+    const extent = referencedExtent(stored);
     if (extent === undefined) return stored.subarray(1);
-    this.#knownExtents.add(extent.number);
+    this.#referencedExtents.add(extent.number);
     return await this.#extents.read(extent);
   }
 }
 
-function found(kind: Finding["kind"], text: string): Finding {
+function createFinding(kind: Finding["kind"], text: string): Finding {
   return { kind, text, isRepaired: false };
 }
 
-function objectName(key: Uint8Array): string {
-  return `object ${shown(utf8(objectAt(positionOfKey(key)).name))} of pool ${poolOfKey(key)}`;
+function describeObject(key: Uint8Array): string {
+  return `object ${formatKey(utf8(decodePosition(positionOfKey(key)).name))} in pool ${poolOfKey(key)}`;
 }
 
-function shown(key: Uint8Array): string {
-  return JSON.stringify(lossyTextOf(key.subarray(0, SHOWN_KEY_SIZE)));
+function formatKey(key: Uint8Array): string {
+  return JSON.stringify(decodeUtf8Lossy(key.subarray(0, MAX_PRINTED_KEY_SIZE)));
 }

@@ -6,12 +6,12 @@
  * its range. They only steer compaction, so a wrong entry costs time or space but never data.
  */
 
-import type { SealedStore } from "../../cluster/kv/checksummed-store.ts";
+import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { OrderedMap } from "../../cluster/kv/ordered-map.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import type { ExtentRange, Numbering } from "./id-allocator.ts";
+import type { ExtentRange, IdAllocator } from "./id-allocator.ts";
 import { AUDIT_KEY, kindRange, numberedKey, numberOfKey } from "./meta-keys.ts";
 import { EXTENT_BYTES } from "./object-data.ts";
 
@@ -24,30 +24,30 @@ const auditRow = versioned(1, record({ end: u53 }));
 export type LedgerEntry = readonly [firstExtent: number, bytes: number];
 
 export class GarbageLedger {
-  readonly #meta: SealedStore;
+  readonly #meta: ChecksummedStore;
   readonly #entries = new OrderedMap<number>();
   /** First extents of the segments that the compactor has yet to consider. */
   readonly #due = new Set<number>();
   #totalBytes = 0;
   #auditEnd = 0;
 
-  private constructor(meta: SealedStore) {
+  private constructor(meta: ChecksummedStore) {
     this.#meta = meta;
   }
 
   /** A store without a ledger may hold garbage anywhere below `nextExtent`, and is audited once. */
   static async open(
-    meta: SealedStore,
-    { nextExtent, orphans }: Pick<Numbering, "nextExtent" | "orphans">,
+    meta: ChecksummedStore,
+    { nextExtent, orphans }: Pick<IdAllocator, "nextExtent" | "orphans">,
   ): Promise<GarbageLedger> {
     const ledger = new GarbageLedger(meta);
-    for await (const [key, row] of meta.survey(kindRange("g"))) {
+    for await (const [key, row] of meta.iterateLenient(kindRange("g"))) {
       const bytes = row ? decode(garbageRow, row).bytes : SEGMENT_EXTENTS * EXTENT_BYTES;
       ledger.#add(numberOfKey(key), bytes);
     }
     ledger.markAllDue();
     ledger.#auditEnd = nextExtent;
-    for await (const [, row] of meta.survey({ gte: AUDIT_KEY, lte: AUDIT_KEY })) {
+    for await (const [, row] of meta.iterateLenient({ gte: AUDIT_KEY, lte: AUDIT_KEY })) {
       if (row !== undefined) ledger.#auditEnd = decode(auditRow, row).end;
     }
     for (const { first, end } of orphans) {
@@ -73,7 +73,10 @@ export class GarbageLedger {
     );
   }
 
-  /** Call after the tombstones are written, and before removing the rows that list the extents. */
+  /**
+   * Call after the extents' tombstones are written, and before removing the records that reference
+   * the extents.
+   */
   async recordDeleted(extents: readonly number[]): Promise<void> {
     const segments = new Map<number, number>();
     for (const extent of extents) {

@@ -1,6 +1,10 @@
-/** The row of an object: what there is of it besides the rows of its omap, and where its bytes are. */
+/**
+ * On-disk encoding of an object's head, the equivalent of BlueStore's onode: version, size, xattrs,
+ * omap ID, and either the extent map (`pieces`) or the inline data. Each head is one record ("row")
+ * in the metadata database.
+ */
 import { objectVersion } from "../../cluster/message/object-version.ts";
-import { ATTRIBUTES_MAX, OBJECT_SIZE_MAX } from "../../cluster/message/osd-op.ts";
+import { MAX_ATTRIBUTES, MAX_OBJECT_SIZE } from "../../cluster/message/osd-op.ts";
 import {
   bytes,
   decode,
@@ -16,23 +20,23 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
-import { EXTENT_BYTES, type ObjectData, type Piece } from "./object-data.ts";
+import { EXTENT_BYTES, type ExtentSlice, type ObjectData } from "./object-data.ts";
 import type { ObjectHead } from "./object-store.ts";
 
-/** Of an object that has no rows. */
+/** Omap ID of an object without omap entries. */
 export const NO_OMAP = 0;
-export const PIECES_MAX = Math.ceil(OBJECT_SIZE_MAX / EXTENT_BYTES);
+const MAX_EXTENTS = Math.ceil(MAX_OBJECT_SIZE / EXTENT_BYTES);
 
-/** What the store knows of an object. Never changed in place. */
+/** An object's metadata. Immutable: a change replaces the whole head. */
 export interface StoredHead extends ObjectHead {
-  /** The number under which its rows stand; no other omap ever has it. */
+  /** ID that prefixes the keys of the object's omap entries. Never reused. */
   readonly omap: number;
   readonly data: ObjectData;
 }
 
-const pieceCodec = record({ index: u32, extent: u53, length: u32, checksum: u64 });
-type PieceRow = TypeOf<typeof pieceCodec>;
-const NO_PIECES: readonly PieceRow[] = [];
+const extentMapEntry = record({ index: u32, extent: u53, length: u32, checksum: u64 });
+type ExtentMapEntry = TypeOf<typeof extentMapEntry>;
+const EMPTY_EXTENT_MAP: readonly ExtentMapEntry[] = [];
 
 const headRow = versioned(
   1,
@@ -40,38 +44,38 @@ const headRow = versioned(
     version: objectVersion,
     size: u53,
     omap: u53,
-    attributes: map(str, bytes, { max: ATTRIBUTES_MAX }),
-    pieces: list(pieceCodec, { max: PIECES_MAX }),
+    attributes: map(str, bytes, { max: MAX_ATTRIBUTES }),
+    pieces: list(extentMapEntry, { max: MAX_EXTENTS }),
     inline: optional(bytes),
   }),
 );
 
-/** Rows live until they are written, so many share their memory. */
+/** Encoded heads are short-lived, so they share one large buffer. */
 const out = new Writer(256 << 10);
 
 export function encodeHead(head: StoredHead): Uint8Array {
   const { version, size, omap, attributes, data } = head;
   const isInline = "inline" in data;
   const inline = isInline ? data.inline : undefined;
-  const pieces = isInline ? NO_PIECES : data.pieces.flatMap(pieceRow);
+  const pieces = isInline ? EMPTY_EXTENT_MAP : data.pieces.flatMap(toExtentMapEntries);
   headRow.encode(out, { version, size, omap, attributes, pieces, inline });
   return out.finish();
 }
 
-function pieceRow(piece: Piece | undefined, index: number): PieceRow[] {
-  if (piece === undefined) return [];
-  const { extent, length } = piece;
+function toExtentMapEntries(slice: ExtentSlice | undefined, index: number): ExtentMapEntry[] {
+  if (slice === undefined) return [];
+  const { extent, length } = slice;
   return [{ index, extent: extent.number, length, checksum: extent.checksum }];
 }
 
-/** Throws CodecError if the bytes are no head. What it returns shares their memory. */
+/** Throws CodecError on malformed input. The result shares memory with `row`. */
 export function decodeHead(row: Uint8Array): StoredHead {
-  const { pieces: found, inline, ...head } = decode(headRow, row);
+  const { pieces: entries, inline, ...head } = decode(headRow, row);
   if (inline !== undefined) return { ...head, data: { inline } };
-  const pieces: (Piece | undefined)[] = new Array(Math.ceil(head.size / EXTENT_BYTES)).fill(
+  const pieces: (ExtentSlice | undefined)[] = new Array(Math.ceil(head.size / EXTENT_BYTES)).fill(
     undefined,
   );
-  for (const { index, extent, length, checksum } of found) {
+  for (const { index, extent, length, checksum } of entries) {
     pieces[index] = {
       extent: { number: extent, checksum, bytes: undefined, patching: undefined },
       length,

@@ -1,190 +1,183 @@
 /**
- * Numbers for extents, and for omaps and whatever else needs one. None is ever given twice on one store, so that what is left of
- * an old thing can never be taken for a new one.
+ * Allocates extent numbers and the IDs of omaps, temporary objects and delete lists. A committed ID
+ * is never reused within a store, so stale records cannot be mistaken for new ones.
  *
- * An extent becomes durable before the transaction that names it (R3), so a crash can leave extents that nobody names. To find
- * them without reading every head, a mark moves along behind which every extent belongs to a transaction that the stores have.
- * Those that are named before the mark can pass them leave a row that says which. A start then removes what is from the mark on
- * and in no such row.
+ * An extent becomes durable before the transaction that references it (invariant R3), so a crash
+ * can leave orphaned extents. To find them without reading every object's metadata, the allocator
+ * persists a low-water mark: every extent below it belongs to an applied transaction. A transaction
+ * that is applied ahead of the mark also writes a record with its extent range. Startup deletes the
+ * extents at or above the mark that no such record covers.
  *
- *   "m"                      { used, mark, and how far the journal is here }
+ *   "m"                      allocator state and journal position
  *   "n" | u64 first extent   { end }
  *
- * All this relies on the order of batches in `meta`: if one survives a crash, so do those before it.
+ * This relies on the metadata database: if a batch survives a crash, so do all earlier ones.
  */
+
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import { decode, encode, record, type TypeOf, u53, u64 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import {
-  extentKey,
-  kindRange,
-  NUMBERING_KEY,
-  numberedKey,
-  numberOfExtent,
-  numberOfKey,
-} from "./meta-keys.ts";
+import type { BlobStore } from "../blob/blob-store.ts";
+import { ALLOCATOR_KEY, kindRange, numberedKey, numberOfKey } from "./meta-keys.ts";
 
 const DELETES_PER_BATCH = 10_000;
 const DURABLE = { durable: true };
 
-/** Version 1 had no journal, and values of rows without what says where they are. */
-export const numbering = versioned(
+/** Version 1 (no journal, untagged omap values) is not supported. */
+export const allocatorState = versioned(
   2,
   record({
-    /** Nothing has this number or a later one, extents aside. */
+    /** The next unallocated ID. Extents are numbered separately. */
     used: u53,
-    /** Every extent before it is named, or listed as left over. */
+    /** Low-water mark: every extent below it is referenced, in a delete list, or deleted. */
     mark: u53,
-    /** The id of the journal that belongs to this store. */
+    /** ID of the journal that belongs to this store. */
     journal: u64,
-    /** Up to this entry of the journal, all is here. */
+    /** Sequence number of the last journal entry that has been applied. */
     applied: u53,
-    /** So many transactions were too large for the journal, and are here too. */
+    /** Number of batches that were too large for the journal and were applied directly. */
     bypassed: u53,
   }),
 );
-type NumberingRow = TypeOf<typeof numbering>;
-const naming = versioned(1, record({ end: u53 }));
+type AllocatorState = TypeOf<typeof allocatorState>;
+const appliedRange = versioned(1, record({ end: u53 }));
 
-/** The extents of one transaction, from `first` on and before `end`. */
+/** Extent numbers in [first, end). */
 export interface ExtentRange {
   readonly first: number;
   readonly end: number;
 }
 
-export class Numbering {
+export class IdAllocator {
   /** Extents that a crash left unreferenced and that `open` deleted. */
   readonly orphans: readonly ExtentRange[];
   readonly #journal: bigint;
   #bypassed: number;
-  #next: number;
+  #nextId: number;
   #nextExtent: number;
   #mark: number;
-  /** First extents of transactions that the stores do not have yet, ascending. */
-  readonly #open = new Set<number>();
-  /** Extents from the mark on that have a row. */
-  #named: ExtentRange[] = [];
+  /** First extent of each transaction that has not been applied yet, in ascending order. */
+  readonly #unapplied = new Set<number>();
+  /** Applied ranges at or above the mark. Each is persisted under an "n" key. */
+  #appliedAhead: ExtentRange[] = [];
 
   private constructor(
-    { used, mark, journal, bypassed }: NumberingRow,
+    { used, mark, journal, bypassed }: AllocatorState,
     orphans: readonly ExtentRange[],
   ) {
     this.orphans = orphans;
     this.#journal = journal;
     this.#bypassed = bypassed;
-    this.#next = used;
+    this.#nextId = used;
     this.#nextExtent = mark;
     this.#mark = mark;
   }
 
-  /** Removes extents that nobody names. */
-  static async open(meta: KvStore, extents: KvStore): Promise<Numbering> {
-    const found = await readNumbering(meta);
-    const { mark } = found;
-    const named: ExtentRange[] = [];
+  /** Loads the allocator state and deletes the extents that a crash orphaned. */
+  static async open(meta: KvStore, blobs: BlobStore): Promise<IdAllocator> {
+    const state = await readAllocatorState(meta);
+    const { mark } = state;
+    const covered: ExtentRange[] = [];
     for await (const [key, value] of meta.iterate(kindRange("n"))) {
-      named.push({ first: numberOfKey(key), end: decode(naming, value).end });
+      covered.push({ first: numberOfKey(key), end: decode(appliedRange, value).end });
     }
-    const last = await lastExtent(extents);
-    const next = Math.max(mark, last + 1, ...named.map(({ end }) => end));
-    const unnamed = gaps(named, { first: mark, end: last + 1 });
-    await removeExtents(extents, unnamed);
-    const moved = { ...found, mark: next };
-    if (next > mark) await meta.batch([...named.map(deletion), numberingRow(moved)], DURABLE);
-    return new Numbering(moved, unnamed);
+    const last = await blobs.lastNumber();
+    const next = Math.max(mark, last + 1, ...covered.map(({ end }) => end));
+    const orphans = findGaps(covered, { first: mark, end: last + 1 });
+    await removeExtents(blobs, orphans);
+    const advanced = { ...state, mark: next };
+    if (next > mark)
+      await meta.batch([...covered.map(deleteAppliedRange), putAllocatorState(advanced)], DURABLE);
+    return new IdAllocator(advanced, orphans);
   }
 
-  /** For whatever is no extent. */
-  takeNumber(): number {
-    this.#next += 1;
-    return this.#next - 1;
+  /** Allocates an ID for an omap, a temporary object or a delete list. */
+  allocateId(): number {
+    this.#nextId += 1;
+    return this.#nextId - 1;
   }
 
-  /** All numbers that were given are before it. */
+  /** The next unallocated ID. */
   get used(): number {
-    return this.#next;
+    return this.#nextId;
   }
 
-  /** Transactions that the stores have and the journal never had. */
+  /** Number of batches that have bypassed the journal. */
   get bypassed(): number {
     return this.#bypassed;
   }
 
-  /** The next batch of `meta` has one that is too large for the journal. */
+  /** Records that the next metadata batch bypasses the journal. */
   bypassJournal(): void {
     this.#bypassed += 1;
   }
 
-  takeExtent(): number {
+  allocateExtent(): number {
     this.#nextExtent += 1;
     return this.#nextExtent - 1;
   }
 
-  /** What `takeExtent` will give. */
+  /** The number that `allocateExtent` will return next. */
   get nextExtent(): number {
     return this.#nextExtent;
   }
 
-  /** A transaction has taken extents from this one on; until the stores have it, the mark stays before them. */
-  begin(first: number): void {
-    this.#open.add(first);
+  /** Holds the mark at or below a transaction's first extent until the transaction is applied. */
+  holdMark(first: number): void {
+    this.#unapplied.add(first);
   }
 
-  /** Rows for the batch of `meta` that names these ranges, and with which it has the journal up to `applied`. */
-  rowsFor(ranges: readonly ExtentRange[], applied: number): Write[] {
-    for (const { first } of ranges) this.#open.delete(first);
-    const [mark = this.#nextExtent] = this.#open;
-    const isBehind = ({ first }: ExtentRange): boolean => first >= mark;
-    const added = ranges.filter(isBehind);
-    const rows = added.map(namingRow);
-    if (mark > this.#mark && this.#named.length > 0) {
-      rows.push(...this.#named.filter(({ first }) => first < mark).map(deletion));
-      this.#named = this.#named.filter(isBehind);
+  /**
+   * Advances the mark past applied `ranges` where possible, and returns the allocator's writes for
+   * the metadata batch that applies them. `applied` is that batch's journal position.
+   */
+  advanceMark(ranges: readonly ExtentRange[], applied: number): Write[] {
+    for (const { first } of ranges) this.#unapplied.delete(first);
+    const [mark = this.#nextExtent] = this.#unapplied;
+    const isAheadOfMark = ({ first }: ExtentRange): boolean => first >= mark;
+    const added = ranges.filter(isAheadOfMark);
+    const rows = added.map(putAppliedRange);
+    if (mark > this.#mark && this.#appliedAhead.length > 0) {
+      rows.push(...this.#appliedAhead.filter(({ first }) => first < mark).map(deleteAppliedRange));
+      this.#appliedAhead = this.#appliedAhead.filter(isAheadOfMark);
     }
     this.#mark = mark;
-    this.#named.push(...added);
+    this.#appliedAhead.push(...added);
     const [journal, bypassed] = [this.#journal, this.#bypassed];
-    rows.push(numberingRow({ used: this.#next, mark, journal, applied, bypassed }));
+    rows.push(putAllocatorState({ used: this.#nextId, mark, journal, applied, bypassed }));
     return rows;
   }
 }
 
-/** Extents before it that nobody names are no trace of a crash. */
-export async function markOf(meta: KvStore): Promise<number> {
-  return (await readNumbering(meta)).mark;
+/** Reads the low-water mark. An unreferenced extent below it cannot be the result of a crash. */
+export async function readLowWaterMark(meta: KvStore): Promise<number> {
+  return (await readAllocatorState(meta)).mark;
 }
 
-export async function readNumbering(meta: KvStore): Promise<NumberingRow> {
-  const row = await meta.get(NUMBERING_KEY);
-  return row === undefined ? FIRST : decode(numbering, row);
+export async function readAllocatorState(meta: KvStore): Promise<AllocatorState> {
+  const row = await meta.get(ALLOCATOR_KEY);
+  return row === undefined ? INITIAL_STATE : decode(allocatorState, row);
 }
 
-const FIRST = { used: 1, mark: 1, journal: 0n, applied: 0, bypassed: 0 };
+const INITIAL_STATE = { used: 1, mark: 1, journal: 0n, applied: 0, bypassed: 0 };
 
-export function numberingRow(value: NumberingRow): Write {
-  return { type: "put", key: NUMBERING_KEY, value: encode(numbering, value) };
+export function putAllocatorState(value: AllocatorState): Write {
+  return { type: "put", key: ALLOCATOR_KEY, value: encode(allocatorState, value) };
 }
 
-export function namingRow({ first, end }: ExtentRange): Write {
-  return { type: "put", key: numberedKey("n", first), value: encode(naming, { end }) };
+export function putAppliedRange({ first, end }: ExtentRange): Write {
+  return { type: "put", key: numberedKey("n", first), value: encode(appliedRange, { end }) };
 }
 
-function deletion({ first }: ExtentRange): Write {
+function deleteAppliedRange({ first }: ExtentRange): Write {
   return { type: "delete", key: numberedKey("n", first) };
 }
 
-async function lastExtent(extents: KvStore): Promise<number> {
-  for await (const [key] of extents.iterate({ reverse: true, limit: 1 })) {
-    return numberOfExtent(key);
-  }
-  return 0;
-}
-
-/** What of the range is in none of the named ones, which ascend. */
-export function gaps(named: readonly ExtentRange[], range: ExtentRange): ExtentRange[] {
+/** Returns the parts of `range` that no range in `covered` contains. `covered` must be sorted. */
+export function findGaps(covered: readonly ExtentRange[], range: ExtentRange): ExtentRange[] {
   const found: ExtentRange[] = [];
   let { first } = range;
-  for (const { first: from, end } of [...named, { first: range.end, end: range.end }]) {
+  for (const { first: from, end } of [...covered, { first: range.end, end: range.end }]) {
     if (from > first) found.push({ first, end: Math.min(from, range.end) });
     first = Math.max(first, end);
     if (first >= range.end) break;
@@ -192,15 +185,15 @@ export function gaps(named: readonly ExtentRange[], range: ExtentRange): ExtentR
   return found;
 }
 
-async function removeExtents(extents: KvStore, ranges: readonly ExtentRange[]): Promise<void> {
-  let writes: Write[] = [];
+async function removeExtents(blobs: BlobStore, ranges: readonly ExtentRange[]): Promise<void> {
+  let batch: number[] = [];
   for (const { first, end } of ranges) {
     for (let number = first; number < end; number++) {
-      writes.push({ type: "delete", key: extentKey(number) });
-      if (writes.length < DELETES_PER_BATCH) continue;
-      await extents.batch(writes, DURABLE);
-      writes = [];
+      batch.push(number);
+      if (batch.length < DELETES_PER_BATCH) continue;
+      await blobs.delete(batch, DURABLE);
+      batch = [];
     }
   }
-  if (writes.length > 0) await extents.batch(writes, DURABLE);
+  if (batch.length > 0) await blobs.delete(batch, DURABLE);
 }

@@ -1,8 +1,8 @@
 /**
- * The file of a store's journal. It is made once and written in place: to make such a write durable changes neither the length of
- * a file nor where its blocks are, which is most of what it costs to sync a log that grows.
+ * The file that backs the journal. It is created at its full size and overwritten in place, which
+ * avoids the file system metadata updates that dominate the cost of syncing a growing log.
  *
- *   | block 0: u64 id, u32 size of the others | blocks of the journal ... |
+ *   | block 0: u64 id, u32 size of the remaining blocks | journal blocks ... |
  */
 import { randomBytes } from "node:crypto";
 import { constants, type PathLike } from "node:fs";
@@ -10,37 +10,40 @@ import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { needsDriveCacheFlush, syncDirectory } from "../../cluster/kv/durable-directory.ts";
-import { isDiskFull } from "../../cluster/kv/reserve-file.ts";
+import { isDiskFull } from "../../cluster/kv/level-store.ts";
 
-/** Of a disk or a multiple of it: a write that begins with a block touches nothing of what was written before. */
+/** Journal alignment. A multiple of the sector size, so a write cannot tear earlier entries. */
 export const BLOCK_BYTES = 4096;
-/** What the stores have not got yet is a small part of it. */
+/** Journal size, much larger than the data that is normally waiting to be applied. */
 const JOURNAL_BYTES = 16 << 20;
-const SIZE_AT = 8;
-const OTHER_SIZE = "it does not have the size that it was made with";
+const SIZE_OFFSET = 8;
+const SIZE_MISMATCH = "the file size does not match its header; the file may be truncated";
 
 export interface JournalFile {
-  /** Nobody can guess it, so nobody can store bytes that look like a part of this journal. */
+  /** The journal's ID. Random, so that a client cannot store data that looks like an entry. */
   readonly id: bigint;
-  /** A multiple of BLOCK_BYTES. */
+  /** Size in bytes, a multiple of BLOCK_BYTES. */
   readonly size: number;
   read(): Promise<Uint8Array>;
-  /** At the beginning of a block. Durable when it resolves; a crash before may leave any of its blocks. One at a time. */
-  write(at: number, bytes: Uint8Array): Promise<void>;
+  /**
+   * Writes at a block-aligned offset and resolves when the data is durable. A crash during the
+   * write may persist any subset of the blocks. Calls must not overlap.
+   */
+  write(offset: number, bytes: Uint8Array): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Made if it is missing. */
+/** Opens the journal file, creating it if necessary. */
 export async function openJournalFile(path: string): Promise<JournalFile> {
   try {
-    const handle = (await opened(path)) ?? (await made(path));
+    const handle = (await openExisting(path)) ?? (await createFile(path));
     try {
-      const head = new DataView(new ArrayBuffer(BLOCK_BYTES));
-      await readFully(handle, new Uint8Array(head.buffer), 0);
-      const size = head.getUint32(SIZE_AT);
-      // Entries that stood behind the end would be taken for such as never were.
-      if ((await handle.stat()).size !== BLOCK_BYTES + size) throw new Error(OTHER_SIZE);
-      return new DiskFile(path, handle, { id: head.getBigUint64(0), size });
+      const header = new DataView(new ArrayBuffer(BLOCK_BYTES));
+      await readFully(handle, new Uint8Array(header.buffer), 0);
+      const size = header.getUint32(SIZE_OFFSET);
+      // Truncation would silently drop committed entries.
+      if ((await handle.stat()).size !== BLOCK_BYTES + size) throw new Error(SIZE_MISMATCH);
+      return new DiskFile(path, handle, { id: header.getBigUint64(0), size });
     } catch (error) {
       await handle.close();
       throw error;
@@ -56,11 +59,11 @@ class DiskFile implements JournalFile {
   readonly #path: string;
   readonly #handle: FileHandle;
 
-  constructor(path: string, handle: FileHandle, facts: Pick<JournalFile, "id" | "size">) {
+  constructor(path: string, handle: FileHandle, header: Pick<JournalFile, "id" | "size">) {
     this.#path = path;
     this.#handle = handle;
-    this.id = facts.id;
-    this.size = facts.size;
+    this.id = header.id;
+    this.size = header.size;
   }
 
   async read(): Promise<Uint8Array> {
@@ -73,7 +76,7 @@ class DiskFile implements JournalFile {
     }
   }
 
-  async write(at: number, bytes: Uint8Array): Promise<void> {
+  async write(offset: number, bytes: Uint8Array): Promise<void> {
     try {
       for (let done = 0; done < bytes.byteLength; ) {
         const left = bytes.byteLength - done;
@@ -81,7 +84,7 @@ class DiskFile implements JournalFile {
           bytes,
           done,
           left,
-          BLOCK_BYTES + at + done,
+          BLOCK_BYTES + offset + done,
         );
         done += bytesWritten;
       }
@@ -96,8 +99,8 @@ class DiskFile implements JournalFile {
   }
 }
 
-/** Each write returns when the disk has it. */
-async function opened(path: PathLike): Promise<FileHandle | undefined> {
+/** Opens the file with O_DSYNC. Returns undefined if it does not exist. */
+async function openExisting(path: PathLike): Promise<FileHandle | undefined> {
   try {
     return await open(path, constants.O_RDWR | constants.O_DSYNC);
   } catch (error) {
@@ -106,15 +109,15 @@ async function opened(path: PathLike): Promise<FileHandle | undefined> {
   }
 }
 
-/** Under another name first, so that a crash leaves a whole file or none. */
-async function made(path: string): Promise<FileHandle> {
+/** Creates the file under a temporary name first, so that a crash cannot leave a partial one. */
+async function createFile(path: string): Promise<FileHandle> {
   const partial = `${path}.new`;
   await rm(partial, { force: true });
   const handle = await open(partial, "wx+");
   try {
-    const head = randomBytes(SIZE_AT + 4);
-    head.writeUInt32BE(JOURNAL_BYTES, SIZE_AT);
-    await handle.write(head, 0, head.byteLength, 0);
+    const header = randomBytes(SIZE_OFFSET + 4);
+    header.writeUInt32BE(JOURNAL_BYTES, SIZE_OFFSET);
+    await handle.write(header, 0, header.byteLength, 0);
     await handle.truncate(BLOCK_BYTES + JOURNAL_BYTES);
     await handle.sync();
   } finally {
@@ -129,7 +132,7 @@ async function readFully(handle: FileHandle, into: Uint8Array, from: number): Pr
   for (let done = 0; done < into.byteLength; ) {
     const left = into.byteLength - done;
     const { bytesRead } = await handle.read(into, done, left, from + done);
-    if (bytesRead === 0) throw new Error(OTHER_SIZE);
+    if (bytesRead === 0) throw new Error(SIZE_MISMATCH);
     done += bytesRead;
   }
 }

@@ -1,11 +1,14 @@
 /**
- * Entries in a file that is written round and round: each is durable when it was appended, and stays until it is released. One is
- * written after the other, and each has the next number. So a crash can only take the newest, which is the one way to tell what
- * it left from damage.
+ * The journal: a circular log of checksummed entries, like the journal of Ceph's FileStore.
  *
- *   0           8        16         20             28
- *   | u64 xxh64 | u64 id | u32 size | u53 sequence | body | up to the next block
- *   | of what follows    | of body  |
+ * An entry is durable once `append` resolves and is kept until it is released. Entries have
+ * consecutive sequence numbers and are written one at a time, so a crash can lose only the newest
+ * one. Any other gap is corruption (invariant R4).
+ *
+ *   0           8        16              20             28
+ *   | u64 xxh64 | u64 id | u32 body size | u53 sequence | body | padding to the next block
+ *
+ * The checksum covers the rest of the header and the body.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { xxh64 } from "../../cluster/wire/checksum.ts";
@@ -16,15 +19,15 @@ import { BLOCK_BYTES, type JournalFile } from "./journal-file.ts";
 
 const CHECKSUM_SIZE = 8;
 const HEADER_SIZE = 28;
-/** What is in use moves on in smaller steps than the whole file. */
-const ENTRIES_AT_LEAST = 4;
+/** Largest share of the file that one entry may take, so appends can continue during a flush. */
+const MAX_ENTRY_SHARE = 1 / 4;
 
 export interface JournalEntry {
   readonly sequence: number;
   readonly body: Uint8Array;
 }
 
-interface Place {
+interface EntryLocation {
   readonly sequence: number;
   readonly from: number;
   readonly end: number;
@@ -33,35 +36,37 @@ interface Place {
 export class Journal {
   readonly #file: JournalFile;
   readonly #out = new Writer(1 << 20);
-  /** From the newest that was released on, which shows that this is the journal of its store. */
-  #kept: Place[];
+  /**
+   * Entries that must not be overwritten. Includes the newest released one, which proves at startup
+   * that the journal is not older than the store.
+   */
+  #retained: EntryLocation[];
   #newest: number;
   #end: number;
 
-  /** `places` are those of the entries that are kept, in their order. */
-  constructor(file: JournalFile, newest: number, places: Place[]) {
+  /** `retained` lists the entries that must not be overwritten, oldest first. */
+  constructor(file: JournalFile, newest: number, retained: EntryLocation[]) {
     this.#file = file;
     this.#newest = newest;
-    this.#kept = places;
-    this.#end = places.at(-1)?.end ?? 0;
+    this.#retained = retained;
+    this.#end = retained.at(-1)?.end ?? 0;
   }
 
-  /** Of the newest entry. */
+  /** Sequence number of the newest entry. */
   get sequence(): number {
     return this.#newest;
   }
 
-  /** The body of an entry may have so many bytes. */
-  get bodyBytesMax(): number {
-    return this.#file.size / ENTRIES_AT_LEAST - HEADER_SIZE;
+  get maxBodyBytes(): number {
+    return this.#file.size * MAX_ENTRY_SHARE - HEADER_SIZE;
   }
 
-  /** Whether a body of so many bytes can be appended before more is released. */
-  hasRoom(bytes: number): boolean {
-    return this.#placeOf(HEADER_SIZE + bytes) !== undefined;
+  /** Whether a body of this size can be appended without releasing entries first. */
+  hasSpace(bytes: number): boolean {
+    return this.#findOffset(HEADER_SIZE + bytes) !== undefined;
   }
 
-  /** Durable when it resolves. One at a time, and only if there is room. */
+  /** Resolves when the entry is durable. Check `hasSpace` first. Calls must not overlap. */
   async append<T>(codec: Codec<T>, value: T): Promise<void> {
     const out = this.#out;
     out.skip(HEADER_SIZE);
@@ -75,73 +80,79 @@ export class Journal {
     });
     const checksum = xxh64(out.written(CHECKSUM_SIZE, size));
     out.rewrite(0, () => out.u64(checksum));
-    const from = this.#placeOf(size);
-    assert(from !== undefined, `the journal has room for ${size} bytes`);
-    const end = from + wholeBlocks(size);
+    const from = this.#findOffset(size);
+    assert(from !== undefined, `no space in the journal for an entry of ${size} bytes`);
+    const end = from + roundUpToBlock(size);
     this.#newest = sequence;
-    this.#kept.push({ sequence, from, end });
+    this.#retained.push({ sequence, from, end });
     this.#end = end;
     await this.#file.write(from, out.written(0, size));
     out.reset();
   }
 
-  /** Nobody needs the entries up to this one any more. */
+  /** Marks the entries up to and including `sequence` as applied, so their space can be reused. */
   release(sequence: number): void {
-    this.#kept = this.#kept.filter((place) => place.sequence >= sequence);
+    this.#retained = this.#retained.filter((entry) => entry.sequence >= sequence);
   }
 
   close(): Promise<void> {
     return this.#file.close();
   }
 
-  /** Entries stand behind each other; one that does not fit before the end begins at the start. */
-  #placeOf(size: number): number | undefined {
-    const end = this.#end + wholeBlocks(size);
-    const [oldest] = this.#kept;
+  /**
+   * Returns the offset for a new entry, wrapping to the start of the file if necessary, or
+   * undefined if the journal is full.
+   */
+  #findOffset(size: number): number | undefined {
+    const end = this.#end + roundUpToBlock(size);
+    const [oldest] = this.#retained;
     if (oldest !== undefined && this.#end <= oldest.from) {
       return end <= oldest.from ? this.#end : undefined;
     }
     if (end <= this.#file.size) return this.#end;
-    return wholeBlocks(size) <= (oldest?.from ?? this.#file.size) ? 0 : undefined;
+    return roundUpToBlock(size) <= (oldest?.from ?? this.#file.size) ? 0 : undefined;
   }
 }
 
 export interface OpenedJournal {
   readonly journal: Journal;
-  /** Those behind `released`, in their order. */
+  /** The entries after `released`, in order. */
   readonly entries: readonly JournalEntry[];
-  /** What is wrong, if entries are missing that were durable. */
-  readonly flaw: string | undefined;
+  /** Describes the problem if durable entries are missing. */
+  readonly problem: string | undefined;
 }
 
 export async function openJournal(file: JournalFile, released: number): Promise<OpenedJournal> {
-  const found = entriesIn(await file.read(), file.id);
+  const found = findEntries(await file.read(), file.id);
   const newest = found.at(-1)?.sequence ?? 0;
   const entries = found.filter(({ sequence }) => sequence > released);
-  const kept = found.filter(({ sequence }) => sequence >= released);
-  const journal = new Journal(file, Math.max(newest, released), kept);
-  return { journal, entries, flaw: flawOf(newest, released, entries.length) };
+  const retained = found.filter(({ sequence }) => sequence >= released);
+  const journal = new Journal(file, Math.max(newest, released), retained);
+  return { journal, entries, problem: checkForLostEntries(newest, released, entries.length) };
 }
 
-function flawOf(newest: number, released: number, count: number): string | undefined {
-  if (newest < released) return "its journal is damaged, or not the one that belongs to it";
-  return count < newest - released ? "an entry of its journal is damaged" : undefined;
+function checkForLostEntries(newest: number, released: number, count: number): string | undefined {
+  if (newest < released) return "the journal is corrupt or older than the store";
+  return count < newest - released ? "a journal entry is corrupt" : undefined;
 }
 
-/** All that are whole, by their sequence. */
-export function entriesIn(bytes: Uint8Array, id: bigint): readonly (JournalEntry & Place)[] {
-  const found: (JournalEntry & Place)[] = [];
+/** Returns all entries with a valid checksum, in sequence order. */
+export function findEntries(
+  bytes: Uint8Array,
+  id: bigint,
+): readonly (JournalEntry & EntryLocation)[] {
+  const found: (JournalEntry & EntryLocation)[] = [];
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   for (let from = 0; from < bytes.byteLength; from += BLOCK_BYTES) {
     if (view.getBigUint64(from + CHECKSUM_SIZE, true) !== id) continue;
-    const entry = entryAt(bytes.subarray(from));
+    const entry = decodeEntry(bytes.subarray(from));
     if (entry === undefined) continue;
-    found.push({ ...entry, from, end: from + wholeBlocks(HEADER_SIZE + entry.body.byteLength) });
+    found.push({ ...entry, from, end: from + roundUpToBlock(HEADER_SIZE + entry.body.byteLength) });
   }
   return found.sort((left, right) => left.sequence - right.sequence);
 }
 
-function entryAt(bytes: Uint8Array): JournalEntry | undefined {
+function decodeEntry(bytes: Uint8Array): JournalEntry | undefined {
   const header = new Reader(bytes.subarray(0, HEADER_SIZE));
   const checksum = header.u64();
   header.u64();
@@ -151,6 +162,6 @@ function entryAt(bytes: Uint8Array): JournalEntry | undefined {
   return { sequence: header.u53(), body: bytes.subarray(HEADER_SIZE, end) };
 }
 
-function wholeBlocks(size: number): number {
+function roundUpToBlock(size: number): number {
   return Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
 }

@@ -1,34 +1,39 @@
 /**
- * Objects on two KvStores and a journal: `meta` has all but large bytes, `extents` has only those. What a transaction makes takes
- * effect in memory when it is handed over. Then its extents become durable, if they are large (R3); then, in the order of its
- * lane, it goes to the journal with all else that it has, and from there to the stores: write-ahead.ts.
+ * The object store, built on a metadata database, a blob store and a journal. It plays the role of
+ * Ceph's BlueStore.
  *
- * What is where: meta-keys.ts. What a crash leaves and how it is found: numbering.ts, leftovers.ts.
+ * A transaction takes effect in memory when it is submitted (transaction-context.ts). Its large
+ * extents are then written to the blob store (invariant R3). Next, in sequencer order, everything
+ * else goes to the journal (sequencer.ts), and from there to the databases (write-ahead-log.ts).
+ *
+ * See meta-keys.ts for the key layout, and id-allocator.ts and deferred-deletes.ts for the cleanup
+ * after a crash.
  */
 
 import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { poolId } from "../../cluster/base/ids.ts";
-import { openSealedStore, type SealedStore } from "../../cluster/kv/checksummed-store.ts";
+import { type ChecksummedStore, openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import type { KeyRange, KeyValue, KvStore } from "../../cluster/kv/store.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
-import type { OmapRow } from "../../cluster/message/osd-op.ts";
-import { ExtentStore } from "../blob/extent-store.ts";
+import type { OmapEntry } from "../../cluster/message/osd-op.ts";
+import type { BlobStore } from "../blob/blob-store.ts";
 import { type CompactionTarget, Compactor } from "./compactor.ts";
-import { Leftovers, leftoverOf } from "./deferred-deletes.ts";
+import { DeferredDeletes, listReferences, ReadTracker } from "./deferred-deletes.ts";
+import { ExtentStore } from "./extent-store.ts";
 import { GarbageLedger } from "./garbage-ledger.ts";
 import { decodeHead, NO_OMAP } from "./head-row.ts";
-import { Numbering } from "./id-allocator.ts";
+import { IdAllocator } from "./id-allocator.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalFile } from "./journal-file.ts";
 import {
   callerRange,
-  keyOfCaller,
   kindRange,
   numberedKey,
   objectKey,
   positionOfKey,
+  stripCallerPrefix,
 } from "./meta-keys.ts";
 import type { Extent } from "./object-data.ts";
 import type {
@@ -42,126 +47,142 @@ import type {
   Transaction,
 } from "./object-store.ts";
 import { OmapStore } from "./omap-store.ts";
-import { OpenObjects } from "./open-objects.ts";
-import { objectAt } from "./position.ts";
-import { ReadGate } from "./read-gate.ts";
-import { extentOf, RowValues } from "./row-values.ts";
-import { Lanes } from "./sequencer.ts";
-import { StoredObject } from "./stored-object.ts";
-import { Undertaking } from "./transaction-context.ts";
-import { recoverJournal, WriteAhead } from "./write-ahead-log.ts";
+import { OmapValues, referencedExtent } from "./omap-values.ts";
+import { OpenObjects, StoredObject } from "./open-objects.ts";
+import { decodePosition } from "./position.ts";
+import { Sequencers } from "./sequencer.ts";
+import { TransactionContext } from "./transaction-context.ts";
+import { recoverJournal, WriteAheadLog } from "./write-ahead-log.ts";
 
-const NAME = "the object store";
-const CACHE_BYTES = 32 << 20;
-const REMEDY = "this OSD's peers have the data";
-/** Of temporary objects that nobody wants any more. */
-const DISCARD_LANE = "discarded temporary objects";
+const DEFAULT_NAME = "the object store";
+const DEFAULT_CACHE_BYTES = 32 << 20;
+const REMEDY = "recover this OSD from its peers";
+/** Sequencer for the removal of abandoned temporary objects. */
+const DISCARD_SEQUENCER = "discarded temporary objects";
 
 export interface ObjectStoreOptions {
   readonly meta: KvStore;
-  readonly extents: KvStore;
+  readonly blobs: BlobStore;
   readonly journal: JournalFile;
-  /** What messages call it: "the store in /var/lib/kelp/osd.3". */
+  /** Used in error messages, for example "the store in /var/lib/kelp/osd.3". */
   readonly name?: string;
   readonly space: () => Promise<StoreSpace>;
-  /** For what is known of objects that nobody has open; 32 MiB by default. Values of rows may take half as much besides. */
+  /**
+   * Size of the object cache, 32 MiB by default. The omap value cache uses an additional 50% of
+   * this.
+   */
   readonly cacheBytes?: number;
   /** Omitted for stores in which a delete frees its space immediately. */
   readonly compaction?: CompactionTarget;
 }
 
-/** Closes the stores and the journal with the one that it returns. If it fails, they stay the caller's. */
+/**
+ * Opens the store and recovers from any crash. On success the store takes ownership of `meta`,
+ * `blobs` and `journal`; on failure the caller must close them.
+ */
 export async function openObjectStore(options: ObjectStoreOptions): Promise<KvObjectStore> {
-  const { extents, name = NAME } = options;
-  const meta = await openSealedStore(options.meta, { name, remedy: REMEDY });
-  const journal = await recoverJournal(options.journal, { meta, extents });
-  const numbering = await Numbering.open(meta, extents);
+  const { blobs, name = DEFAULT_NAME } = options;
+  const meta = await openChecksummedStore(options.meta, { name, remedy: REMEDY });
+  const journal = await recoverJournal(options.journal, { meta, blobs });
+  const allocator = await IdAllocator.open(meta, blobs);
   const { compaction } = options;
   const compactor =
-    compaction && new Compactor(compaction, await GarbageLedger.open(meta, numbering), numbering);
-  const store = new KvObjectStore(options, { meta, journal, numbering, compactor });
+    compaction && new Compactor(compaction, await GarbageLedger.open(meta, allocator), allocator);
+  const store = new KvObjectStore(options, { meta, journal, allocator, compactor });
   await store.recover();
   return store;
 }
 
-/** What the last process left, in order. */
-interface Recovered {
-  readonly meta: SealedStore;
+/** The components of a store after journal replay. */
+interface RecoveredComponents {
+  readonly meta: ChecksummedStore;
   readonly journal: Journal;
-  readonly numbering: Numbering;
+  readonly allocator: IdAllocator;
   readonly compactor: Compactor | undefined;
 }
 
 export class KvObjectStore implements ObjectStore {
   readonly #name: string;
-  readonly #meta: SealedStore;
+  readonly #meta: ChecksummedStore;
   readonly #extents: ExtentStore;
   readonly #omaps: OmapStore;
-  readonly #values: RowValues;
-  readonly #numbering: Numbering;
-  readonly #leftovers: Leftovers;
+  readonly #values: OmapValues;
+  readonly #allocator: IdAllocator;
+  readonly #deferredDeletes: DeferredDeletes;
   readonly #space: () => Promise<StoreSpace>;
-  readonly #gate = new ReadGate();
+  readonly #readTracker = new ReadTracker();
   readonly #objects: OpenObjects;
-  readonly #writeAhead: WriteAhead;
-  readonly #lanes: Lanes;
+  readonly #wal: WriteAheadLog;
+  readonly #sequencers: Sequencers;
   readonly #compactor: Compactor | undefined;
-  #count = 0;
+  #transactionCount = 0;
   #failure: { readonly error: unknown } | undefined;
   #closed: Promise<void> | undefined;
 
-  constructor(options: ObjectStoreOptions, { meta, journal, numbering, compactor }: Recovered) {
-    const { extents, name = NAME, cacheBytes = CACHE_BYTES } = options;
+  constructor(
+    options: ObjectStoreOptions,
+    { meta, journal, allocator, compactor }: RecoveredComponents,
+  ) {
+    const { blobs, name = DEFAULT_NAME, cacheBytes = DEFAULT_CACHE_BYTES } = options;
     this.#name = name;
     this.#meta = meta;
-    this.#extents = new ExtentStore(extents);
+    this.#extents = new ExtentStore(blobs);
     this.#omaps = new OmapStore(meta);
-    this.#values = new RowValues(this.#extents, cacheBytes / 2);
-    this.#numbering = numbering;
+    this.#values = new OmapValues(this.#extents, cacheBytes / 2);
+    this.#allocator = allocator;
     this.#space = options.space;
-    const read = (rowKey: Uint8Array) => this.#reading(() => meta.get(rowKey));
+    const read = (rowKey: Uint8Array) => this.#guardedRead(() => meta.get(rowKey));
     const rows = { read, readNow: meta.getNow };
     this.#objects = new OpenObjects(rows, cacheBytes);
     const fail = (error: unknown): unknown => this.#fail(error);
     this.#compactor = compactor;
     const ledger = compactor?.ledger;
-    this.#leftovers = new Leftovers({ meta, extents, ledger, gate: this.#gate, fail });
+    this.#deferredDeletes = new DeferredDeletes({
+      meta,
+      blobs,
+      ledger,
+      gate: this.#readTracker,
+      fail,
+    });
     const shared = { extents: this.#extents, fail };
-    const leftovers = this.#leftovers;
-    this.#writeAhead = new WriteAhead({ ...shared, journal, meta, numbering, leftovers });
-    this.#lanes = new Lanes({
+    const deferredDeletes = this.#deferredDeletes;
+    this.#wal = new WriteAheadLog({ ...shared, journal, meta, allocator, deferredDeletes });
+    this.#sequencers = new Sequencers({
       ...shared,
       omaps: this.#omaps,
-      writeAhead: this.#writeAhead,
-      leftovers,
-      requireSound: () => {
+      wal: this.#wal,
+      deferredDeletes,
+      throwIfFailed: () => {
         if (this.#failure !== undefined) throw this.#failure.error;
       },
     });
   }
 
-  /** Removes what the process before left: temporary objects, and what it had not come to remove. */
+  /** Starts to delete the previous process's temporary objects and pending delete lists. */
   async recover(): Promise<void> {
-    await this.#leftovers.load();
-    for await (const [key, row] of this.#meta.survey(kindRange("t"))) {
-      // Nothing is known of what a damaged one had; fsck finds it.
-      this.#leftovers.add(key, row ? leftoverOf(decodeHead(row)) : { extents: [], omaps: [] });
+    await this.#deferredDeletes.load();
+    for await (const [key, row] of this.#meta.iterateLenient(kindRange("t"))) {
+      // The data of a temporary object with a corrupt head is leaked until fsck finds it.
+      this.#deferredDeletes.add(
+        key,
+        row ? listReferences(decodeHead(row)) : { extents: [], omaps: [] },
+      );
     }
-    void this.#leftovers.sweep();
+    void this.#deferredDeletes.sweep();
   }
 
   openNow(key: ObjectKey, isNew = false): OpenObject | undefined {
-    return this.#refusal() === undefined ? this.#objects.openNow(key, isNew) : undefined;
+    return this.#unusableReason() === undefined ? this.#objects.openNow(key, isNew) : undefined;
   }
 
   open(key: ObjectKey): Promise<OpenObject> {
-    const refusal = this.#refusal();
-    return refusal === undefined ? this.#objects.open(key) : Promise.reject(refusal.error);
+    const reason = this.#unusableReason();
+    return reason === undefined ? this.#objects.open(key) : Promise.reject(reason.error);
   }
 
-  openAnew(key: ObjectKey): OpenObject {
+  openForReplace(key: ObjectKey): OpenObject {
     this.#requireUsable();
-    return this.#objects.openAnew(key);
+    return this.#objects.openForReplace(key);
   }
 
   openTemporary(key: ObjectKey): OpenObject {
@@ -169,38 +190,38 @@ export class KvObjectStore implements ObjectStore {
     const object = new StoredObject({
       key,
       id: "",
-      rowKey: numberedKey("t", this.#numbering.takeNumber()),
-      released: (released) => this.#discard(released),
+      rowKey: numberedKey("t", this.#allocator.allocateId()),
+      onReleased: (released) => this.#discard(released),
     });
     object.open();
     return object;
   }
 
-  async read(object: OpenObject, offset: number, length: number): Promise<Uint8Array | "damaged"> {
-    return joined(await this.readParts(object, offset, length));
+  async read(object: OpenObject, offset: number, length: number): Promise<Uint8Array | "corrupt"> {
+    return joinParts(await this.readParts(object, offset, length));
   }
 
   async readStored(
     object: OpenObject,
     offset: number,
     length: number,
-  ): Promise<Uint8Array | "damaged"> {
-    return joined(await this.readParts(object, offset, length, own(object).isStored));
+  ): Promise<Uint8Array | "corrupt"> {
+    return joinParts(await this.readParts(object, offset, length, asStored(object).isApplied));
   }
 
   async readParts(
     object: OpenObject,
     offset: number,
     length: number,
-    skipsMemory = false,
-  ): Promise<readonly Uint8Array[] | "damaged"> {
+    bypassCache = false,
+  ): Promise<readonly Uint8Array[] | "corrupt"> {
     this.#requireUsable();
-    const { head } = own(object);
+    const { head } = asStored(object);
     const end = Math.min(offset + length, head?.size ?? 0);
     if (head === undefined || offset >= end) return [];
     if ("inline" in head.data) return [head.data.inline.subarray(offset, end)];
     const { pieces } = head.data;
-    return this.#reading(() => this.#extents.readRange(pieces, offset, end, skipsMemory));
+    return this.#guardedRead(() => this.#extents.readRange(pieces, offset, end, bypassCache));
   }
 
   async getRows(
@@ -208,12 +229,12 @@ export class KvObjectStore implements ObjectStore {
     keys: readonly Uint8Array[],
   ): Promise<readonly (Uint8Array | undefined)[]> {
     this.#requireUsable();
-    const { head } = own(object);
+    const { head } = asStored(object);
     if (head === undefined || head.omap === NO_OMAP) return keys.map(() => undefined);
-    return this.#reading(async () => {
+    return this.#guardedRead(async () => {
       const rows = await this.#omaps.getRows(head.omap, keys);
-      const read = (extent: Extent) => this.#values.readAgain(extent);
-      return Promise.all(rows.map((stored) => stored && this.#valueOf(stored, read)));
+      const read = (extent: Extent) => this.#values.readCached(extent);
+      return Promise.all(rows.map((stored) => stored && this.#resolveValue(stored, read)));
     });
   }
 
@@ -224,14 +245,14 @@ export class KvObjectStore implements ObjectStore {
       readonly until?: Uint8Array | undefined;
       readonly limit: number;
     },
-  ): Promise<readonly OmapRow[]> {
+  ): Promise<readonly OmapEntry[]> {
     this.#requireUsable();
-    const { head } = own(object);
+    const { head } = asStored(object);
     if (head === undefined || head.omap === NO_OMAP || range.limit === 0) return [];
-    return this.#reading(async () => {
+    return this.#guardedRead(async () => {
       const rows = await this.#omaps.getRange(head.omap, range);
       const readValue = (extent: Extent) => this.#values.read(extent);
-      const values = rows.map(({ value }) => this.#valueOf(value, readValue));
+      const values = rows.map(({ value }) => this.#resolveValue(value, readValue));
       const read = values.some((value) => value instanceof Promise)
         ? await Promise.all(values)
         : values;
@@ -240,35 +261,35 @@ export class KvObjectStore implements ObjectStore {
   }
 
   commit(transaction: Transaction): Promise<void> {
-    const refusal = this.#refusal();
-    if (refusal !== undefined) return Promise.reject(refusal.error);
+    const reason = this.#unusableReason();
+    if (reason !== undefined) return Promise.reject(reason.error);
     const { changes, moves, rows } = transaction;
-    const undertaking = this.#undertake(transaction.lane);
+    const context = this.#createContext(transaction.sequencer);
     if (changes !== undefined) {
       for (const { object, change, payload } of changes) {
-        if (change.exists) undertaking.change(own(object), change, payload);
-        else undertaking.remove(own(object));
+        if (change.exists) context.change(asStored(object), change, payload);
+        else context.remove(asStored(object));
       }
     }
     if (moves !== undefined) {
-      for (const { from, to } of moves) undertaking.move(own(from), own(to));
+      for (const { from, to } of moves) context.move(asStored(from), asStored(to));
     }
-    if (rows !== undefined) for (const row of rows) undertaking.writeRow(row);
-    return this.#lanes.carryOut(undertaking, transaction.ifDamaged);
+    if (rows !== undefined) for (const row of rows) context.writeRow(row);
+    return this.#sequencers.submit(context, transaction.onCorrupt);
   }
 
   async list({ pool, from, until, limit }: ObjectRange): Promise<readonly ListedObject[]> {
     this.#requireUsable();
-    await this.#writeAhead.applied();
+    await this.#wal.flush();
     const range = {
       gte: objectKey(pool, from ?? EMPTY_BYTES),
       lt: until === undefined ? objectKey(poolId(pool + 1), EMPTY_BYTES) : objectKey(pool, until),
     };
     const listed: ListedObject[] = [];
-    for await (const [rowKey, row] of this.#meta.survey({ ...range, limit })) {
+    for await (const [rowKey, row] of this.#meta.iterateLenient({ ...range, limit })) {
       const position = positionOfKey(rowKey);
-      const key = { pool, ...objectAt(position) };
-      const { version, size } = row === undefined ? DAMAGED : decodeHead(row);
+      const key = { pool, ...decodePosition(position) };
+      const { version, size } = row === undefined ? CORRUPT_LISTING : decodeHead(row);
       listed.push({ key, position, version, size });
     }
     return listed;
@@ -276,9 +297,9 @@ export class KvObjectStore implements ObjectStore {
 
   async *scanRows(range: KeyRange): AsyncIterableIterator<KeyValue> {
     this.#requireUsable();
-    await this.#writeAhead.applied();
+    await this.#wal.flush();
     for await (const [key, value] of this.#meta.iterate(callerRange(range))) {
-      yield [keyOfCaller(key), value];
+      yield [stripCallerPrefix(key), value];
     }
   }
 
@@ -295,110 +316,118 @@ export class KvObjectStore implements ObjectStore {
     await this.#compactor.run(options);
   }
 
-  /** Removes now what removed objects left, instead of when enough of it has gathered. */
+  /** Runs the deferred deletes now instead of waiting for enough of them to accumulate. */
   async sweep(): Promise<void> {
     this.#requireUsable();
-    await this.#writeAhead.applied();
-    await this.#leftovers.sweep();
+    await this.#wal.flush();
+    await this.#deferredDeletes.sweep();
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#finish();
+    this.#closed ??= this.#close();
     return this.#closed;
   }
 
-  async #finish(): Promise<void> {
-    await this.#lanes.idle();
-    // Should it fail, those who wait for what was handed over have heard why.
-    await this.#writeAhead.close().catch(() => undefined);
-    await this.#leftovers.close();
+  async #close(): Promise<void> {
+    await this.#sequencers.idle();
+    // Any error has already been reported to the transactions that it affects.
+    await this.#wal.close().catch(() => undefined);
+    await this.#deferredDeletes.close();
     await this.#meta.close();
     await this.#extents.close();
   }
 
-  /** Most are there at once. */
-  #valueOf(
+  /** Resolves a stored omap value. Avoids a promise if the value is inline or cached. */
+  #resolveValue(
     stored: Uint8Array,
     read: (extent: Extent) => Uint8Array | Promise<Uint8Array | undefined>,
   ): Uint8Array | Promise<Uint8Array> {
-    const extent = extentOf(stored);
+    const extent = referencedExtent(stored);
     if (extent === undefined) return stored.subarray(1);
     const value = read(extent);
-    return value instanceof Promise ? value.then((found) => this.#sound(found)) : value;
+    return value instanceof Promise ? value.then((found) => this.#requireValue(found)) : value;
   }
 
-  #sound(value: Uint8Array | undefined): Uint8Array {
-    if (value === undefined) throw this.#meta.corrupt("the value of a row is damaged");
+  #requireValue(value: Uint8Array | undefined): Uint8Array {
+    if (value === undefined) throw this.#meta.corruptionError("an omap value is corrupt");
     return value;
   }
 
-  /** Nobody has the temporary object open any more. Unless another has become what it was, its data goes. */
+  /** Deletes a temporary object after its last close, unless it has been moved to a real object. */
   #discard(object: StoredObject): void {
-    if (object.stored === undefined || this.#refusal() !== undefined) return;
-    const undertaking = this.#undertake(DISCARD_LANE);
-    undertaking.remove(object);
-    // Whoever uses the store next hears of a failure.
-    this.#lanes.carryOut(undertaking).catch(() => undefined);
+    if (object.stored === undefined || this.#unusableReason() !== undefined) return;
+    const context = this.#createContext(DISCARD_SEQUENCER);
+    context.remove(object);
+    // A failure is recorded and reported by the next call on the store.
+    this.#sequencers.submit(context).catch(() => undefined);
   }
 
   /**
-   * What is removed while this reads stays until it has read. It reads again if that fails: a bit that flipped on its way here is
-   * right the second time.
+   * Runs a read while holding off deferred deletes. Retries once on corruption, which may be
+   * transient.
    */
-  async #reading<T>(read: () => Promise<T>): Promise<T> {
-    const group = this.#gate.begin();
+  async #guardedRead<T>(read: () => Promise<T>): Promise<T> {
+    const group = this.#readTracker.begin();
     try {
       return await read().catch((error: unknown) => {
-        if (isClusterError(asDamage(error), "STORE_CORRUPT")) return read();
+        if (isClusterError(asCorruption(error), "STORE_CORRUPT")) return read();
         throw error;
       });
     } catch (error) {
-      throw asDamage(error);
+      throw asCorruption(error);
     } finally {
-      this.#gate.end(group);
+      this.#readTracker.end(group);
     }
   }
 
-  #refusal(): { readonly error: unknown } | undefined {
+  #unusableReason(): { readonly error: unknown } | undefined {
     if (this.#closed === undefined) return this.#failure;
     return { error: new ClusterError("STORE_CLOSED", `${this.#name} is closed`) };
   }
 
   #requireUsable(): void {
-    const refusal = this.#refusal();
-    if (refusal !== undefined) throw refusal.error;
+    const reason = this.#unusableReason();
+    if (reason !== undefined) throw reason.error;
   }
 
-  /** R5: nobody knows what the disk holds after a write that failed, so nothing goes on. */
+  /**
+   * Fails the store permanently: the disk's state is unknown after a failed write (invariant R5).
+   */
   #fail(error: unknown): unknown {
     this.#failure ??= { error };
-    this.#lanes.abandon();
+    this.#sequencers.abandon();
     return this.#failure.error;
   }
 
-  #undertake(lane: string): Undertaking {
-    this.#count += 1;
+  #createContext(sequencer: string): TransactionContext {
+    this.#transactionCount += 1;
     const { pending } = this.#omaps;
-    const [numbering, values] = [this.#numbering, this.#values];
-    return new Undertaking({ lane, number: this.#count, numbering, pending, values });
+    const [allocator, values] = [this.#allocator, this.#values];
+    return new TransactionContext({
+      sequencer,
+      number: this.#transactionCount,
+      allocator,
+      pending,
+      values,
+    });
   }
 }
 
-/** What a read failed with. A sector that cannot be read is damage, too: a peer has what was there. */
-function asDamage(error: unknown): unknown {
+/** Treats an I/O error on a read as corruption, so that the object is repaired from a peer. */
+function asCorruption(error: unknown): unknown {
   if (!isClusterError(error, "STORE_FAILED")) return error;
   return new ClusterError("STORE_CORRUPT", error.message, { cause: error });
 }
 
-/** What is listed of an object whose head is damaged: any other copy is newer. */
-const DAMAGED = { version: VERSION_ZERO, size: 0 };
+/** Listing of an object with a corrupt head. Version zero makes every replica look newer. */
+const CORRUPT_LISTING = { version: VERSION_ZERO, size: 0 };
 
-function own(object: OpenObject): StoredObject {
-  assert(object instanceof StoredObject, "an object is used with the store that opened it");
+function asStored(object: OpenObject): StoredObject {
+  assert(object instanceof StoredObject, "object was not opened by this store");
   return object;
 }
 
-function joined(parts: readonly Uint8Array[] | "damaged"): Uint8Array | "damaged" {
-  if (parts === "damaged") return parts;
+function joinParts(parts: readonly Uint8Array[] | "corrupt"): Uint8Array | "corrupt" {
+  if (parts === "corrupt") return parts;
   return parts.length === 0 ? EMPTY_BYTES : concatBytes(...parts);
 }

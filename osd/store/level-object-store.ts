@@ -1,10 +1,12 @@
 /**
- * The store of an OSD on its disk: `meta/` and `extent/` in one directory, each a LevelDB, and the file `journal`.
+ * The on-disk object store of an OSD: two LevelDB databases, `meta/` and `extent/`, and the file
+ * `journal`, all in one directory.
  *
- * LevelDB does not verify what it reads. All that it holds here has checksums of its own, so nothing damaged gets past them; what
- * they cannot show is that a row is missing, or that an older one has come up in its place. Damage to the indexes of tables would
- * do that to many rows at once, so those of `meta/` are verified at each start, and its log. To read all of a large store would
- * take hours: damage that hides single rows stays unnoticed until fsck, or until a scrub compares the PG's copies.
+ * LevelDB does not verify what it reads, so every value has its own checksum (invariant R4).
+ * Checksums cannot reveal that a record is missing or that an older value has resurfaced. A corrupt
+ * table index would do that to many records at once, so the table indexes and the log of `meta/`
+ * are verified at every start. Reading a large store in full would take hours, so corruption that
+ * hides single records goes unnoticed until fsck runs or a scrub compares the replicas.
  */
 
 import { readFile, stat, statfs } from "node:fs/promises";
@@ -16,15 +18,15 @@ import {
   type LevelStoreOptions,
   openLevelStore,
 } from "../../cluster/kv/level-store.ts";
-import type { MemoryShares } from "../daemon/osd-memory.ts";
-import { tableBytes } from "./compactor.ts";
+import { LevelBlobStore } from "../blob/kv-blob-store.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
 import type { StoreSpace } from "./object-store.ts";
 
 /**
- * Extents do not compress, or their writer would have done it. They come in the order of their keys, so small tables are not merged
- * again and again; and whoever waits for the journal waits while one is synced, which takes four times as long for 16 MiB.
+ * Compression is off because object data is usually compressed already. Keys ascend, so small
+ * tables are not merged repeatedly. The write buffer is small because syncing a table delays
+ * journal writes, four times longer with a 16 MiB buffer.
  */
 export const EXTENT_STORE_OPTIONS = {
   compression: false,
@@ -39,45 +41,55 @@ const META_STORE_OPTIONS = {
   tableBytes: 32 << 20,
 } as const;
 
-/** Space withheld from the reported capacity, so that deletes and compaction work at `full`. */
+/**
+ * Space withheld from the reported capacity, so that deletes and compaction still work when the OSD
+ * reaches the full ratio.
+ */
 const MAX_RESERVE_BYTES = 1 << 30;
 const MAX_RESERVE_SHARE = 0.25;
 
+export interface StoreMemory {
+  /** Size of the object cache. */
+  readonly cacheBytes: number;
+  /** Size of the metadata database's memtable. */
+  readonly metaBufferBytes: number;
+}
+
 export interface LevelObjectStoreOptions {
-  /** Created if missing. One process at a time. */
+  /** Created if missing. Only one process can open it at a time. */
   readonly directory: string;
-  readonly memory?: Pick<MemoryShares, "cacheBytes" | "metaBufferBytes">;
+  readonly memory?: StoreMemory;
 }
 
 export interface LevelStores {
   readonly meta: LevelStore;
-  readonly extents: LevelStore;
+  readonly blobs: LevelBlobStore;
   readonly journal: JournalFile;
 }
 
-/** The stores by themselves, as fsck wants them. */
+/** Opens the components of a store without recovering it, as fsck requires. */
 export async function openLevelStores(
   directory: string,
-  { metaBufferBytes = META_STORE_OPTIONS.writeBufferBytes }: Partial<MemoryShares> = {},
+  { metaBufferBytes = META_STORE_OPTIONS.writeBufferBytes }: Partial<StoreMemory> = {},
 ): Promise<LevelStores> {
   const open = (name: string, options: Omit<LevelStoreOptions, "directory">) =>
     openLevelStore({ ...options, directory: join(directory, name) });
   const opened: { close(): Promise<void> }[] = [];
-  const kept = <T extends { close(): Promise<void> }>(store: T): T => {
+  const track = <T extends { close(): Promise<void> }>(store: T): T => {
     opened.push(store);
     return store;
   };
   try {
     return {
-      meta: kept(
+      meta: track(
         await open("meta", {
           ...META_STORE_OPTIONS,
           writeBufferBytes: metaBufferBytes,
           verifyFiles: "indexes",
         }),
       ),
-      extents: kept(await open("extent", EXTENT_STORE_OPTIONS)),
-      journal: kept(await openJournalFile(join(directory, "journal"))),
+      blobs: new LevelBlobStore(track(await open("extent", EXTENT_STORE_OPTIONS))),
+      journal: track(await openJournalFile(join(directory, "journal"))),
     };
   } catch (error) {
     await Promise.all(opened.map((store) => store.close()));
@@ -86,7 +98,7 @@ export async function openLevelStores(
 }
 
 export async function closeLevelStores(stores: LevelStores): Promise<void> {
-  await Promise.all([stores.meta.close(), stores.extents.close(), stores.journal.close()]);
+  await Promise.all([stores.meta.close(), stores.blobs.close(), stores.journal.close()]);
 }
 
 export async function openLevelObjectStore(
@@ -110,7 +122,7 @@ export async function openLevelObjectStore(
   }
 }
 
-/** Device numbers are unique per kernel. Unlike the host name, containers share its boot ID. */
+/** Identifies the file system by device number and kernel boot ID, which containers share. */
 async function identifyDisk(directory: string): Promise<string> {
   const kernel = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => hostname());
   return `${kernel.trim()}:${(await stat(directory)).dev}`;
@@ -119,8 +131,8 @@ async function identifyDisk(directory: string): Promise<string> {
 async function measureSpace(directory: string, stores: LevelStores): Promise<StoreSpace> {
   const [{ usedBytes, freeBytes }, metaBytes, extentBytes] = await Promise.all([
     diskUsage(directory),
-    tableBytes(stores.meta),
-    tableBytes(stores.extents),
+    stores.meta.tableBytes(),
+    stores.blobs.diskBytes(),
   ]);
   const diskBytes = usedBytes + freeBytes;
   const reserveBytes = Math.min(MAX_RESERVE_BYTES, Math.floor(diskBytes * MAX_RESERVE_SHARE));

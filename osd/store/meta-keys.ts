@@ -1,20 +1,16 @@
 /**
- * The keys of `meta/` and `extent/`. Numbers are big-endian, so that keys have their order. No key begins with a zero byte:
- * the store below would have to move it.
+ * Key layout of the metadata database. Numbers are big-endian, so keys sort numerically. No key
+ * starts with a zero byte, which the checksummed store would have to escape.
  *
- *   "c" | key of the caller            a row of the caller
- *   "g" | u64 first extent             deleted bytes that await compaction: garbage-ledger.ts
- *   "h"                                progress of the one-time audit: garbage-ledger.ts
- *   "l" | u64 number                   what a removed object left behind: leftovers.ts
- *   "m"                                the numbers that were handed out: numbering.ts
- *   "n" | u64 first extent             extents that a transaction named: numbering.ts
- *   "o" | u64 pool | position          an object's head: head-row.ts
- *   "r" | u64 number | key of the row  a row of the omap of the object with this number
- *   "t" | u64 number                   the head of a temporary object
- *
- * and in `extent/`:
- *
- *   u64 number                         an extent
+ *   "c" | caller's key         PG and OSD metadata (`Transaction.rows`)
+ *   "g" | u64 first extent     deleted bytes that await compaction: garbage-ledger.ts
+ *   "h"                        progress of the one-time audit: garbage-ledger.ts
+ *   "l" | u64 ID               delete list: deferred-deletes.ts
+ *   "m"                        allocator state: id-allocator.ts
+ *   "n" | u64 first extent     extent range of an applied transaction: id-allocator.ts
+ *   "o" | u64 pool | position  object head: head-row.ts
+ *   "r" | u64 omap ID | key    omap entry
+ *   "t" | u64 ID               head of a temporary object
  */
 import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
@@ -26,20 +22,10 @@ export type KeyKind = "c" | "g" | "l" | "n" | "o" | "r" | "t";
 const NUMBER_SIZE = 8;
 const OBJECT_PREFIX_SIZE = 1 + NUMBER_SIZE;
 
-export const NUMBERING_KEY: Uint8Array = utf8("m");
+export const ALLOCATOR_KEY: Uint8Array = utf8("m");
 export const AUDIT_KEY: Uint8Array = utf8("h");
 
-export function extentKey(number: number): Uint8Array {
-  const key = Buffer.allocUnsafe(NUMBER_SIZE);
-  writeNumber(key, number, 0);
-  return key;
-}
-
-export function numberOfExtent(key: Uint8Array): number {
-  return readNumber(key, 0);
-}
-
-/** Of the rows that stand under a number, or of those under it that belong to an object's omap. */
+/** Builds a key from a kind and a number. For kind "r", this is the prefix of an omap's entries. */
 export function numberedKey(kind: "g" | "l" | "n" | "r" | "t", number: number): Uint8Array {
   const key = Buffer.allocUnsafe(1 + NUMBER_SIZE);
   key[0] = kind.charCodeAt(0);
@@ -51,23 +37,23 @@ export function numberOfKey(key: Uint8Array): number {
   return readNumber(key, 1);
 }
 
-export function omapKey(number: number, key: Uint8Array): Uint8Array {
-  const own = Buffer.allocUnsafe(OBJECT_PREFIX_SIZE + key.byteLength);
-  own[0] = 0x72; // "r"
-  writeNumber(own, number, 1);
-  own.set(key, OBJECT_PREFIX_SIZE);
-  return own;
+export function omapKey(omapId: number, key: Uint8Array): Uint8Array {
+  const rowKey = Buffer.allocUnsafe(OBJECT_PREFIX_SIZE + key.byteLength);
+  rowKey[0] = 0x72; // "r"
+  writeNumber(rowKey, omapId, 1);
+  rowKey.set(key, OBJECT_PREFIX_SIZE);
+  return rowKey;
 }
 
 export function isOmapKey(key: Uint8Array): boolean {
   return key[0] === 0x72;
 }
 
-export function keyInOmap(key: Uint8Array): Uint8Array {
+export function stripOmapPrefix(key: Uint8Array): Uint8Array {
   return key.subarray(OBJECT_PREFIX_SIZE);
 }
 
-/** The key of the object there; of an empty position, what comes before all objects of the pool. */
+/** Builds the key of an object head. An empty position gives the start of the pool. */
 export function objectKey(pool: PoolId, position: Position): Uint8Array {
   const key = Buffer.allocUnsafe(OBJECT_PREFIX_SIZE + position.byteLength);
   key[0] = 0x6f; // "o"
@@ -85,14 +71,14 @@ export function positionOfKey(key: Uint8Array): Position {
 }
 
 export function callerKey(key: Uint8Array): Uint8Array {
-  return concatBytes(CALLER, key);
+  return concatBytes(CALLER_PREFIX, key);
 }
 
-export function keyOfCaller(key: Uint8Array): Uint8Array {
-  return key.subarray(CALLER.byteLength);
+export function stripCallerPrefix(key: Uint8Array): Uint8Array {
+  return key.subarray(CALLER_PREFIX.byteLength);
 }
 
-/** The range of the caller's keys in the store's. */
+/** Translates a range of the caller's keys to a range of database keys. */
 export function callerRange({ gte, gt, lt, lte }: KeyRange): KeyRange {
   const all = kindRange("c");
   return {
@@ -101,13 +87,13 @@ export function callerRange({ gte, gt, lt, lte }: KeyRange): KeyRange {
   };
 }
 
-/** All keys of a kind are from here on, and before the one of the next letter. */
+/** Returns the range that contains all keys of one kind. */
 export function kindRange(kind: KeyKind): { readonly gte: Uint8Array; readonly lt: Uint8Array } {
   const letter = kind.charCodeAt(0);
   return { gte: Uint8Array.of(letter), lt: Uint8Array.of(letter + 1) };
 }
 
-const CALLER = utf8("c");
+const CALLER_PREFIX = utf8("c");
 
 function writeNumber(bytes: Buffer, value: number, at: number): void {
   bytes.writeUInt32BE(Math.floor(value / 2 ** 32), at);

@@ -1,41 +1,48 @@
 /**
- * The bytes of an object. Small objects carry them in their head; of larger ones, every stretch of 256 KiB is an extent of its
- * own, or a hole. An extent is written once: whoever changes a part of it makes a new one, so that a crash or a reader finds
- * the old bytes or the new ones. Pure: what is to be read or written is said, not done.
+ * Maps an object's data to extents. A small object keeps its data inline in its head (the onode). A
+ * larger one is divided into 256 KiB chunks, each of which is an extent or a hole.
+ *
+ * Extents are immutable: a partial overwrite creates a new extent (copy-on-write), so a crash or a
+ * concurrent reader sees either the old or the new bytes. This module performs no I/O; it returns
+ * what has to be read, written and freed.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { knownXxh64 } from "../../cluster/wire/known-checksum.ts";
-import type { ObjectChange } from "../message/object-change.ts";
+import { cachedXxh64 } from "../../cluster/wire/checksum.ts";
+import type { ObjectChange } from "../types/object-change.ts";
 
 export const EXTENT_BYTES = 256 << 10;
 /**
- * Up to here the bytes stand in the head, where one read finds both. Heads have no order in which they are written, so LevelDB
- * rewrites each about ten times as it merges its tables; extents come in the order of their keys and are written twice.
+ * Objects up to this size are stored inline, so one read fetches both head and data. The limit is
+ * low because heads are written in random key order, and LevelDB compaction rewrites each about ten
+ * times, against twice for an extent.
  */
-export const INLINE_BYTES_MAX = 1 << 10;
+export const MAX_INLINE_BYTES = 1 << 10;
 
 export interface Extent {
   readonly number: number;
-  /** Of its bytes. Known once they are. */
+  /** xxh64 of the extent's bytes. Not valid while `patching` is set. */
   checksum: bigint;
-  /** Until they are on the disk, and longer if they are few: extent-store.ts. */
+  /** Held until the extent is written. Small extents are also cached here after a read. */
   bytes: Uint8Array | undefined;
-  /** While it is put together from one that must be read first. */
+  /** Set while the read half of a read-modify-write is in flight. */
   patching: Promise<void> | undefined;
 }
 
-/** The first `length` bytes of an extent; what else there is of its stretch is zero. */
-export interface Piece {
+/**
+ * An entry of the extent map: the first `length` bytes of an extent. The rest of the chunk reads as
+ * zeros.
+ */
+export interface ExtentSlice {
   readonly extent: Extent;
   readonly length: number;
 }
 
 export type ObjectData =
-  /** All of it. May be replaced by the same bytes in another place. */
+  /** All of the object's data. Mutable only so that the buffer can be swapped for a copy. */
   | { inline: Uint8Array }
-  /** One for each stretch; undefined for holes. */
-  | { readonly pieces: readonly (Piece | undefined)[] };
+  /** The extent map: one entry per chunk, undefined for a hole. */
+  | { readonly pieces: readonly (ExtentSlice | undefined)[] };
 
 export const NO_DATA: ObjectData = Object.freeze({ inline: EMPTY_BYTES });
 
@@ -44,23 +51,26 @@ interface Part {
   readonly bytes: Uint8Array;
 }
 
-/** An extent of which some bytes are still those of an older one. */
-export interface Patch {
+/** A read-modify-write: `extent` will hold the bytes of `old`, overwritten with `parts`. */
+export interface PartialExtentWrite {
   readonly extent: Extent;
-  readonly old: Piece;
+  readonly old: ExtentSlice;
   readonly parts: readonly Part[];
 }
 
 export interface ChangedData {
   readonly data: ObjectData;
-  /** To be written; the bytes of those that have a patch are not known yet. */
-  readonly made: readonly Extent[];
-  readonly patches: readonly Patch[];
-  /** Numbers of extents that are not named any more. */
+  /**
+   * New extents to write. Those that `patches` (the read-modify-writes) will fill have no bytes
+   * yet.
+   */
+  readonly created: readonly Extent[];
+  readonly patches: readonly PartialExtentWrite[];
+  /** Extents that the object no longer references. */
   readonly freed: readonly number[];
 }
 
-type DataChange = Pick<ObjectChange, "keeps" | "size" | "writes">;
+type DataChange = Pick<ObjectChange, "keepBytes" | "size" | "writes">;
 
 export function changeData(
   old: ObjectData,
@@ -69,67 +79,70 @@ export function changeData(
   nextNumber: () => number,
 ): ChangedData {
   const { size } = change;
-  const keeps = Math.min(change.keeps, size);
-  const parts = partsOf(change, payload);
-  if (size <= INLINE_BYTES_MAX && ("inline" in old || keeps === 0)) {
-    const kept = "inline" in old ? old.inline.subarray(0, keeps) : EMPTY_BYTES;
-    const data = { inline: joined(kept, parts, size) };
-    return { data, made: [], patches: [], freed: numbersOf(old) };
+  const keepBytes = Math.min(change.keepBytes, size);
+  const parts = splitPayload(change, payload);
+  if (size <= MAX_INLINE_BYTES && ("inline" in old || keepBytes === 0)) {
+    const kept = "inline" in old ? old.inline.subarray(0, keepBytes) : EMPTY_BYTES;
+    const data = { inline: overlay(kept, parts, size) };
+    return { data, created: [], patches: [], freed: listExtents(old) };
   }
-  return new Rebuild(old, nextNumber).run(parts, keeps, size);
+  return new ExtentMapBuilder(old, nextNumber).build(parts, keepBytes, size);
 }
 
-/** All extents that the data is in. */
-export function numbersOf(data: ObjectData): number[] {
+/** Lists the numbers of all extents that the data references. */
+export function listExtents(data: ObjectData): number[] {
   const numbers: number[] = [];
   if ("inline" in data) return numbers;
-  for (const piece of data.pieces) if (piece !== undefined) numbers.push(piece.extent.number);
+  for (const slice of data.pieces) if (slice !== undefined) numbers.push(slice.extent.number);
   return numbers;
 }
 
-/** What the patched extent holds, given the bytes of the old one. */
-export function patched({ old, parts }: Patch, oldBytes: Uint8Array): Uint8Array {
-  return joined(oldBytes.subarray(0, old.length), parts, contentEnd(old.length, parts));
+/** Computes the contents of the new extent from those of the old one. */
+export function applyPartialWrite(
+  { old, parts }: PartialExtentWrite,
+  oldBytes: Uint8Array,
+): Uint8Array {
+  return overlay(oldBytes.subarray(0, old.length), parts, contentEnd(old.length, parts));
 }
 
-class Rebuild {
-  readonly #old: readonly (Piece | undefined)[];
+class ExtentMapBuilder {
+  readonly #old: readonly (ExtentSlice | undefined)[];
   readonly #wasInline: boolean;
   readonly #nextNumber: () => number;
-  readonly #made: Extent[] = [];
-  readonly #patches: Patch[] = [];
+  readonly #created: Extent[] = [];
+  readonly #partialWrites: PartialExtentWrite[] = [];
 
   constructor(old: ObjectData, nextNumber: () => number) {
     this.#wasInline = "inline" in old;
-    this.#old = "inline" in old ? [inlinePiece(old.inline)] : old.pieces;
+    this.#old = "inline" in old ? [inlineSlice(old.inline)] : old.pieces;
     this.#nextNumber = nextNumber;
   }
 
-  run(parts: readonly Part[], keeps: number, size: number): ChangedData {
-    const pieces: (Piece | undefined)[] = [];
+  build(parts: readonly Part[], keepBytes: number, size: number): ChangedData {
+    const pieces: (ExtentSlice | undefined)[] = [];
     const freed: number[] = [];
     let next = 0;
     for (let start = 0; start < size; start += EXTENT_BYTES) {
       const end = Math.min(size, start + EXTENT_BYTES);
-      const own: Part[] = [];
+      const chunkParts: Part[] = [];
       for (let part = parts[next]; part !== undefined && part.offset < end; part = parts[next]) {
-        own.push(within(part, start, end));
+        chunkParts.push(clipToChunk(part, start, end));
         if (part.offset + part.bytes.byteLength > end) break;
         next += 1;
       }
-      const kept = shortened(this.#old[pieces.length], keeps - start);
-      pieces.push(this.#piece(kept, own));
+      const kept = truncateSlice(this.#old[pieces.length], keepBytes - start);
+      pieces.push(this.#buildSlice(kept, chunkParts));
     }
     if (!this.#wasInline) {
-      for (const [index, piece] of this.#old.entries()) {
-        if (piece === undefined || pieces[index]?.extent === piece.extent) continue;
-        freed.push(piece.extent.number);
+      for (const [index, slice] of this.#old.entries()) {
+        if (slice === undefined || pieces[index]?.extent === slice.extent) continue;
+        freed.push(slice.extent.number);
       }
     }
-    return { data: { pieces }, made: this.#made, patches: this.#patches, freed };
+    return { data: { pieces }, created: this.#created, patches: this.#partialWrites, freed };
   }
 
-  #piece(kept: Piece | undefined, parts: readonly Part[]): Piece | undefined {
+  #buildSlice(kept: ExtentSlice | undefined, parts: readonly Part[]): ExtentSlice | undefined {
     if (parts.length === 0 && !(this.#wasInline && kept !== undefined)) return kept;
     const keptLength = kept?.length ?? 0;
     const length = contentEnd(keptLength, parts);
@@ -139,58 +152,61 @@ class Rebuild {
       bytes: undefined,
       patching: undefined,
     };
-    this.#made.push(extent);
+    this.#created.push(extent);
     const isReplaced = contiguousEnd(parts) >= keptLength;
     const oldBytes = isReplaced ? EMPTY_BYTES : kept?.extent.bytes;
     if (oldBytes !== undefined) {
-      fill(extent, joined(oldBytes.subarray(0, keptLength), parts, length));
+      setExtentBytes(extent, overlay(oldBytes.subarray(0, keptLength), parts, length));
     } else if (kept !== undefined) {
-      this.#patches.push({ extent, old: kept, parts });
+      this.#partialWrites.push({ extent, old: kept, parts });
     }
     return { extent, length };
   }
 }
 
-export function fill(extent: Extent, bytes: Uint8Array): void {
+export function setExtentBytes(extent: Extent, bytes: Uint8Array): void {
   extent.bytes = bytes;
-  extent.checksum = knownXxh64(bytes);
+  extent.checksum = cachedXxh64(bytes);
 }
 
-/** Not an extent yet: whatever of it stays becomes one. */
-function inlinePiece(bytes: Uint8Array): Piece {
+/** Wraps inline data as a pseudo-extent. Any of it that is kept is copied to a real extent. */
+function inlineSlice(bytes: Uint8Array): ExtentSlice {
   return {
     extent: { number: 0, checksum: 0n, bytes, patching: undefined },
     length: bytes.byteLength,
   };
 }
 
-function partsOf({ writes, size }: DataChange, payload: Uint8Array): Part[] {
+function splitPayload({ writes, size }: DataChange, payload: Uint8Array): Part[] {
   const parts: Part[] = [];
   let at = 0;
   let end = 0;
   for (const { offset, length } of writes) {
-    assert(offset >= end, "writes ascend and do not overlap");
+    assert(offset >= end, "writes must be sorted and must not overlap");
     end = offset + length;
     if (length > 0) parts.push({ offset, bytes: payload.subarray(at, at + length) });
     at += length;
   }
-  assert(end <= size, "the object reaches to the end of its writes");
-  assert(at === payload.byteLength, `${at} bytes are written, the payload has ${payload.length}`);
+  assert(end <= size, "a write extends beyond the object size");
+  assert(
+    at === payload.byteLength,
+    `writes total ${at} bytes but the payload has ${payload.length}`,
+  );
   return parts;
 }
 
-/** What of a part lies in a stretch, as an offset in that. */
-function within({ offset, bytes }: Part, start: number, end: number): Part {
+/** Clips a part to the chunk [start, end) and makes its offset relative to the chunk. */
+function clipToChunk({ offset, bytes }: Part, start: number, end: number): Part {
   const from = Math.max(offset, start);
   return { offset: from - start, bytes: bytes.subarray(from - offset, end - offset) };
 }
 
-function shortened(piece: Piece | undefined, length: number): Piece | undefined {
-  if (piece === undefined || length <= 0) return undefined;
-  return piece.length <= length ? piece : { extent: piece.extent, length };
+function truncateSlice(slice: ExtentSlice | undefined, length: number): ExtentSlice | undefined {
+  if (slice === undefined || length <= 0) return undefined;
+  return slice.length <= length ? slice : { extent: slice.extent, length };
 }
 
-/** Up to where the parts cover everything from the start on. */
+/** Returns the length of the prefix that the parts cover without a gap. */
 function contiguousEnd(parts: readonly Part[]): number {
   let end = 0;
   for (const { offset, bytes } of parts) {
@@ -205,8 +221,8 @@ function contentEnd(keptLength: number, parts: readonly Part[]): number {
   return Math.max(keptLength, last === undefined ? 0 : last.offset + last.bytes.byteLength);
 }
 
-/** The old bytes with the parts put over them, and zeros between. A single part that is all of it is not copied. */
-function joined(old: Uint8Array, parts: readonly Part[], size: number): Uint8Array {
+/** Writes the parts over the old bytes and fills gaps with zeros. Avoids a copy where possible. */
+function overlay(old: Uint8Array, parts: readonly Part[], size: number): Uint8Array {
   const [only] = parts;
   if (only !== undefined && only.bytes.byteLength === size) return only.bytes;
   if (only === undefined && old.byteLength === size) return old;

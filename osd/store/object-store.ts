@@ -1,81 +1,86 @@
 /**
- * Where an OSD keeps objects and what it knows of its PGs: the contract that the PGs are built on. kv-object-store.ts
- * implements it on any two KvStores; test/conformance/object-store-suite.ts says in tests what is said here.
+ * The interface to an OSD's local storage, after Ceph's ObjectStore. kv-object-store.ts implements
+ * it, and test/conformance/object-store-suite.ts tests this contract:
  *
- * - A transaction is atomic: after any crash all of it is there or none.
- * - It takes effect when it is handed over: from then on open objects show what it made of them, though a crash may still
- *   take it back. The promise of `commit` resolves when it is durable.
- * - Transactions of one lane become durable in the order in which they were handed over, so that a crash leaves a prefix.
- * - Whatever fails to be written leaves a store that refuses everything (R5): whoever uses it must end the process.
- * - Nothing damaged is ever handed out (R4).
+ * - A transaction is atomic across crashes.
+ * - A transaction is visible through open objects as soon as it is submitted, although a crash can
+ *   still undo it. It is durable when `commit` resolves.
+ * - Transactions of one sequencer become durable in submission order, so a crash leaves a prefix.
+ * - After a failed write, every call fails and the process must exit (invariant R5).
+ * - Corrupt data is never returned (invariant R4).
  */
 
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { KeyRange, KeyValue, Write } from "../../cluster/kv/store.ts";
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
-import type { OmapRow } from "../../cluster/message/osd-op.ts";
-import type { ObjectChange } from "../message/object-change.ts";
+import type { OmapEntry } from "../../cluster/message/osd-op.ts";
+import type { ObjectChange } from "../types/object-change.ts";
 
 export interface ObjectKey {
   readonly pool: PoolId;
-  /** By which its pool places it. */
+  /** The placement hash of the name. */
   readonly hash: number;
   readonly name: string;
 }
 
-/** What there is of an object besides its data and rows. Never changed in place. */
+/** An object's metadata (BlueStore's onode). Immutable: a change replaces the whole head. */
 export interface ObjectHead {
   readonly version: ObjectVersion;
   readonly size: number;
   readonly attributes: ReadonlyMap<string, Uint8Array>;
 }
 
-/** An object that somebody works with. All who have it open share it. */
+/** A reference-counted handle, shared by all callers that have the object open. */
 export interface OpenObject {
   readonly key: ObjectKey;
-  /** As the transactions that were handed over leave it; undefined if there is no such object. */
+  /** Reflects all submitted transactions. Undefined if the object does not exist. */
   readonly head: ObjectHead | undefined;
-  /** Closed as often as it was opened, it may be forgotten. */
+  /** Drops one reference. Call once for each open. */
   close(): void;
 }
 
 export interface Change {
   readonly object: OpenObject;
   readonly change: ObjectChange;
-  /** The bytes of its writes. They must not change afterwards. */
+  /** The concatenated bytes of `change.writes`. Must not be modified afterwards. */
   readonly payload: Uint8Array;
 }
 
 export interface Transaction {
-  /** Transactions of one lane keep their order. An object that is being changed in one is not changed in another. */
-  readonly lane: string;
+  /**
+   * Transactions with the same sequencer commit in order. An object with uncommitted changes must
+   * not be changed through another sequencer.
+   */
+  readonly sequencer: string;
   readonly changes?: readonly Change[];
-  /** `to` becomes what the temporary object is, which is gone then. */
+  /** Renames the temporary object `from` to `to`, replacing any existing object. */
   readonly moves?: readonly { readonly from: OpenObject; readonly to: OpenObject }[];
-  /** Rows that belong to no object, under keys of the caller's own. */
+  /**
+   * Key-value writes that belong to no object, such as the PG log. Read them back with `scanRows`.
+   */
   readonly rows?: readonly Write[];
   /**
-   * Called before it is durable if bytes cannot be read that a change leaves beside its own: the object is damaged there, and the
-   * new bytes are lost, too.
+   * Called before the commit if a partial overwrite finds the old extent corrupt. The new extent is
+   * then corrupt too, and the object needs repair.
    */
-  readonly ifDamaged?: () => void;
+  readonly onCorrupt?: () => void;
 }
 
-/** The key of an object is at a position: in the order of the bit-reversed hash, then of the name's bytes (O1). */
+/** An object's sort key within its pool: bit-reversed hash, then name (invariant O1). */
 export type Position = Uint8Array;
 
 export interface ListedObject {
   readonly key: ObjectKey;
   readonly position: Position;
-  /** Zero, as is the size, if what is there of the object is damaged: every other copy is newer. */
+  /** Version and size are zero if the head is corrupt, so that every replica looks newer. */
   readonly version: ObjectVersion;
   readonly size: number;
 }
 
 export interface ObjectRange {
   readonly pool: PoolId;
-  /** From the first position of the pool, and to its end, if not given. */
+  /** `from` is inclusive and `until` exclusive. They default to the ends of the pool. */
   readonly from?: Position | undefined;
   readonly until?: Position | undefined;
   readonly limit: number;
@@ -97,49 +102,49 @@ export interface ReclaimOptions {
   readonly isUrgent: boolean;
   /** No client has written for a few seconds. */
   readonly isIdle: boolean;
-  /** Resolves when this much background I/O may proceed. A rejection ends the round. */
+  /** Resolves when this much background I/O may proceed. A rejection aborts `reclaim`. */
   readonly throttle: (bytes: number) => Promise<void>;
   readonly log: Log;
 }
 
 export interface ObjectStore {
-  /** Rejects with STORE_CORRUPT if what is there of it is damaged; `openAnew` then takes its place. */
+  /** Rejects with STORE_CORRUPT if the head is corrupt. Use `openForReplace` to overwrite it. */
   open(key: ObjectKey): Promise<OpenObject>;
   /**
-   * As `open`, if nothing has to be waited for; undefined if something has, or went wrong, which `open` then tells. `isNew`: the
-   * caller knows that there is no such object on the disk, so nobody needs to look.
+   * Synchronous fast path of `open`. Returns undefined if it would have to wait or fails; call
+   * `open` then. Set `isNew` to skip the lookup if the object is known not to exist on disk.
    */
   openNow(key: ObjectKey, isNew?: boolean): OpenObject | undefined;
-  /** As if there was no such object, whatever there is; the next change replaces it. For damaged ones. */
-  openAnew(key: ObjectKey): OpenObject;
+  /** Opens an object as if it did not exist. The next change replaces it, even if it is corrupt. */
+  openForReplace(key: ObjectKey): OpenObject;
   /**
-   * An object without a name, for one that comes in pieces. It is gone when nobody has it open any more, and what a crash leaves
-   * of it at the next start.
+   * Creates an unlisted object in which to assemble a recovery push. It is deleted on its last
+   * close, or at startup after a crash.
    */
   openTemporary(key: ObjectKey): OpenObject;
 
   /**
-   * The bytes of this range that the object has; "damaged" if any of them is not what was written. Reads what is durable and
-   * what was handed over. Nobody may change them: others may have the same ones.
+   * Reads a range, clipped to the object's size, including uncommitted changes. Returns "corrupt"
+   * on a checksum mismatch. The result may be shared and must not be modified.
    */
-  read(object: OpenObject, offset: number, length: number): Promise<Uint8Array | "damaged">;
-  /** The same, and not out of memory what the disk has: for a scrub. */
-  readStored(object: OpenObject, offset: number, length: number): Promise<Uint8Array | "damaged">;
-  /** As `read`, in the parts in which it is found. */
+  read(object: OpenObject, offset: number, length: number): Promise<Uint8Array | "corrupt">;
+  /** Like `read`, but bypasses the cache unless the object has unapplied changes. Used by scrub. */
+  readStored(object: OpenObject, offset: number, length: number): Promise<Uint8Array | "corrupt">;
+  /** Like `read`, but returns the data in parts to avoid a copy. */
   readParts(
     object: OpenObject,
     offset: number,
     length: number,
-  ): Promise<readonly Uint8Array[] | "damaged">;
+  ): Promise<readonly Uint8Array[] | "corrupt">;
   /**
-   * In the order of the keys; undefined where there is none. With what was handed over. Rejects with STORE_CORRUPT, as does
-   * `getRange`, if a row is damaged.
+   * Looks up omap values, including uncommitted changes. Returns one value per key, undefined for a
+   * missing key. Rejects with STORE_CORRUPT if an entry is corrupt.
    */
   getRows(
     object: OpenObject,
     keys: readonly Uint8Array[],
   ): Promise<readonly (Uint8Array | undefined)[]>;
-  /** From `from` on and before `until`, at most `limit`, in order. With what was handed over. */
+  /** Like `getRows`, but returns the first `limit` omap entries in [from, until), in key order. */
   getRange(
     object: OpenObject,
     range: {
@@ -147,20 +152,20 @@ export interface ObjectStore {
       readonly until?: Uint8Array | undefined;
       readonly limit: number;
     },
-  ): Promise<readonly OmapRow[]>;
+  ): Promise<readonly OmapEntry[]>;
 
-  /** Resolves when it is durable. */
+  /** Submits a transaction and resolves when it is durable. */
   commit(transaction: Transaction): Promise<void>;
 
-  /** Objects in the order of their positions, as they are on the disk: what is not durable yet may be missing. */
+  /** Lists objects in position order. Uncommitted changes may be missing. */
   list(range: ObjectRange): Promise<readonly ListedObject[]>;
-  /** Rows of `Transaction.rows` that are on the disk. */
+  /** Scans the committed key-value pairs that were written through `Transaction.rows`. */
   scanRows(range: KeyRange): AsyncIterableIterator<KeyValue>;
 
-  /** Of the disk that it is on; what is used there by others counts too. */
+  /** Reports the space of the underlying disk, including what other programs use. */
   space(): Promise<StoreSpace>;
   /** Returns the space of deleted data to the file system. One call at a time. */
   reclaim(options: ReclaimOptions): Promise<void>;
-  /** Finishes what was handed over. */
+  /** Waits for submitted transactions, then closes the store. */
   close(): Promise<void>;
 }

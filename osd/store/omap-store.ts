@@ -1,106 +1,196 @@
 /**
- * The rows of omaps, as the transactions leave them that were handed over: those on the disk, with pending ones laid over them.
- * Each read sees one moment, that of its call: both sides are asked for a view of that at once.
+ * Reads omap entries ("rows") by overlaying unapplied changes on the metadata database. Each read
+ * is a consistent snapshot, because it captures the pending changes and the database state
+ * synchronously when it is called.
  */
 import { compareBytes } from "../../cluster/base/bytes.ts";
-import type { SealedStore } from "../../cluster/kv/checksummed-store.ts";
+import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import { OrderedMap } from "../../cluster/kv/ordered-map.ts";
 import type { KeyRange, KeyValue, Write } from "../../cluster/kv/store.ts";
-import type { OmapRow } from "../../cluster/message/osd-op.ts";
-import { keyInOmap, numberedKey, omapKey } from "./meta-keys.ts";
-import type { PendingRow, PendingRows, PendingView, RowRange } from "./pending-rows.ts";
+import type { OmapEntry } from "../../cluster/message/osd-op.ts";
+import { numberedKey, omapKey, stripOmapPrefix } from "./meta-keys.ts";
 
-const READ_NOW_MAX = 4;
+export interface PendingRow {
+  /** Undefined for a delete. */
+  readonly value: Uint8Array | undefined;
+  readonly transaction: number;
+}
+
+export interface OmapRange {
+  readonly from: Uint8Array;
+  readonly until?: Uint8Array | undefined;
+}
+
+export interface PendingView {
+  /** Pending changes in key order. */
+  readonly rows: Iterator<readonly [key: Uint8Array, row: PendingRow]>;
+  /** Whether a pending range delete covers the stored entry with this key. */
+  hides(key: Uint8Array): boolean;
+}
+
+/** Changes to one omap that have been submitted but not yet applied to the database. */
+export class PendingOmap {
+  readonly #rows = new OrderedMap<PendingRow>();
+  readonly #removed: (OmapRange & { readonly transaction: number })[] = [];
+
+  get isEmpty(): boolean {
+    return this.#rows.size === 0 && this.#removed.length === 0;
+  }
+
+  get hidesRanges(): boolean {
+    return this.#removed.length > 0;
+  }
+
+  get size(): number {
+    return this.#rows.size;
+  }
+
+  /** Changes must be recorded in transaction order. */
+  set(key: Uint8Array, value: Uint8Array | undefined, transaction: number): void {
+    this.#rows.set(key, { value, transaction });
+  }
+
+  /** Records a range delete. Returns the keys of the pending entries that it removes. */
+  removeRange(range: OmapRange, transaction: number): Uint8Array[] {
+    const keys: Uint8Array[] = [];
+    const { from, until } = range;
+    const found = this.#rows.entries({ gte: from, ...(until !== undefined && { lt: until }) });
+    for (const [key] of found) keys.push(key);
+    for (const key of keys) this.#rows.set(key, { value: undefined, transaction });
+    this.#removed.push({ ...range, transaction });
+    return keys;
+  }
+
+  /** Drops the changes of a transaction that has been applied. */
+  dropApplied(keys: readonly Uint8Array[], transaction: number): void {
+    for (const key of keys) {
+      if (this.#rows.get(key)?.transaction === transaction) this.#rows.delete(key);
+    }
+    while ((this.#removed[0]?.transaction ?? Number.POSITIVE_INFINITY) <= transaction) {
+      this.#removed.shift();
+    }
+  }
+
+  /** Returns undefined if the key has no pending change. */
+  get(key: Uint8Array): Pick<PendingRow, "value"> | undefined {
+    return this.#rows.get(key) ?? (isInAnyRange(key, this.#removed) ? HIDDEN : undefined);
+  }
+
+  /** Returns a snapshot that later changes do not affect. */
+  view(range: OmapRange): PendingView {
+    const { from, until } = range;
+    const removed = [...this.#removed];
+    return {
+      rows: this.#rows.entries({ gte: from, ...(until !== undefined && { lt: until }) }),
+      hides: (key) => isInAnyRange(key, removed),
+    };
+  }
+}
+
+const HIDDEN = { value: undefined };
+
+function isInAnyRange(key: Uint8Array, ranges: readonly OmapRange[]): boolean {
+  return ranges.some(
+    ({ from, until }) =>
+      compareBytes(key, from) >= 0 && (until === undefined || compareBytes(key, until) < 0),
+  );
+}
+
+const MAX_SYNC_READ_KEYS = 4;
 
 export class OmapStore {
-  readonly #meta: SealedStore;
-  readonly #getNow: SealedStore["getNow"];
-  /** By the numbers of omaps: only those in which something is pending. */
-  readonly pending = new Map<number, PendingRows>();
+  readonly #meta: ChecksummedStore;
+  readonly #getNow: ChecksummedStore["getNow"];
+  /** Unapplied changes by omap ID. Omaps without any have no entry. */
+  readonly pending = new Map<number, PendingOmap>();
 
-  constructor(meta: SealedStore) {
+  constructor(meta: ChecksummedStore) {
     this.#meta = meta;
     this.#getNow = meta.getNow;
   }
 
   async getRows(
-    number: number,
+    omapId: number,
     keys: readonly Uint8Array[],
   ): Promise<readonly (Uint8Array | undefined)[]> {
-    const pending = this.pending.get(number);
-    if (pending === undefined) return this.#stored(number, keys);
+    const pending = this.pending.get(omapId);
+    if (pending === undefined) return this.#readStored(omapId, keys);
     const rows = keys.map((key) => pending.get(key));
     const unchanged = keys.filter((_, index) => rows[index] === undefined);
-    const next = (await this.#stored(number, unchanged)).values();
+    const next = (await this.#readStored(omapId, unchanged)).values();
     return rows.map((row) => (row === undefined ? next.next().value : row.value));
   }
 
-  #stored(
-    number: number,
+  #readStored(
+    omapId: number,
     keys: readonly Uint8Array[],
   ): Promise<(Uint8Array | undefined)[]> | (Uint8Array | undefined)[] {
-    const rowKeys = keys.map((key) => omapKey(number, key));
+    const rowKeys = keys.map((key) => omapKey(omapId, key));
     const getNow = this.#getNow;
-    // Of an object that is in use, a few rows are mostly in memory, or nowhere.
-    if (getNow !== undefined && keys.length <= READ_NOW_MAX) return rowKeys.map(getNow);
+    // A few keys of an active object are usually cached or absent, so read them synchronously.
+    if (getNow !== undefined && keys.length <= MAX_SYNC_READ_KEYS) return rowKeys.map(getNow);
     return this.#meta.getMany(rowKeys);
   }
 
   async getRange(
-    number: number,
-    range: RowRange & { readonly limit: number },
-  ): Promise<readonly OmapRow[]> {
-    const keys = keysOf(number, range);
-    const pending = this.pending.get(number);
+    omapId: number,
+    range: OmapRange & { readonly limit: number },
+  ): Promise<readonly OmapEntry[]> {
+    const keys = toKeyRange(omapId, range);
+    const pending = this.pending.get(omapId);
     if (pending === undefined) {
-      return rowsOf(await this.#meta.getRange({ ...keys, limit: range.limit }));
+      return toOmapEntries(await this.#meta.getRange({ ...keys, limit: range.limit }));
     }
     const view = pending.view(range);
-    const { changes, removedCount } = firstChanges(view, range.limit);
+    const { changes, removedCount } = collectChanges(view, range.limit);
     const limit = range.limit + removedCount;
     const stored = pending.hidesRanges
-      ? await visible(this.#meta.iterate(keys), view, limit)
+      ? await readVisible(this.#meta.iterate(keys), view, limit)
       : await this.#meta.getRange({ ...keys, limit });
-    return merged(rowsOf(stored), changes, range.limit);
+    return mergeChanges(toOmapEntries(stored), changes, range.limit);
   }
 
-  /** Deletes of all that the disk has in the range, damaged rows too. */
-  async removals(number: number, range: RowRange): Promise<Write[]> {
+  /** Returns a delete for every stored entry in the range, including corrupt ones. */
+  async expandRangeDelete(omapId: number, range: OmapRange): Promise<Write[]> {
     const writes: Write[] = [];
-    const found = this.#meta.survey(keysOf(number, range));
+    const found = this.#meta.iterateLenient(toKeyRange(omapId, range));
     for await (const [key] of found) writes.push({ type: "delete", key });
     return writes;
   }
 }
 
-function keysOf(number: number, { from, until }: RowRange): KeyRange {
-  const lt = until === undefined ? numberedKey("r", number + 1) : omapKey(number, until);
-  return { gte: omapKey(number, from), lt };
+function toKeyRange(omapId: number, { from, until }: OmapRange): KeyRange {
+  const lt = until === undefined ? numberedKey("r", omapId + 1) : omapKey(omapId, until);
+  return { gte: omapKey(omapId, from), lt };
 }
 
-function rowsOf(stored: readonly KeyValue[]): OmapRow[] {
-  return stored.map(([key, value]) => ({ key: keyInOmap(key), value }));
+function toOmapEntries(stored: readonly KeyValue[]): OmapEntry[] {
+  return stored.map(([key, value]) => ({ key: stripOmapPrefix(key), value }));
 }
 
-/** Removed ranges hide any number of rows, so these come one by one. */
-async function visible(
+/** Skips entries hidden by pending range deletes. Iterates, because their number is unbounded. */
+async function readVisible(
   stored: AsyncIterable<KeyValue>,
   { hides }: PendingView,
   limit: number,
 ): Promise<readonly KeyValue[]> {
   const found: KeyValue[] = [];
   for await (const entry of stored) {
-    if (hides(keyInOmap(entry[0]))) continue;
+    if (hides(stripOmapPrefix(entry[0]))) continue;
     found.push(entry);
     if (found.length === limit) break;
   }
   return found;
 }
 
-type Change = readonly [key: Uint8Array, row: Pick<PendingRow, "value">];
+type PendingChange = readonly [key: Uint8Array, row: Pick<PendingRow, "value">];
 
-/** As many as can matter to the first `limit` rows. Only those that take a row away make it necessary to read more of the disk. */
-function firstChanges({ rows }: PendingView, limit: number) {
-  const changes: Change[] = [];
+/**
+ * Collects the pending changes that can affect the first `limit` entries. Each delete among them
+ * requires one more entry to be read from disk.
+ */
+function collectChanges({ rows }: PendingView, limit: number) {
+  const changes: PendingChange[] = [];
   let removedCount = 0;
   while (changes.length - removedCount < limit) {
     const next = rows.next();
@@ -111,11 +201,15 @@ function firstChanges({ rows }: PendingView, limit: number) {
   return { changes, removedCount };
 }
 
-/** At most `limit` rows. Both sides are in order. */
-function merged(stored: readonly OmapRow[], changes: readonly Change[], limit: number): OmapRow[] {
-  const found: OmapRow[] = [];
+/** Merges sorted stored entries with sorted changes and returns at most `limit` entries. */
+function mergeChanges(
+  stored: readonly OmapEntry[],
+  changes: readonly PendingChange[],
+  limit: number,
+): OmapEntry[] {
+  const found: OmapEntry[] = [];
   let at = 0;
-  const take = ([key, { value }]: Change): void => {
+  const take = ([key, { value }]: PendingChange): void => {
     if (value !== undefined) found.push({ key, value });
     at += 1;
   };

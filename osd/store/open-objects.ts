@@ -1,65 +1,261 @@
-/** The objects that somebody works with, and as many others as memory allows. Of each there is one, which all share. */
-import { decodeHead } from "./head-row.ts";
-import { ObjectCache } from "./object-cache.ts";
-import type { ObjectKey } from "./object-store.ts";
-import { StoredObject } from "./stored-object.ts";
+/**
+ * The in-memory objects of a store and their LRU cache, like BlueStore's onode cache.
+ *
+ * There is at most one `StoredObject` per key. It stays in memory while it is open or has unapplied
+ * changes, so every caller sees the effects of all submitted transactions.
+ */
 
-/** Reads the rows of heads; whatever is damaged makes it throw. */
-export interface HeadRows {
+import { assert } from "../../cluster/base/assert.ts";
+import { decodeHead, type StoredHead } from "./head-row.ts";
+import { objectKey } from "./meta-keys.ts";
+import type { ExtentSlice } from "./object-data.ts";
+import type { ObjectKey, OpenObject } from "./object-store.ts";
+import { positionOf } from "./position.ts";
+
+/** An item of an `ObjectCache`. */
+export interface Cached<T> {
+  readonly id: string;
+  /** Approximate memory use. */
+  readonly memoryBytes: number;
+  /** LRU links and the size charged while the item is idle. Only the cache uses these. */
+  older: T | undefined;
+  newer: T | undefined;
+  idleBytes: number;
+}
+
+/** Holds every item that is in use, and idle items up to a byte limit with LRU eviction. */
+export class ObjectCache<T extends Cached<T>> {
+  readonly #maxIdleBytes: number;
+  readonly #items = new Map<string, T>();
+  #oldest: T | undefined;
+  #newest: T | undefined;
+  #idleBytes = 0;
+
+  constructor(maxIdleBytes: number) {
+    this.#maxIdleBytes = maxIdleBytes;
+  }
+
+  get(id: string): T | undefined {
+    return this.#items.get(id);
+  }
+
+  /** Adds an item that is in use. */
+  add(item: T): void {
+    this.#items.set(item.id, item);
+  }
+
+  /** Marks an idle item as in use. */
+  use(item: T): void {
+    if (item.older === undefined) this.#oldest = item.newer;
+    else item.older.newer = item.newer;
+    if (item.newer === undefined) this.#newest = item.older;
+    else item.newer.older = item.older;
+    item.older = undefined;
+    item.newer = undefined;
+    this.#idleBytes -= item.idleBytes;
+  }
+
+  /** Marks an item as idle, which makes it eligible for eviction. */
+  release(item: T): void {
+    item.older = this.#newest;
+    if (this.#newest === undefined) this.#oldest = item;
+    else this.#newest.newer = item;
+    this.#newest = item;
+    item.idleBytes = item.memoryBytes;
+    this.#idleBytes += item.idleBytes;
+    while (this.#idleBytes > this.#maxIdleBytes && this.#oldest !== undefined) {
+      const victim = this.#oldest;
+      this.use(victim);
+      this.evict(victim);
+    }
+  }
+
+  /** Removes an item. It must not be on the idle list. */
+  evict(item: T): void {
+    this.#items.delete(item.id);
+  }
+}
+
+/** Measured memory overhead of an object, an xattr and an extent map entry. */
+const OBJECT_BYTES = 700;
+const ATTRIBUTE_BYTES = 200;
+const EXTENT_MAP_ENTRY_BYTES = 150;
+
+/** The in-memory state of an object, shared by all callers that have it open. */
+export class StoredObject implements OpenObject, Cached<StoredObject> {
+  readonly key: ObjectKey;
+  readonly id: string;
+  /** Set while the head is being loaded. */
+  opening: Promise<StoredObject> | undefined;
+  /** The head after all submitted transactions. */
+  stored: StoredHead | undefined;
+  /** Whether the head has been loaded or does not need to be. */
+  isLoaded = false;
+  /** Set by `openForReplace`: the stored head is ignored, and the next change frees its data. */
+  isBeingReplaced = false;
+  /** The sequencer of all uncommitted changes to this object. */
+  sequencer = "";
+  older: StoredObject | undefined;
+  newer: StoredObject | undefined;
+  idleBytes = 0;
+  readonly #rowKey: Uint8Array | undefined;
+  readonly #onReleased: (object: StoredObject) => void;
+  #openCount = 0;
+  /** Changes that are not yet applied, and the subset that is not yet durable. */
+  #unappliedCount = 0;
+  #uncommittedCount = 0;
+
+  constructor(options: {
+    readonly key: ObjectKey;
+    readonly id: string;
+    /** Overrides the key of the head in the metadata database. Used for temporary objects. */
+    readonly rowKey?: Uint8Array;
+    /** Called when the object is closed and has no unapplied changes. */
+    readonly onReleased: (object: StoredObject) => void;
+  }) {
+    this.key = options.key;
+    this.id = options.id;
+    this.#rowKey = options.rowKey;
+    this.#onReleased = options.onReleased;
+  }
+
+  /** The database key of the head. Computed on demand, because few cached objects are changed. */
+  get rowKey(): Uint8Array {
+    return this.#rowKey ?? objectKey(this.key.pool, positionOf(this.key));
+  }
+
+  get head(): StoredHead | undefined {
+    return this.isBeingReplaced ? undefined : this.stored;
+  }
+
+  get isInUse(): boolean {
+    return this.#openCount > 0 || this.#unappliedCount > 0;
+  }
+
+  /** Whether all changes have been applied to the databases. */
+  get isApplied(): boolean {
+    return this.#unappliedCount === 0;
+  }
+
+  get hasUncommittedChanges(): boolean {
+    return this.#uncommittedCount > 0;
+  }
+
+  get memoryBytes(): number {
+    const { stored } = this;
+    const bytes = OBJECT_BYTES + 4 * this.key.name.length;
+    if (stored === undefined) return bytes;
+    const { data, attributes } = stored;
+    const dataBytes = "inline" in data ? data.inline.byteLength : extentMapBytes(data.pieces);
+    let attributeBytes = 0;
+    for (const value of attributes.values()) attributeBytes += ATTRIBUTE_BYTES + value.byteLength;
+    return bytes + dataBytes + attributeBytes;
+  }
+
+  open(): void {
+    this.#openCount += 1;
+  }
+
+  close(): void {
+    assert(this.#openCount > 0, "object closed more often than it was opened");
+    this.#openCount -= 1;
+    if (!this.isInUse) this.#onReleased(this);
+  }
+
+  onChangeSubmitted(): void {
+    this.#unappliedCount += 1;
+    this.#uncommittedCount += 1;
+  }
+
+  onChangeDurable(): void {
+    this.#uncommittedCount -= 1;
+  }
+
+  /** Call when a change has been applied. From then on the head can be reloaded from disk. */
+  onChangeApplied(): void {
+    this.#unappliedCount -= 1;
+    if (!this.isInUse) this.#onReleased(this);
+  }
+
+  /** Copies data that is a small slice of a network message, so that the cache does not pin it. */
+  detach(): void {
+    const data = this.stored?.data;
+    if (data === undefined) return;
+    if ("inline" in data) data.inline = copyIfSlice(data.inline);
+    else {
+      for (const slice of data.pieces) {
+        if (slice?.extent.bytes !== undefined) slice.extent.bytes = copyIfSlice(slice.extent.bytes);
+      }
+    }
+  }
+}
+
+function copyIfSlice(bytes: Uint8Array): Uint8Array {
+  return bytes.buffer.byteLength > 2 * bytes.byteLength ? new Uint8Array(bytes) : bytes;
+}
+
+function extentMapBytes(pieces: readonly (ExtentSlice | undefined)[]): number {
+  let bytes = pieces.length * EXTENT_MAP_ENTRY_BYTES;
+  for (const slice of pieces) bytes += slice?.extent.bytes?.byteLength ?? 0;
+  return bytes;
+}
+
+/** Reads encoded heads. Both functions throw on corruption. */
+export interface HeadReader {
   read(rowKey: Uint8Array): Promise<Uint8Array | undefined>;
-  /** Undefined if the store below always makes its callers wait. */
+  /** Undefined if the metadata database has no synchronous reads. */
   readonly readNow: ((rowKey: Uint8Array) => Uint8Array | undefined) | undefined;
 }
 
 export class OpenObjects {
-  readonly #rows: HeadRows;
+  readonly #heads: HeadReader;
   readonly #cache: ObjectCache<StoredObject>;
-  readonly #released = (object: StoredObject): void => {
+  readonly #onReleased = (object: StoredObject): void => {
     object.detach();
-    // Nothing took the place of what is damaged there: the next to open it has to hear of that.
-    if (object.isAnew) this.#cache.forget(object);
+    // The corrupt object was not replaced. Evict it, so that the next open reports the corruption.
+    if (object.isBeingReplaced) this.#cache.evict(object);
     else this.#cache.release(object);
   };
 
-  constructor(rows: HeadRows, cacheBytes: number) {
-    this.#rows = rows;
+  constructor(heads: HeadReader, cacheBytes: number) {
+    this.#heads = heads;
     this.#cache = new ObjectCache(cacheBytes);
   }
 
-  /** As ObjectStore says, like the next two. */
+  /** See `ObjectStore` for the semantics of the three open methods. */
   openNow(key: ObjectKey, isNew: boolean): StoredObject | undefined {
-    const id = idOf(key);
-    const known = this.#cache.get(id);
-    if (known !== undefined) return known.isKnown ? this.#use(known) : undefined;
-    if (!isNew && this.#rows.readNow === undefined) return undefined;
+    const id = cacheKey(key);
+    const cached = this.#cache.get(id);
+    if (cached !== undefined) return cached.isLoaded ? this.#use(cached) : undefined;
+    if (!isNew && this.#heads.readNow === undefined) return undefined;
     const object = this.#add(key, id);
-    object.isKnown = isNew || this.#isLoaded(object);
-    if (object.isKnown) return object;
-    this.#cache.forget(object);
+    object.isLoaded = isNew || this.#tryLoadNow(object);
+    if (object.isLoaded) return object;
+    this.#cache.evict(object);
     return undefined;
   }
 
   open(key: ObjectKey): Promise<StoredObject> {
-    const id = idOf(key);
-    const known = this.#cache.get(id);
-    if (known !== undefined) return this.#use(known).opening ?? Promise.resolve(known);
+    const id = cacheKey(key);
+    const cached = this.#cache.get(id);
+    if (cached !== undefined) return this.#use(cached).opening ?? Promise.resolve(cached);
     const object = this.#add(key, id);
     object.opening = this.#load(object);
     return object.opening;
   }
 
-  openAnew(key: ObjectKey): StoredObject {
-    const id = idOf(key);
-    const known = this.#cache.get(id);
-    const object = known === undefined ? this.#add(key, id) : this.#use(known);
-    object.isAnew = true;
-    object.isKnown = true;
+  openForReplace(key: ObjectKey): StoredObject {
+    const id = cacheKey(key);
+    const cached = this.#cache.get(id);
+    const object = cached === undefined ? this.#add(key, id) : this.#use(cached);
+    object.isBeingReplaced = true;
+    object.isLoaded = true;
     object.opening = undefined;
     return object;
   }
 
   #add(key: ObjectKey, id: string): StoredObject {
-    const object = new StoredObject({ key, id, released: this.#released });
+    const object = new StoredObject({ key, id, onReleased: this.#onReleased });
     this.#cache.add(object);
     object.open();
     return object;
@@ -71,33 +267,35 @@ export class OpenObjects {
     return object;
   }
 
-  /** A head that is not in memory costs a read of the disk, which all wait for; most that are asked for are, or are not there. */
-  #isLoaded(object: StoredObject): boolean {
+  /**
+   * Reads the head synchronously. This blocks on a cache miss, but most heads are cached or absent.
+   */
+  #tryLoadNow(object: StoredObject): boolean {
     try {
-      const row = this.#rows.readNow?.(object.rowKey);
+      const row = this.#heads.readNow?.(object.rowKey);
       if (row !== undefined) object.stored = decodeHead(row);
       return true;
     } catch {
-      return false; // Whoever opens it by waiting hears of it.
+      return false; // The caller falls back to `open`, which reports the error.
     }
   }
 
   async #load(object: StoredObject): Promise<StoredObject> {
     try {
-      const row = await this.#rows.read(object.rowKey);
-      if (!object.isKnown && row !== undefined) object.stored = decodeHead(row);
+      const row = await this.#heads.read(object.rowKey);
+      if (!object.isLoaded && row !== undefined) object.stored = decodeHead(row);
     } catch (error) {
-      if (object.isKnown) return object;
-      // The next to open it reads again.
-      this.#cache.forget(object);
+      if (object.isLoaded) return object;
+      // Do not cache the failure.
+      this.#cache.evict(object);
       throw error;
     }
-    object.isKnown = true;
+    object.isLoaded = true;
     object.opening = undefined;
     return object;
   }
 }
 
-function idOf({ pool, hash, name }: ObjectKey): string {
+function cacheKey({ pool, hash, name }: ObjectKey): string {
   return `${pool}.${hash}.${name}`;
 }

@@ -1,31 +1,32 @@
 /**
- * Where an object stands among all of its pool (O1): bit-reversed hash, then name. PGs take the low bits of the hash, so each is
- * one range of positions, and a split cuts a range in two without moving anything.
+ * The sort order of objects within a pool: bit-reversed hash, then name, like Ceph's hobject_t
+ * (invariant O1). A PG is selected by the low bits of the hash, so it is a contiguous range of
+ * positions, and a PG split divides that range without moving any data.
  *
  *   | u32 bit-reversed hash, big-endian | name in UTF-8 |
  */
-import { concatBytes, lossyTextOf, utf8 } from "../../cluster/base/bytes.ts";
+import { concatBytes, decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
 import type { ObjectKey, Position } from "./object-store.ts";
 
 const HASH_SIZE = 4;
 
 export function positionOf({ hash, name }: Pick<ObjectKey, "hash" | "name">): Position {
-  return concatBytes(hashBytes(reversedBits(hash)), utf8(name));
+  return concatBytes(hashBytes(reverseBits(hash)), utf8(name));
 }
 
-/** What stands at a position. In a damaged name, a replacement character stands for what is none. */
-export function objectAt(position: Position): Pick<ObjectKey, "hash" | "name"> {
+/** Decodes a position. Invalid UTF-8 in a corrupt name becomes U+FFFD. */
+export function decodePosition(position: Position): Pick<ObjectKey, "hash" | "name"> {
   const view = Buffer.from(position.buffer, position.byteOffset, position.byteLength);
   return {
-    hash: reversedBits(view.readUInt32BE()),
-    name: lossyTextOf(position.subarray(HASH_SIZE)),
+    hash: reverseBits(view.readUInt32BE()),
+    name: decodeUtf8Lossy(position.subarray(HASH_SIZE)),
   };
 }
 
 export interface PositionRange {
   readonly from: Position;
-  /** Undefined: to the end of the pool. */
+  /** Exclusive. Undefined means the end of the pool. */
   readonly until: Position | undefined;
 }
 
@@ -34,14 +35,14 @@ export function isWithin(position: Position, { from, until }: PositionRange): bo
   return until === undefined || Buffer.compare(position, until) < 0;
 }
 
-/** The positions of a PG of a pool with so many: those whose hashes have its seed as their stable remainder. */
+/** Returns the range of positions whose hash maps to the PG under Ceph's stable modulo. */
 export function positionsOfPg({ seed }: Pick<PgId, "seed">, pgNum: number): PositionRange {
-  // PGs from the last power of two on are halves of older ones; those that have not been halved yet have a bit less.
+  // If pgNum is not a power of two, the PGs that have not been split yet use one hash bit fewer.
   const bits = pgNum <= 1 ? 0 : 32 - Math.clz32(pgNum - 1);
-  const other = seed + 2 ** (bits - 1);
-  const isWhole = bits > 0 && seed < 2 ** (bits - 1) && other >= pgNum;
-  const ownBits = isWhole ? bits - 1 : bits;
-  const first = reversedBits(seed);
+  const child = seed + 2 ** (bits - 1);
+  const isUnsplit = bits > 0 && seed < 2 ** (bits - 1) && child >= pgNum;
+  const ownBits = isUnsplit ? bits - 1 : bits;
+  const first = reverseBits(seed);
   const next = first + 2 ** (32 - ownBits);
   return {
     from: hashBytes(first),
@@ -49,8 +50,8 @@ export function positionsOfPg({ seed }: Pick<PgId, "seed">, pgNum: number): Posi
   };
 }
 
-export function reversedBits(word: number): number {
-  let bits = word;
+export function reverseBits(value: number): number {
+  let bits = value;
   bits = ((bits >>> 1) & 0x5555_5555) | ((bits & 0x5555_5555) << 1);
   bits = ((bits >>> 2) & 0x3333_3333) | ((bits & 0x3333_3333) << 2);
   bits = ((bits >>> 4) & 0x0f0f_0f0f) | ((bits & 0x0f0f_0f0f) << 4);

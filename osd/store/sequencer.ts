@@ -1,120 +1,180 @@
 /**
- * Transactions on their way to the journal. Those of one lane come there in the order in which they were handed over, also where one
- * has to wait: for its large extents, for rows that it removes by range, or for room.
+ * Orders transactions for the write-ahead log, like BlueStore's OpSequencer.
+ *
+ * A transaction may first have to wait for the throttle, for its large extents to be written, or
+ * for the keys of a range delete to be read. Transactions with the same sequencer still reach the
+ * log in submission order; those of different sequencers are not ordered.
  */
 import type { Write } from "../../cluster/kv/store.ts";
-import type { ExtentStore } from "../blob/extent-store.ts";
-import { ByteWindow } from "./byte-throttle.ts";
-import type { Leftovers } from "./deferred-deletes.ts";
+import type { DeferredDeletes } from "./deferred-deletes.ts";
+import type { ExtentStore } from "./extent-store.ts";
 import type { Extent } from "./object-data.ts";
 import type { OmapStore } from "./omap-store.ts";
-import type { Undertaking } from "./transaction-context.ts";
-import type { WriteAhead } from "./write-ahead-log.ts";
+import type { TransactionContext } from "./transaction-context.ts";
+import type { WriteAheadLog } from "./write-ahead-log.ts";
 
-/** Transactions that are being written; others wait, so that the stores below never refuse one. */
-const UNDER_WAY_BYTES_MAX = 64 << 20;
-/** Extents of a transaction. */
-const JOURNALED_BYTES_MAX = 32 << 10;
+interface ThrottleWaiter {
+  readonly bytes: number;
+  readonly resume: () => void;
+}
+
+/** Limits bytes in flight. Waiters are admitted in FIFO order; an oversized one runs alone. */
+export class ByteThrottle {
+  readonly #maxBytes: number;
+  #bytes = 0;
+  #waiters: ThrottleWaiter[] = [];
+
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  /** Returns undefined, rather than a resolved promise, if the bytes fit immediately. */
+  acquire(bytes: number): Promise<void> | undefined {
+    if (this.#waiters.length === 0 && this.#fits(bytes)) {
+      this.#bytes += bytes;
+      return undefined;
+    }
+    return new Promise((resume) => this.#waiters.push({ bytes, resume }));
+  }
+
+  release(bytes: number): void {
+    this.#bytes -= bytes;
+    if (this.#waiters.length === 0) return;
+    let count = 0;
+    for (const { bytes: next, resume } of this.#waiters) {
+      if (!this.#fits(next)) break;
+      this.#bytes += next;
+      count += 1;
+      resume();
+    }
+    this.#waiters = this.#waiters.slice(count);
+  }
+
+  /**
+   * Wakes all waiters regardless of the limit. Used after a failure, so that they see the error.
+   */
+  wakeAll(): void {
+    for (const { resume } of this.#waiters.splice(0)) resume();
+  }
+
+  #fits(bytes: number): boolean {
+    return this.#bytes === 0 || this.#bytes + bytes <= this.#maxBytes;
+  }
+}
+
+/** Throttle limit. Keeps the databases from rejecting a batch with OVERLOADED. */
+const MAX_IN_FLIGHT_BYTES = 64 << 20;
+/** A transaction's extents go through the journal if they total at most this size. */
+const MAX_JOURNALED_BYTES = 32 << 10;
 const NO_EXTENTS: readonly Extent[] = [];
 
-export interface LanesParts {
+export interface SequencersOptions {
   readonly extents: ExtentStore;
   readonly omaps: OmapStore;
-  readonly writeAhead: WriteAhead;
-  readonly leftovers: Leftovers;
-  /** Throws if something could not be written: nothing goes on then. */
-  readonly requireSound: () => void;
-  /** Something could not be written; returns what failed first. */
+  readonly wal: WriteAheadLog;
+  readonly deferredDeletes: DeferredDeletes;
+  /** Throws if an earlier write has failed. */
+  readonly throwIfFailed: () => void;
+  /** Reports a failed write. Returns the store's first failure. */
   readonly fail: (error: unknown) => unknown;
 }
 
-export class Lanes {
-  readonly #parts: LanesParts;
-  readonly #window = new ByteWindow(UNDER_WAY_BYTES_MAX);
-  /** Only lanes in which something waits. */
-  readonly #busy = new Map<string, Promise<void>>();
+export class Sequencers {
+  readonly #options: SequencersOptions;
+  readonly #throttle = new ByteThrottle(MAX_IN_FLIGHT_BYTES);
+  /** The last waiting transaction of each sequencer that has one. */
+  readonly #tails = new Map<string, Promise<void>>();
 
-  constructor(parts: LanesParts) {
-    this.#parts = parts;
+  constructor(options: SequencersOptions) {
+    this.#options = options;
   }
 
-  /** Resolves when it is durable. */
-  carryOut(undertaking: Undertaking, ifDamaged = (): void => {}): Promise<void> {
-    const { lane, scans, patches } = undertaking;
-    undertaking.begin();
-    for (const patch of patches) this.#parts.extents.patch(patch, ifDamaged);
-    const before = this.#busy.get(lane);
-    const room = this.#window.enter(undertaking.bytes);
-    const journaled = fitsIntoJournal(undertaking) ? undertaking.extents : NO_EXTENTS;
-    const isReady = journaled === undertaking.extents && scans.length === 0;
-    if (isReady && before === undefined && room === undefined) {
-      return this.#handOver(undertaking, journaled, []);
+  /** Resolves when the transaction is durable. */
+  submit(context: TransactionContext, onCorrupt = (): void => {}): Promise<void> {
+    const { sequencer, pendingRangeDeletes, partialExtentWrites } = context;
+    context.begin();
+    for (const write of partialExtentWrites)
+      this.#options.extents.startPartialWrite(write, onCorrupt);
+    const previous = this.#tails.get(sequencer);
+    const admitted = this.#throttle.acquire(context.bytes);
+    const journaled = shouldJournalExtents(context) ? context.extents : NO_EXTENTS;
+    const isReady = journaled === context.extents && pendingRangeDeletes.length === 0;
+    if (isReady && previous === undefined && admitted === undefined) {
+      return this.#commit(context, journaled, []);
     }
     return new Promise((resolve, reject) => {
-      const turn = this.#prepare(undertaking, journaled, { room, before })
-        .then((first) => resolve(this.#handOver(undertaking, journaled, first)))
-        .catch((error: unknown) => reject(this.#parts.fail(error)))
+      const tail = this.#prepare(context, journaled, { admitted, previous })
+        .then((rangeDeletes) => resolve(this.#commit(context, journaled, rangeDeletes)))
+        .catch((error: unknown) => reject(this.#options.fail(error)))
         .then(() => {
-          if (this.#busy.get(lane) === turn) this.#busy.delete(lane);
+          if (this.#tails.get(sequencer) === tail) this.#tails.delete(sequencer);
         });
-      this.#busy.set(lane, turn);
+      this.#tails.set(sequencer, tail);
     });
   }
 
-  /** Nobody waits for room any more. */
+  /** Wakes the throttled transactions after a failure, so that they fail too. */
   abandon(): void {
-    this.#window.open();
+    this.#throttle.wakeAll();
   }
 
-  /** Resolves when everything that was handed over has come to the journal, or failed. */
+  /** Resolves when every submitted transaction has reached the write-ahead log or failed. */
   async idle(): Promise<void> {
-    while (this.#busy.size > 0) await Promise.all(this.#busy.values());
+    while (this.#tails.size > 0) await Promise.all(this.#tails.values());
   }
 
-  /** Resolves when it is its turn, with deletes of what it removes by range. */
+  /**
+   * Writes large extents and waits for the preceding transaction. Returns the individual deletes
+   * that implement the transaction's range deletes.
+   */
   async #prepare(
-    { extents, scans }: Undertaking,
+    { extents, pendingRangeDeletes }: TransactionContext,
     journaled: readonly Extent[],
-    { room, before }: Readonly<Record<"room" | "before", Promise<void> | undefined>>,
+    { admitted, previous }: Readonly<Record<"admitted" | "previous", Promise<void> | undefined>>,
   ): Promise<readonly Write[]> {
-    await room;
-    this.#parts.requireSound();
-    const written = journaled === extents ? undefined : this.#parts.extents.write(extents);
-    const found = Promise.all(
-      scans.map(({ number, range }) => this.#parts.omaps.removals(number, range)),
+    await admitted;
+    this.#options.throwIfFailed();
+    const written = journaled === extents ? undefined : this.#options.extents.write(extents);
+    const expanded = Promise.all(
+      pendingRangeDeletes.map(({ omapId: number, range }) =>
+        this.#options.omaps.expandRangeDelete(number, range),
+      ),
     );
-    await Promise.all([written, found]);
-    await before;
-    return (await found).flat();
+    await Promise.all([written, expanded]);
+    await previous;
+    return (await expanded).flat();
   }
 
-  async #handOver(
-    undertaking: Undertaking,
+  async #commit(
+    context: TransactionContext,
     extents: readonly Extent[],
-    first: readonly Write[],
+    rangeDeletes: readonly Write[],
   ): Promise<void> {
-    this.#parts.requireSound();
-    const { bytes, namedExtents: named } = undertaking;
-    const writes = undertaking.handOver(first);
+    this.#options.throwIfFailed();
+    const { bytes, allocatedExtents: allocated } = context;
+    const writes = context.buildWrites(rangeDeletes);
     try {
-      await this.#parts.writeAhead.submit({
+      await this.#options.wal.submit({
         writes,
         extents,
-        named,
-        applied: () => undertaking.settle(this.#parts.leftovers),
+        allocated,
+        onApplied: () => context.onApplied(this.#options.deferredDeletes),
       });
     } catch (error) {
-      throw this.#parts.fail(error);
+      throw this.#options.fail(error);
     }
-    this.#window.leave(bytes);
-    undertaking.durable();
+    this.#throttle.release(bytes);
+    context.onDurable();
   }
 }
 
-/** Whether its extents do. Larger ones would be written twice for nothing: what takes long is the writing, not the sync. */
-function fitsIntoJournal({ extents, patches }: Undertaking): boolean {
-  if (patches.length > 0) return false;
+/**
+ * Whether the extents are small enough to journal. For large ones the write costs more than the
+ * sync, so writing them twice would gain nothing.
+ */
+function shouldJournalExtents({ extents, partialExtentWrites }: TransactionContext): boolean {
+  if (partialExtentWrites.length > 0) return false;
   let bytes = 0;
   for (const extent of extents) bytes += extent.bytes?.byteLength ?? 0;
-  return bytes <= JOURNALED_BYTES_MAX;
+  return bytes <= MAX_JOURNALED_BYTES;
 }

@@ -1,49 +1,56 @@
 /**
- * A transaction until the stores have it. Its changes take effect on the objects in memory as they are added here; what is to be
- * written for them gathers.
+ * The state of a transaction from its submission until it is applied, like BlueStore's
+ * TransContext. Each change takes effect on the in-memory objects as it is added, and the context
+ * accumulates the writes that will persist it.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { Write } from "../../cluster/kv/store.ts";
-import { OPERATION_BYTES_MAX } from "../../cluster/message/osd-op.ts";
-import type { ObjectChange } from "../message/object-change.ts";
-import { type Leftover, type Leftovers, leftoverRow } from "./deferred-deletes.ts";
+import { MAX_OPERATION_BYTES } from "../../cluster/message/osd-op.ts";
+import type { ObjectChange } from "../types/object-change.ts";
+import { type DeferredDeletes, type DeleteList, putDeleteList } from "./deferred-deletes.ts";
 import { encodeHead, NO_OMAP, type StoredHead } from "./head-row.ts";
-import type { ExtentRange, Numbering } from "./id-allocator.ts";
+import type { ExtentRange, IdAllocator } from "./id-allocator.ts";
 import { callerKey, numberedKey, omapKey } from "./meta-keys.ts";
-import { changeData, type Extent, NO_DATA, numbersOf, type Patch } from "./object-data.ts";
-import { PendingRows, type RowRange } from "./pending-rows.ts";
-import { type RowValues, storedValue } from "./row-values.ts";
-import type { StoredObject } from "./stored-object.ts";
+import {
+  changeData,
+  type Extent,
+  listExtents,
+  NO_DATA,
+  type PartialExtentWrite,
+} from "./object-data.ts";
+import { type OmapRange, PendingOmap } from "./omap-store.ts";
+import { encodeOmapValue, type OmapValues } from "./omap-values.ts";
+import type { StoredObject } from "./open-objects.ts";
 
-/** What each takes besides the bytes that it brings: for bounding what is under way. */
+/** Estimated memory overheads, for throttling. */
 const TRANSACTION_BYTES = 2048;
 const HEAD_BYTES = 256;
 const ROW_BYTES = 64;
 
 interface ChangedOmap {
-  readonly number: number;
-  readonly rows: PendingRows;
+  readonly omapId: number;
+  readonly rows: PendingOmap;
   readonly keys: readonly Uint8Array[];
 }
 
-export interface OmapScan {
-  readonly number: number;
-  readonly range: RowRange;
+export interface OmapRangeDelete {
+  readonly omapId: number;
+  readonly range: OmapRange;
 }
 
-export class Undertaking {
-  readonly lane: string;
-  /** Roughly what it holds in memory. */
+export class TransactionContext {
+  readonly sequencer: string;
+  /** Approximate memory use. */
   bytes = TRANSACTION_BYTES;
-  /** To be written with the rest, or before it. */
+  /** New extents. They become durable before or together with the metadata. */
   readonly extents: Extent[] = [];
-  readonly patches: Patch[] = [];
-  /** Ranges of which the rows on the disk are to be removed first. */
-  readonly scans: OmapScan[] = [];
+  readonly partialExtentWrites: PartialExtentWrite[] = [];
+  /** Omap ranges whose stored keys must be read and deleted before the other writes. */
+  readonly pendingRangeDeletes: OmapRangeDelete[] = [];
   readonly #number: number;
-  readonly #numbering: Numbering;
-  readonly #pending: Map<number, PendingRows>;
-  readonly #values: RowValues;
+  readonly #allocator: IdAllocator;
+  readonly #pending: Map<number, PendingOmap>;
+  readonly #values: OmapValues;
   readonly #valueExtents: Extent[] = [];
   readonly #firstExtent: number;
   readonly #objects: StoredObject[] = [];
@@ -52,51 +59,51 @@ export class Undertaking {
   readonly #heads: { readonly key: Uint8Array; readonly head: StoredHead | undefined }[] = [];
   readonly #freedExtents: number[] = [];
   readonly #freedOmaps: number[] = [];
-  #leftoverKey: Uint8Array | undefined;
+  #deleteListKey: Uint8Array | undefined;
   #isDurable = false;
 
   constructor(options: {
-    readonly lane: string;
-    /** Greater than those of all before it. */
+    readonly sequencer: string;
+    /** Increases with each transaction. */
     readonly number: number;
-    readonly numbering: Numbering;
-    /** By the numbers of omaps. */
-    readonly pending: Map<number, PendingRows>;
-    readonly values: RowValues;
+    readonly allocator: IdAllocator;
+    /** Unapplied changes by omap ID. */
+    readonly pending: Map<number, PendingOmap>;
+    readonly values: OmapValues;
   }) {
-    this.lane = options.lane;
+    this.sequencer = options.sequencer;
     this.#number = options.number;
-    this.#numbering = options.numbering;
+    this.#allocator = options.allocator;
     this.#pending = options.pending;
     this.#values = options.values;
-    this.#firstExtent = options.numbering.nextExtent;
+    this.#firstExtent = options.allocator.nextExtent;
   }
 
   change(object: StoredObject, change: ObjectChange, payload: Uint8Array): void {
-    assert(change.exists, "an object that is to be gone is removed");
+    assert(change.exists, "change() cannot delete an object; use remove()");
     this.#touch(object);
-    const isFresh = change.isFresh || object.isAnew;
+    const isFresh = change.isFresh || object.isBeingReplaced;
     const base = isFresh ? undefined : object.stored;
-    if (isFresh) this.#release(object);
-    object.stored = this.#changed(base, change, payload);
+    if (isFresh) this.#freeContents(object);
+    object.stored = this.#applyChange(base, change, payload);
     this.#heads.push({ key: object.rowKey, head: object.stored });
     this.bytes += HEAD_BYTES + payload.byteLength;
   }
 
   remove(object: StoredObject): void {
     this.#touch(object);
-    this.#release(object);
+    this.#freeContents(object);
     object.stored = undefined;
     this.#heads.push({ key: object.rowKey, head: undefined });
   }
 
-  /** `to` becomes what `from` is, so neither extents nor rows need to be touched. */
+  /** Renames `from` to `to`. Only the head moves: extents and omap entries are keyed by ID. */
   move(from: StoredObject, to: StoredObject): void {
     this.#touch(from);
     this.#touch(to);
     const { head } = from;
-    assert(head !== undefined, `there is something to become ${to.key.name}`);
-    this.#release(to);
+    assert(head !== undefined, `the source of the move to ${to.key.name} does not exist`);
+    this.#freeContents(to);
     to.stored = head;
     from.stored = undefined;
     this.#heads.push({ key: from.rowKey, head: undefined }, { key: to.rowKey, head });
@@ -107,122 +114,134 @@ export class Undertaking {
     this.#write({ ...row, key: callerKey(row.key) });
   }
 
-  /** All extents have been taken. */
+  /** Call after the last change. Holds the allocator's low-water mark below the new extents. */
   begin(): void {
-    if (this.extents.length > 0) this.#numbering.begin(this.#firstExtent);
+    if (this.extents.length > 0) this.#allocator.holdMark(this.#firstExtent);
   }
 
-  /** The batch for `meta`. `first` are writes that the others may replace. */
-  handOver(first: readonly Write[]): readonly Write[] {
-    const writes = first.length === 0 ? this.#writes : [...first, ...this.#writes];
+  /** Builds the metadata batch. `rangeDeletes` come first, so that later writes override them. */
+  buildWrites(rangeDeletes: readonly Write[]): readonly Write[] {
+    const writes = rangeDeletes.length === 0 ? this.#writes : [...rangeDeletes, ...this.#writes];
     for (const { key, head } of this.#heads) {
       if (head === undefined) writes.push({ type: "delete", key });
       else writes.push({ type: "put", key, value: encodeHead(head) });
     }
     if (this.#freedExtents.length > 0 || this.#freedOmaps.length > 0) {
-      this.#leftoverKey = numberedKey("l", this.#numbering.takeNumber());
-      writes.push(leftoverRow(this.#leftoverKey, this.#leftover));
+      this.#deleteListKey = numberedKey("l", this.#allocator.allocateId());
+      writes.push(putDeleteList(this.#deleteListKey, this.#deleteList));
     }
     return writes;
   }
 
-  /** Its objects may be changed in another lane now. */
-  durable(): void {
+  /** Call when the transaction is durable. Another sequencer may then change its objects. */
+  onDurable(): void {
     if (this.#isDurable) return;
     this.#isDurable = true;
-    for (const object of this.#objects) object.changeIsDurable();
+    for (const object of this.#objects) object.onChangeDurable();
   }
 
-  /** The stores have it: nothing of it is pending any more. What is too large for the journal is only durable with that. */
-  settle(leftovers: Pick<Leftovers, "add">): void {
-    this.durable();
-    for (const { number, rows, keys } of this.#changedOmaps) {
-      rows.settle(keys, this.#number);
-      if (rows.isEmpty) this.#pending.delete(number);
+  /**
+   * Call when the transaction has been applied. If it bypassed the journal, this comes before
+   * `onDurable`.
+   */
+  onApplied(deferredDeletes: Pick<DeferredDeletes, "add">): void {
+    this.onDurable();
+    for (const { omapId, rows, keys } of this.#changedOmaps) {
+      rows.dropApplied(keys, this.#number);
+      if (rows.isEmpty) this.#pending.delete(omapId);
     }
-    for (const extent of this.#valueExtents) this.#values.settle(extent);
-    if (this.#leftoverKey !== undefined) leftovers.add(this.#leftoverKey, this.#leftover);
-    for (const object of this.#objects) object.changeEnds();
+    for (const extent of this.#valueExtents) this.#values.dropApplied(extent);
+    if (this.#deleteListKey !== undefined)
+      deferredDeletes.add(this.#deleteListKey, this.#deleteList);
+    for (const object of this.#objects) object.onChangeApplied();
   }
 
-  get #leftover(): Leftover {
+  get #deleteList(): DeleteList {
     return { extents: this.#freedExtents, omaps: this.#freedOmaps };
   }
 
-  /** Those that its writes name. */
-  get namedExtents(): ExtentRange | undefined {
+  /** The range of extents that this transaction allocated. */
+  get allocatedExtents(): ExtentRange | undefined {
     if (this.extents.length === 0) return undefined;
     return { first: this.#firstExtent, end: this.#firstExtent + this.extents.length };
   }
 
   #touch(object: StoredObject): void {
     assert(
-      !object.isChanging || object.lane === this.lane,
-      `changes of ${object.key.name} are under way in lane "${object.lane}"`,
+      !object.hasUncommittedChanges || object.sequencer === this.sequencer,
+      `${object.key.name} has uncommitted changes in sequencer "${object.sequencer}"`,
     );
-    object.lane = this.lane;
-    object.changeBegins();
+    object.sequencer = this.sequencer;
+    object.onChangeSubmitted();
     this.#objects.push(object);
   }
 
-  /** What the object had is nobody's now. */
-  #release(object: StoredObject): void {
+  /** Queues the object's extents and omap for deletion. */
+  #freeContents(object: StoredObject): void {
     const { stored } = object;
-    object.isAnew = false;
+    object.isBeingReplaced = false;
     if (stored === undefined) return;
-    this.#freedExtents.push(...numbersOf(stored.data));
+    this.#freedExtents.push(...listExtents(stored.data));
     if (stored.omap !== NO_OMAP) this.#freedOmaps.push(stored.omap);
   }
 
-  #changed(base: StoredHead | undefined, change: ObjectChange, payload: Uint8Array): StoredHead {
+  #applyChange(
+    base: StoredHead | undefined,
+    change: ObjectChange,
+    payload: Uint8Array,
+  ): StoredHead {
     const { version, size } = change;
-    const { data, made, patches, freed } = changeData(base?.data ?? NO_DATA, change, payload, () =>
-      this.#numbering.takeExtent(),
+    const { data, created, patches, freed } = changeData(
+      base?.data ?? NO_DATA,
+      change,
+      payload,
+      () => this.#allocator.allocateExtent(),
     );
-    this.extents.push(...made);
-    this.patches.push(...patches);
+    this.extents.push(...created);
+    this.partialExtentWrites.push(...patches);
     this.#freedExtents.push(...freed);
-    const omap = this.#changedOmap(base?.omap ?? NO_OMAP, change);
-    const attributes = changedAttributes(base?.attributes ?? NO_ATTRIBUTES, change.attributes);
+    const omap = this.#applyOmapChange(base?.omap ?? NO_OMAP, change);
+    const attributes = applyAttributeChanges(base?.attributes ?? NO_ATTRIBUTES, change.attributes);
     return { version, size, attributes, omap, data };
   }
 
-  /** The number of the omap that the object has then. */
-  #changedOmap(old: number, { removedRanges, rows }: ObjectChange): number {
-    // Another omap is cheaper than to find and delete all rows of this one now.
-    const isCleared = old !== NO_OMAP && removedRanges.some(isEverything);
+  /** Applies the omap changes and returns the object's omap ID afterwards. */
+  #applyOmapChange(old: number, { removedRanges, rows }: ObjectChange): number {
+    // To clear an omap, allocate a new ID and leave the old entries to the deferred deletes.
+    const isCleared = old !== NO_OMAP && removedRanges.some(coversAllKeys);
     if (isCleared) this.#freedOmaps.push(old);
     const base = isCleared ? NO_OMAP : old;
     const ranges = base === NO_OMAP ? [] : removedRanges;
     if (rows.length === 0 && ranges.length === 0) return base;
-    const number = base === NO_OMAP ? this.#numbering.takeNumber() : base;
-    const pending = this.#pending.get(number) ?? new PendingRows();
-    this.#pending.set(number, pending);
+    const omapId = base === NO_OMAP ? this.#allocator.allocateId() : base;
+    const pending = this.#pending.get(omapId) ?? new PendingOmap();
+    this.#pending.set(omapId, pending);
     const keys: Uint8Array[] = [];
-    // The rows in the ranges have not been counted yet, so assume a large removal.
-    if (ranges.length > 0) this.bytes += OPERATION_BYTES_MAX;
+    // The omap entries in the ranges have not been counted yet, so charge the throttle for a large
+    // removal.
+    if (ranges.length > 0) this.bytes += MAX_OPERATION_BYTES;
     for (const range of ranges) {
-      this.scans.push({ number, range });
+      this.pendingRangeDeletes.push({ omapId, range });
       for (const key of pending.removeRange(range, this.#number)) {
         keys.push(key);
-        this.#write({ type: "delete", key: omapKey(number, key) });
+        this.#write({ type: "delete", key: omapKey(omapId, key) });
       }
     }
     for (const { key, value } of rows) {
       keys.push(key);
-      const stored = value && this.#stored(value);
+      const stored = value && this.#encodeValue(value);
       pending.set(key, stored, this.#number);
-      const own = omapKey(number, key);
-      if (stored === undefined) this.#write({ type: "delete", key: own });
-      else this.#write({ type: "put", key: own, value: stored });
+      const rowKey = omapKey(omapId, key);
+      if (stored === undefined) this.#write({ type: "delete", key: rowKey });
+      else this.#write({ type: "put", key: rowKey, value: stored });
     }
-    this.#changedOmaps.push({ number, rows: pending, keys });
-    return number;
+    this.#changedOmaps.push({ omapId, rows: pending, keys });
+    return omapId;
   }
 
-  /** What a row has of its value. */
-  #stored(value: Uint8Array): Uint8Array {
-    const { stored, extent } = storedValue(value, () => this.#numbering.takeExtent());
+  /** Encodes an omap value, allocating an extent if it is large. */
+  #encodeValue(value: Uint8Array): Uint8Array {
+    const { stored, extent } = encodeOmapValue(value, () => this.#allocator.allocateExtent());
     if (extent !== undefined) {
       this.extents.push(extent);
       this.#valueExtents.push(extent);
@@ -239,13 +258,13 @@ export class Undertaking {
   }
 }
 
-function isEverything({ from, until }: RowRange): boolean {
+function coversAllKeys({ from, until }: OmapRange): boolean {
   return from.byteLength === 0 && until === undefined;
 }
 
 const NO_ATTRIBUTES: ReadonlyMap<string, Uint8Array> = new Map();
 
-function changedAttributes(
+function applyAttributeChanges(
   old: ReadonlyMap<string, Uint8Array>,
   changes: ObjectChange["attributes"],
 ): ReadonlyMap<string, Uint8Array> {
@@ -253,7 +272,7 @@ function changedAttributes(
   const attributes = new Map(old);
   for (const { name, value } of changes) {
     if (value === undefined) attributes.delete(name);
-    // A copy: the bytes may be a part of a whole message, which would stay in memory with them.
+    // Copy the value: it may be a slice of a network message and would keep that message in memory.
     else attributes.set(name, new Uint8Array(value));
   }
   return attributes;

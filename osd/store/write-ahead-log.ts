@@ -1,141 +1,145 @@
 /**
- * The way of transactions to the disk. Each stands in the journal first, with its small extents, and is durable then: one write
- * for all that have gathered. The two LevelDBs get many of them together, later, when nobody waits for it. So they sync and
- * compact little, and a start carries out again what they may lack.
+ * Write-ahead log of the object store.
  *
- * Everything is in one order, that in which it was handed over. What is too large for the journal waits until the stores have
- * all before it, and goes there at once.
+ * A transaction is durable once its journal entry, which includes its small extents, is synced.
+ * Concurrent transactions share an entry (group commit). Entries are applied to the metadata
+ * database and the blob store later, in large batches, and are replayed at startup.
+ *
+ * Transactions commit in submission order. One that is too large for the journal waits for all
+ * earlier entries to be applied, then writes to the databases directly.
  */
-import { present } from "../../cluster/base/assert.ts";
-import type { SealedStore } from "../../cluster/kv/checksummed-store.ts";
+
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { type KvStore, type Write, writeSize } from "../../cluster/kv/store.ts";
 import { bytes, decode, list, record, u53, union } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import type { ExtentStore } from "../blob/extent-store.ts";
-import { type Leftovers, leftoverRow } from "./deferred-deletes.ts";
+import type { BlobStore, NumberedBlob } from "../blob/blob-store.ts";
+import { type DeferredDeletes, putDeleteList } from "./deferred-deletes.ts";
+import type { ExtentStore } from "./extent-store.ts";
 import {
   type ExtentRange,
-  type Numbering,
-  namingRow,
-  numberingRow,
-  readNumbering,
+  type IdAllocator,
+  putAllocatorState,
+  putAppliedRange,
+  readAllocatorState,
 } from "./id-allocator.ts";
 import { type Journal, openJournal } from "./journal.ts";
 import type { JournalFile } from "./journal-file.ts";
-import { extentKey, numberedKey } from "./meta-keys.ts";
+import { numberedKey } from "./meta-keys.ts";
 import type { Extent } from "./object-data.ts";
-import { extentsReplaced } from "./row-values.ts";
+import { findReplacedExtents } from "./omap-values.ts";
 
-const COUNT_MAX = 1 << 24;
+const MAX_LIST_LENGTH = 1 << 24;
 const DURABLE = { durable: true };
-/** What one entry of the journal gathers, at most, unless one transaction has more. */
-const ENTRY_BYTES = 1 << 20;
-/** So much gathers in the journal before the stores get it. Nothing depends on when they do. */
-const APPLIED_COUNT = 128;
-const APPLIED_BYTES = 1 << 20;
-/** What an entry has besides its rows, and what each of them takes besides its bytes, at most. */
+/** Maximum size of a journal entry, unless a single transaction is larger. */
+const MAX_ENTRY_BYTES = 1 << 20;
+/** Apply the journal after this many transactions or bytes. This affects only performance. */
+const APPLY_AFTER_TRANSACTIONS = 128;
+const APPLY_AFTER_BYTES = 1 << 20;
+/** Upper bounds on the encoding overhead of a journal entry and of each write in it. */
 const ENTRY_OVERHEAD = 32;
 const ROW_OVERHEAD = 16;
 
 export const entryBody = versioned(
   1,
   record({
-    /** Numbers before it may have been given. */
+    /** The allocator's next ID when the entry was written. */
     used: u53,
-    /** So many transactions went past the journal before it: without them, the stores must not get it. */
+    /** Number of earlier batches that bypassed the journal. Replay requires all of them. */
     bypassed: u53,
-    named: list(record({ first: u53, end: u53 }), { max: COUNT_MAX }),
-    extents: list(record({ number: u53, bytes }), { max: COUNT_MAX }),
+    allocated: list(record({ first: u53, end: u53 }), { max: MAX_LIST_LENGTH }),
+    extents: list(record({ number: u53, bytes }), { max: MAX_LIST_LENGTH }),
     writes: list(
       union({
         put: { id: 1, body: record({ key: bytes, value: bytes }) },
         delete: { id: 2, body: record({ key: bytes }) },
       }),
-      { max: COUNT_MAX },
+      { max: MAX_LIST_LENGTH },
     ),
   }),
 );
 
-export interface HandedOver {
+export interface PreparedTransaction {
   readonly writes: readonly Write[];
-  /** Those that are not on the disk yet, all with their bytes. */
+  /** Extents to write through the journal. All must have their bytes. */
   readonly extents: readonly Extent[];
-  /** All that the writes name. */
-  readonly named: ExtentRange | undefined;
-  /** The stores have it. */
-  readonly applied: () => void;
+  /** All extents that the transaction allocated, journaled or not. */
+  readonly allocated: ExtentRange | undefined;
+  /** Called when the transaction has been applied to the databases. */
+  readonly onApplied: () => void;
 }
 
-/** Transactions that become durable together. */
-class Gathering {
+/** Transactions that are committed together, as one journal entry. */
+class JournalBatch {
   readonly writes: Write[] = [];
   readonly extents: Extent[] = [];
-  readonly named: ExtentRange[] = [];
-  readonly applied: (() => void)[] = [];
-  readonly waiting: { readonly resolve: () => void; readonly reject: (error: unknown) => void }[] =
+  readonly allocated: ExtentRange[] = [];
+  readonly onApplied: (() => void)[] = [];
+  readonly waiters: { readonly resolve: () => void; readonly reject: (error: unknown) => void }[] =
     [];
-  /** At least what an entry of the journal has of them. */
+  /** Upper bound on the size of the encoded entry. */
   bytes = ENTRY_OVERHEAD;
 
-  add({ writes, extents, named, applied }: HandedOver, bytes: number): void {
+  add({ writes, extents, allocated, onApplied }: PreparedTransaction, bytes: number): void {
     for (const write of writes) this.writes.push(write);
     for (const extent of extents) this.extents.push(extent);
-    if (named !== undefined) this.named.push(named);
-    this.applied.push(applied);
+    if (allocated !== undefined) this.allocated.push(allocated);
+    this.onApplied.push(onApplied);
     this.bytes += bytes;
   }
 }
 
-export interface WriteAheadParts {
+export interface WriteAheadLogOptions {
   readonly journal: Journal;
   readonly meta: KvStore;
   readonly extents: ExtentStore;
-  readonly numbering: Numbering;
-  readonly leftovers: Pick<Leftovers, "add">;
-  /** Something was not written, perhaps when nobody waited for it. */
+  readonly allocator: IdAllocator;
+  readonly deferredDeletes: Pick<DeferredDeletes, "add">;
+  /** Reports a failed write, including a background one that no caller is waiting for. */
   readonly fail: (error: unknown) => unknown;
 }
 
-export class WriteAhead {
-  readonly #parts: WriteAheadParts;
-  /** What comes joins the last one. */
-  readonly #queue: Gathering[] = [];
+export class WriteAheadLog {
+  readonly #options: WriteAheadLogOptions;
+  /** Batches that wait to be journaled. New transactions join the last one. */
+  readonly #queue: JournalBatch[] = [];
   #running: Promise<void> | undefined;
-  /** In the journal, and not in the stores. */
-  #behind: Gathering[] = [];
-  #behindCount = 0;
-  #behindBytes = 0;
+  /** Batches that are journaled but not yet applied. */
+  #unapplied: JournalBatch[] = [];
+  #unappliedCount = 0;
+  #unappliedBytes = 0;
   #applying: Promise<void> | undefined;
-  /** Up to there entries are durable, and up to there the stores have them. */
+  /** Sequence numbers of the last durable entry and the last applied entry. */
   #durable: number;
   #applied: number;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(parts: WriteAheadParts) {
-    this.#parts = parts;
-    this.#durable = parts.journal.sequence;
+  constructor(options: WriteAheadLogOptions) {
+    this.#options = options;
+    this.#durable = options.journal.sequence;
     this.#applied = this.#durable;
   }
 
-  /** Resolves when it is durable. */
-  submit(handedOver: HandedOver): Promise<void> {
+  /** Resolves when the transaction is durable. */
+  submit(transaction: PreparedTransaction): Promise<void> {
     if (this.#failure !== undefined) return Promise.reject(this.#failure.error);
-    const bytes = sizeOf(handedOver);
+    const bytes = maxEncodedSize(transaction);
     let last = this.#queue.at(-1);
-    if (last === undefined || last.bytes + bytes > ENTRY_BYTES) {
-      last = new Gathering();
+    if (last === undefined || last.bytes + bytes > MAX_ENTRY_BYTES) {
+      last = new JournalBatch();
       this.#queue.push(last);
     }
-    last.add(handedOver, bytes);
-    const { waiting } = last;
+    last.add(transaction, bytes);
+    const { waiters } = last;
     return new Promise((resolve, reject) => {
-      waiting.push({ resolve, reject });
+      waiters.push({ resolve, reject });
       this.#running ??= this.#run();
     });
   }
 
-  /** Resolves when the stores have all that is durable by now. */
-  async applied(): Promise<void> {
+  /** Applies every entry that is durable at the time of the call. */
+  async flush(): Promise<void> {
     const until = this.#durable;
     while (this.#applied < until) await this.#apply();
   }
@@ -143,148 +147,147 @@ export class WriteAhead {
   async close(): Promise<void> {
     await this.#running;
     try {
-      if (this.#failure === undefined) await this.applied();
+      if (this.#failure === undefined) await this.flush();
     } finally {
-      await this.#parts.journal.close();
+      await this.#options.journal.close();
     }
   }
 
   async #run(): Promise<void> {
-    // Callers that follow each other without waiting share the first entry as well.
+    // Yield once, so that transactions submitted in the same tick share the first entry.
     await Promise.resolve();
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       try {
         await this.#makeDurable(next);
-        for (const { resolve } of next.waiting) resolve();
+        for (const { resolve } of next.waiters) resolve();
       } catch (error) {
         this.#fail(error);
-        for (const { waiting } of [next, ...this.#queue.splice(0)]) {
-          for (const { reject } of waiting) reject(error);
+        for (const { waiters } of [next, ...this.#queue.splice(0)]) {
+          for (const { reject } of waiters) reject(error);
         }
       }
     }
     this.#running = undefined;
   }
 
-  async #makeDurable(gathering: Gathering): Promise<void> {
-    const { journal, numbering } = this.#parts;
-    const { bytes: size, writes, extents, named } = gathering;
-    if (size > journal.bodyBytesMax) {
-      await this.applied();
-      numbering.bypassJournal();
-      await this.#store([gathering], this.#applied);
+  async #makeDurable(batch: JournalBatch): Promise<void> {
+    const { journal, allocator } = this.#options;
+    const { bytes: size, writes, extents, allocated } = batch;
+    if (size > journal.maxBodyBytes) {
+      await this.flush();
+      allocator.bypassJournal();
+      await this.#writeToDatabases([batch], this.#applied);
       return;
     }
-    while (!journal.hasRoom(size)) await this.#apply();
-    const { used, bypassed } = numbering;
-    const rows = extents.map(rowOf);
-    await journal.append(entryBody, { used, bypassed, named, extents: rows, writes });
+    while (!journal.hasSpace(size)) await this.#apply();
+    const { used, bypassed } = allocator;
+    const blobs = extents.map(toBlob);
+    await journal.append(entryBody, { used, bypassed, allocated, extents: blobs, writes });
     this.#durable = journal.sequence;
-    this.#behind.push(gathering);
-    this.#behindCount += gathering.waiting.length;
-    this.#behindBytes += size;
-    if (this.#behindCount < APPLIED_COUNT && this.#behindBytes < APPLIED_BYTES) return;
-    this.#apply().catch(() => undefined); // It has been said, and whoever comes next hears it.
+    this.#unapplied.push(batch);
+    this.#unappliedCount += batch.waiters.length;
+    this.#unappliedBytes += size;
+    if (this.#unappliedCount < APPLY_AFTER_TRANSACTIONS && this.#unappliedBytes < APPLY_AFTER_BYTES)
+      return;
+    this.#apply().catch(() => undefined); // Already reported through `fail`.
   }
 
-  /** Gives the stores all that they lack, or waits for those who are about it. */
+  /** Applies the unapplied batches, or joins the apply that is in progress. */
   #apply(): Promise<void> {
     if (this.#failure !== undefined) return Promise.reject(this.#failure.error);
-    this.#applying ??= this.#applyBehind();
+    this.#applying ??= this.#applyUnapplied();
     return this.#applying;
   }
 
-  async #applyBehind(): Promise<void> {
+  async #applyUnapplied(): Promise<void> {
     const until = this.#durable;
-    const behind = this.#behind;
-    this.#behind = [];
-    this.#behindCount = 0;
-    this.#behindBytes = 0;
+    const batches = this.#unapplied;
+    this.#unapplied = [];
+    this.#unappliedCount = 0;
+    this.#unappliedBytes = 0;
     try {
-      await this.#store(behind, until);
+      await this.#writeToDatabases(batches, until);
     } catch (error) {
       this.#fail(error);
       throw error;
     }
-    this.#parts.journal.release(until);
+    this.#options.journal.release(until);
     this.#applying = undefined;
   }
 
-  async #store(gathered: readonly Gathering[], until: number): Promise<void> {
-    const { meta, extents, numbering, leftovers } = this.#parts;
-    await extents.write(gathered.flatMap((each) => each.extents));
-    const named = gathered.flatMap((each) => each.named);
-    const writes = gathered.flatMap((each) => each.writes);
-    const left = { extents: await extentsReplaced(meta, writes), omaps: [] };
-    const leftKey = numberedKey("l", numbering.takeNumber());
-    if (left.extents.length > 0) writes.push(leftoverRow(leftKey, left));
-    writes.push(...numbering.rowsFor(named, until));
+  async #writeToDatabases(batches: readonly JournalBatch[], until: number): Promise<void> {
+    const { meta, extents, allocator, deferredDeletes } = this.#options;
+    await extents.write(batches.flatMap((each) => each.extents));
+    const allocated = batches.flatMap((each) => each.allocated);
+    const writes = batches.flatMap((each) => each.writes);
+    const freed = { extents: await findReplacedExtents(meta, writes), omaps: [] };
+    const freedKey = numberedKey("l", allocator.allocateId());
+    if (freed.extents.length > 0) writes.push(putDeleteList(freedKey, freed));
+    writes.push(...allocator.advanceMark(allocated, until));
     await meta.batch(writes, DURABLE);
     this.#applied = until;
-    if (left.extents.length > 0) leftovers.add(leftKey, left);
-    for (const { applied } of gathered) for (const tell of applied) tell();
+    if (freed.extents.length > 0) deferredDeletes.add(freedKey, freed);
+    for (const { onApplied } of batches) for (const callback of onApplied) callback();
   }
 
   #fail(error: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = { error };
-    this.#parts.fail(error);
+    this.#options.fail(error);
   }
 }
 
-export interface Recovery {
-  readonly meta: SealedStore;
-  readonly extents: KvStore;
+export interface ReplayTarget {
+  readonly meta: ChecksummedStore;
+  readonly blobs: BlobStore;
 }
 
-/** The stores get what they lack of the journal. Throws STORE_CORRUPT if something durable is missing there. */
-export async function recoverJournal(file: JournalFile, recovery: Recovery): Promise<Journal> {
-  const { meta, extents } = recovery;
-  let numbering = await readNumbering(meta);
-  if (numbering.journal === 0n) {
-    // Before anything stands in the journal: from then on none can take its place.
-    numbering = { ...numbering, journal: file.id };
-    await meta.batch([numberingRow(numbering)], DURABLE);
+/**
+ * Replays unapplied journal entries. Throws STORE_CORRUPT if a committed transaction is missing.
+ */
+export async function recoverJournal(file: JournalFile, target: ReplayTarget): Promise<Journal> {
+  const { meta, blobs } = target;
+  let state = await readAllocatorState(meta);
+  if (state.journal === 0n) {
+    // Bind the store to this journal before the first append, so that a swapped file is detected.
+    state = { ...state, journal: file.id };
+    await meta.batch([putAllocatorState(state)], DURABLE);
   }
-  const { journal, entries, flaw } = await openJournal(file, numbering.applied);
-  const isOther = numbering.journal !== file.id;
-  if (isOther) throw meta.corrupt("its journal is missing, or that of another store");
-  if (flaw !== undefined) throw meta.corrupt(flaw);
-  const found = entries.map(({ body }) => decode(entryBody, body));
-  if (found.some(({ bypassed }) => bypassed !== numbering.bypassed)) {
-    throw meta.corrupt("a batch is missing that came before what its journal has");
+  const { journal, entries, problem } = await openJournal(file, state.applied);
+  const isForeign = state.journal !== file.id;
+  if (isForeign) throw meta.corruptionError("the journal is missing or belongs to another store");
+  if (problem !== undefined) throw meta.corruptionError(problem);
+  const bodies = entries.map(({ body }) => decode(entryBody, body));
+  if (bodies.some(({ bypassed }) => bypassed !== state.bypassed)) {
+    throw meta.corruptionError("a batch that bypassed the journal is missing");
   }
-  if (found.length > 0) {
-    const extentRows = found.flatMap((entry) => entry.extents.map(extentRow));
-    if (extentRows.length > 0) await extents.batch(extentRows, DURABLE);
-    const writes = found.flatMap((entry) => entry.writes);
-    const left = { extents: await extentsReplaced(meta, writes), omaps: [] };
-    // Beyond what any of them has given.
-    const used = Math.max(numbering.used, ...found.map((entry) => entry.used));
-    if (left.extents.length > 0) writes.push(leftoverRow(numberedKey("l", used), left));
-    writes.push(...found.flatMap((entry) => entry.named.map(namingRow)));
-    writes.push(numberingRow({ ...numbering, used: used + 1, applied: journal.sequence }));
+  if (bodies.length > 0) {
+    const extents = bodies.flatMap((entry) => entry.extents);
+    if (extents.length > 0) await blobs.write(extents);
+    const writes = bodies.flatMap((entry) => entry.writes);
+    const freed = { extents: await findReplacedExtents(meta, writes), omaps: [] };
+    // Resume allocation above every ID that the replayed entries used.
+    const used = Math.max(state.used, ...bodies.map((entry) => entry.used));
+    if (freed.extents.length > 0) writes.push(putDeleteList(numberedKey("l", used), freed));
+    writes.push(...bodies.flatMap((entry) => entry.allocated.map(putAppliedRange)));
+    writes.push(putAllocatorState({ ...state, used: used + 1, applied: journal.sequence }));
     await meta.batch(writes, DURABLE);
   }
   journal.release(journal.sequence);
   return journal;
 }
 
-function sizeOf({ writes, extents }: HandedOver): number {
+function maxEncodedSize({ writes, extents }: PreparedTransaction): number {
   let size = ROW_OVERHEAD;
   for (const write of writes) size += writeSize(write);
-  for (const extent of extents) size += ROW_OVERHEAD + bytesOf(extent).byteLength;
+  for (const extent of extents) size += ROW_OVERHEAD + requireBytes(extent).byteLength;
   return size;
 }
 
-function extentRow({ number, bytes: value }: ReturnType<typeof rowOf>): Write {
-  return { type: "put", key: extentKey(number), value };
+function toBlob(extent: Extent): NumberedBlob {
+  return { number: extent.number, bytes: requireBytes(extent) };
 }
 
-function rowOf(extent: Extent): { readonly number: number; readonly bytes: Uint8Array } {
-  return { number: extent.number, bytes: bytesOf(extent) };
-}
-
-function bytesOf({ bytes: found }: Extent): Uint8Array {
-  return present(found, "the bytes of an extent that is to be written");
+function requireBytes(extent: Extent): Uint8Array {
+  return assertDefined(extent.bytes, "the bytes of a journaled extent");
 }

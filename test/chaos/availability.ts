@@ -1,5 +1,5 @@
-/** How long clients had to wait, and what the load was like meanwhile. */
-import { type Act, hasWritten, type StoreName } from "./act-log.ts";
+/** Computes availability, throughput and latency from a history. */
+import { hasWritten, type OperationRecord, type StoreName } from "./history.ts";
 
 export interface Span {
   readonly startMs: number;
@@ -7,34 +7,35 @@ export interface Span {
 }
 
 /**
- * From a client's first request that had no answer until it was told that something was written; else from a request to its answer.
- * Reads count, as whoever hangs in one does not get to write. Whoever never wrote anything any more waited until the end.
+ * Returns the periods for which clients waited. A wait normally spans one request. After a failed
+ * request, it lasts until the client's next successful write, or until the end of the run. Reads
+ * count too, because a client that is blocked on a read cannot write.
  */
-export function waits(acts: readonly Act[], store: StoreName): Span[] {
+export function computeWaits(records: readonly OperationRecord[], store: StoreName): Span[] {
   const since = new Map<string, number>();
   const spans: Span[] = [];
   let endMs = 0;
-  for (const act of acts) {
-    // From then on nobody wants to write.
-    if (act.manner === "audit") break;
-    endMs = Math.max(endMs, act.returnedMs);
-    if (act.store !== store) continue;
-    const startMs = since.get(act.client) ?? act.calledMs;
-    if (act.outcome === undefined) {
-      since.set(act.client, startMs);
-    } else if (hasWritten(act) || !since.has(act.client)) {
-      since.delete(act.client);
-      spans.push({ startMs, endMs: act.returnedMs });
+  for (const record of records) {
+    // Clients have stopped writing once the audit begins.
+    if (record.method === "audit") break;
+    endMs = Math.max(endMs, record.returnedMs);
+    if (record.store !== store) continue;
+    const startMs = since.get(record.client) ?? record.calledMs;
+    if (record.outcome === undefined) {
+      since.set(record.client, startMs);
+    } else if (hasWritten(record) || !since.has(record.client)) {
+      since.delete(record.client);
+      spans.push({ startMs, endMs: record.returnedMs });
     }
   }
   for (const startMs of since.values()) spans.push({ startMs, endMs });
   return spans;
 }
 
-/** The longest wait from each of these moments to the next. */
-export function longestWaits(spans: readonly Span[], momentsMs: readonly number[]): number[] {
-  return momentsMs.map((fromMs, index) => {
-    const toMs = momentsMs[index + 1] ?? Number.POSITIVE_INFINITY;
+/** Returns the longest wait between each start time and the next. */
+export function longestWaits(spans: readonly Span[], startsMs: readonly number[]): number[] {
+  return startsMs.map((fromMs, index) => {
+    const toMs = startsMs[index + 1] ?? Number.POSITIVE_INFINITY;
     const waited = spans.map(
       ({ startMs, endMs }) => Math.min(endMs, toMs) - Math.max(startMs, fromMs),
     );
@@ -42,8 +43,8 @@ export function longestWaits(spans: readonly Span[], momentsMs: readonly number[
   });
 }
 
-/** What a chart shows of one second. */
-export interface Moment {
+/** Throughput and latency over one interval of a chart. */
+export interface Sample {
   readonly atMs: number;
   readonly answered: number;
   readonly failed: number;
@@ -51,27 +52,31 @@ export interface Moment {
   readonly slowestMs: number;
 }
 
-/** Operations count where they ended. */
-export function momentsOf(acts: readonly Act[], store: StoreName, widthMs: number): Moment[] {
-  const slots: Act[][] = [];
+/** Each operation counts in the interval in which it completed. */
+export function computeSamples(
+  records: readonly OperationRecord[],
+  store: StoreName,
+  widthMs: number,
+): Sample[] {
+  const slots: OperationRecord[][] = [];
   let last = -1;
-  for (const act of acts) {
-    // A listing is one operation and says something of many keys.
-    if (act.calledAt === last) continue;
-    last = act.calledAt;
-    const slot = Math.floor(act.returnedMs / widthMs);
+  for (const record of records) {
+    // A listing has one record per key, but counts as one operation.
+    if (record.calledAt === last) continue;
+    last = record.calledAt;
+    const slot = Math.floor(record.returnedMs / widthMs);
     while (slots.length <= slot) slots.push([]);
-    if (act.store === store) slots[slot]?.push(act);
+    if (record.store === store) slots[slot]?.push(record);
   }
   return slots.map((slot, index) => {
-    const answered = slot.filter(({ outcome }) => outcome !== undefined);
-    const times = answered
+    const completed = slot.filter(({ outcome }) => outcome !== undefined);
+    const times = completed
       .map(({ calledMs, returnedMs }) => returnedMs - calledMs)
       .toSorted((one, other) => one - other);
     return {
       atMs: index * widthMs,
-      answered: answered.length,
-      failed: slot.length - answered.length,
+      answered: completed.length,
+      failed: slot.length - completed.length,
       medianMs: times[times.length >> 1] ?? 0,
       slowestMs: times.at(-1) ?? 0,
     };

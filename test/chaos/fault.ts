@@ -1,6 +1,11 @@
-/** What is done to a cluster. Daemons are called as `kelp up` calls them: mon.1, osd.0, gateway.2. */
+/** The faults of a chaos run. Daemons are named as in `kelp up`: mon.1, osd.0, gateway.2. */
 
-/** Whoever holds that office when it is looked for. */
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { osdId } from "../../cluster/base/ids.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { parseAddress } from "../../cluster/net/tcp.ts";
+
+/** Stands for the monitor that runs the active controller when the fault is injected. */
 export const CONTROLLER = "the controller";
 
 /** Gray failures of one OSD, made with firewall rules on its host. */
@@ -23,22 +28,25 @@ export interface FirewallFault {
 
 export type Fault =
   | FirewallFault
-  /** kill -9; whoever watches over it starts it again. */
+  /** SIGKILL. The supervisor restarts the daemon. */
   | { readonly type: "kill"; readonly daemon: string }
-  /** As when the power fails: all at once. */
+  /** Kills all daemons at once. */
   | { readonly type: "killAll" }
-  /** SIGSTOP, and SIGCONT later: it does not know that it was away. */
+  /** SIGSTOP, followed by SIGCONT after `forMs`. */
   | { readonly type: "stop"; readonly daemon: string; readonly forMs: number }
   | { readonly type: "fillDisk"; readonly osd: number; readonly forMs: number }
-  /** A byte of its largest table is another one when it comes back. */
-  | { readonly type: "damageCopies"; readonly osd: number }
-  /** SIGTERM to one after the other, each when the one before serves again and no PG would be without enough copies. */
+  /** Stops the OSD, corrupts one byte of its largest LevelDB table, and restarts it. */
+  | { readonly type: "corruptStore"; readonly osd: number }
+  /**
+   * A rolling restart with SIGTERM. It waits for each daemon to return, and for ok-to-stop before
+   * each OSD.
+   */
   | { readonly type: "restartAll" }
   | { readonly type: "addOsd" }
   | { readonly type: "removeOsd"; readonly osd: number }
-  /** All that runs there is up and hears nobody. */
+  /** Disconnects a host from the network. Its daemons keep running. */
   | { readonly type: "cutOff"; readonly host: number; readonly forMs: number }
-  /** What the first sends to the second is lost, and nothing else. */
+  /** Drops the packets from one host to another, in that direction only. */
   | {
       readonly type: "loseOneWay";
       readonly from: number;
@@ -46,7 +54,7 @@ export type Fault =
       readonly forMs: number;
     };
 
-/** What is measured together. */
+/** The name by which faults are grouped in the report and selected with `--faults`. */
 export function kindOfFault(fault: Fault): string {
   switch (fault.type) {
     case "kill":
@@ -57,7 +65,7 @@ export function kindOfFault(fault: Fault): string {
       return `stop ${nounOf(fault.daemon)}`;
     case "fillDisk":
       return "full disk";
-    case "damageCopies":
+    case "corruptStore":
       return "corrupted copies";
     case "restartAll":
       return "rolling restart";
@@ -91,8 +99,8 @@ export function describeFault(fault: Fault): string {
       return `stop ${fault.daemon}${time}`;
     case "fillDisk":
       return `fill the disk of osd.${fault.osd}${time}`;
-    case "damageCopies":
-      return `damage copies on osd.${fault.osd}`;
+    case "corruptStore":
+      return `corrupt a table on osd.${fault.osd}`;
     case "removeOsd":
       return `remove osd.${fault.osd}`;
     case "cutOff":
@@ -100,7 +108,7 @@ export function describeFault(fault: Fault): string {
     case "firewall":
       return `osd.${fault.osd}: ${fault.kind}${time}`;
     case "loseOneWay":
-      return `lose what h${fault.from} sends to h${fault.to}${time}`;
+      return `drop packets from h${fault.from} to h${fault.to}${time}`;
   }
 }
 
@@ -108,4 +116,42 @@ function nounOf(daemon: string): string {
   if (daemon === CONTROLLER) return daemon;
   if (daemon.startsWith("osd")) return "an OSD";
   return daemon.startsWith("mon") ? "a monitor" : "a gateway";
+}
+
+const FIRST_GROUP_ID = 60_000;
+const REJECT = "REJECT --reject-with tcp-reset";
+
+/** Each OSD runs under its own group ID, so that a rule can match its outbound packets alone. */
+export function groupIdOf(osd: number): number {
+  return FIRST_GROUP_ID + osd;
+}
+
+export function firewallRules({ kind, osd }: FirewallFault, { osds }: OsdMap): string[] {
+  const { address, heartbeatAddress } = assertDefined(osds.get(osdId(osd)), `osd.${osd}`);
+  const peers = [...osds].flatMap(([id, info]) =>
+    id === osd || info.address === "" ? [] : [info.address],
+  );
+  const outbound = `OUTPUT -m owner --gid-owner ${groupIdOf(osd)}`;
+  switch (kind) {
+    case "drop inbound data":
+      return rules("INPUT", [address], "DROP");
+    case "drop inbound heartbeats":
+      return rules("INPUT", [heartbeatAddress], "DROP");
+    case "drop both inbound ports":
+      return rules("INPUT", [address, heartbeatAddress], "DROP");
+    case "drop outbound data":
+      return rules(outbound, peers, "DROP");
+    case "drop data to one peer":
+      return rules(outbound, peers.slice(0, 1), "DROP");
+    case "reject inbound data":
+      return rules("INPUT", [address], REJECT);
+    case "reject both inbound ports":
+      return rules("INPUT", [address, heartbeatAddress], REJECT);
+  }
+}
+
+function rules(chain: string, destinations: readonly string[], target: string): string[] {
+  return destinations
+    .map((address) => parseAddress(address))
+    .map(({ host, port }) => `${chain} -p tcp -d ${host} --dport ${port} -j ${target}`);
 }

@@ -1,7 +1,8 @@
 /**
- * Which keys clients work on. Every half minute they go on to new ones and leave what they have: so histories stay short enough to be
- * judged, and what was written long ago is still there to be lost. Half of the keys are never deleted, because a delete that had no
- * answer would excuse that nothing is there.
+ * Chooses keys for the workload. Clients move to a new generation of keys every 30 seconds. This
+ * keeps histories short enough to check, and leaves old data in place so that its loss can be
+ * detected. Half of the keys are never deleted, because a delete with an unknown outcome would
+ * excuse a lost write.
  */
 import { type Prng, randomChance, randomInt } from "../../cluster/base/prng.ts";
 
@@ -11,7 +12,7 @@ const OLD_SHARE = 0.2;
 
 export interface ChosenKey {
   readonly name: string;
-  /** An old one is only read. */
+  /** Keys of earlier generations are only read. */
   readonly isOld: boolean;
   readonly mayDelete: boolean;
 }
@@ -24,7 +25,7 @@ export function chooseKey(prng: Prng, nowMs: number): ChosenKey {
   return { name: nameOf(generation, index), isOld, mayDelete: index % 2 === 1 };
 }
 
-/** All that there can be by then. */
+/** Returns every key that may have been used by `nowMs`. */
 export function keysUntil(nowMs: number): string[] {
   const count = Math.floor(nowMs / GENERATION_MS) + 1;
   return Array.from({ length: count * KEYS }, (_, index) =>
@@ -32,7 +33,7 @@ export function keysUntil(nowMs: number): string[] {
   );
 }
 
-/** Keys of one generation stand together, behind what `prefixOf` gives. */
+/** Returns the prefix shared by all keys of the same generation. */
 export function prefixOf(name: string): string {
   return name.slice(0, name.indexOf("-") + 1);
 }

@@ -1,12 +1,12 @@
-/** npm run chaos -- --minutes 5 --seed 7: a real cluster, load, faults, and a verdict. */
+/** `npm run chaos`: a Jepsen-style test of a real cluster. See docs/internals/chaos.md. */
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { Command, CommanderError } from "commander";
 import { parseCount, parseMinutes, randomSeed } from "../support/run-options.ts";
-import { ChaosCluster } from "./chaos-cluster.ts";
+import { ChaosCluster } from "./cluster.ts";
 import { chaosPage } from "./page.ts";
-import { exitCodeOf, reportOf, summaryLines } from "./report.ts";
+import { buildReport, exitCodeOf, summaryLines } from "./report.ts";
 import { run } from "./run.ts";
 import { Schedule } from "./schedule.ts";
 
@@ -23,14 +23,15 @@ interface Arguments {
 
 async function main(argv: readonly string[]): Promise<number> {
   const command = new Command("npm run chaos --")
-    .description(
-      "Starts a cluster, puts load on it, does it harm, and judges what clients were told.",
+    .description("Start a cluster, inject faults under load, and check the client history.")
+    .option("--minutes <m>", "duration of the fault phase", parseMinutes, 2)
+    .option("--seed <n>", "seed for the fault schedule (default: random)", parseCount)
+    .option("--out <path>", "directory for chaos.json and chaos.html", ".")
+    .option(
+      "--faults <kinds...>",
+      'inject only faults whose name contains one of these strings; "gray" selects gray failures',
     )
-    .option("--minutes <m>", "for how long there are faults", parseMinutes, 2)
-    .option("--seed <n>", "of the schedule; a random one if not given", parseCount)
-    .option("--out <path>", "where chaos.json and chaos.html go", ".")
-    .option("--faults <kinds...>", 'only kinds of fault that contain one of these texts, or "gray"')
-    .option("--keep", "leave the cluster's directory, with its logs")
+    .option("--keep", "keep the cluster's directory and logs")
     .exitOverride();
   try {
     command.parse(argv, { from: "user" });
@@ -52,11 +53,11 @@ async function chaos({
   print(`seed ${seed}; logs in ${join(directory, "log")}`);
   const cluster = await ChaosCluster.start({
     directory,
-    tell: (text) => print(`          ${text}`),
+    print: (text) => print(`          ${text}`),
   });
-  const unmatched = selection.find((text) => !new Schedule(seed, [text]).next(cluster.ground));
+  const unmatched = selection.find((text) => !new Schedule(seed, [text]).next(cluster.topology));
   if (unmatched !== undefined) {
-    print(`no fault that is possible here matches "${unmatched}"; see docs/chaos.md`);
+    print(`no fault available on this machine matches "${unmatched}"; see docs/internals/chaos.md`);
     await cluster.close();
     await rm(directory, { recursive: true });
     return USAGE_EXIT_CODE;
@@ -66,16 +67,16 @@ async function chaos({
     seed,
     selection,
     durationMs: minutes * 60_000,
-    tell: print,
+    print,
   });
   await cluster.close();
-  const report = reportOf(history);
+  const report = buildReport(history);
   await mkdir(out, { recursive: true });
   const file = join(resolve(out), "chaos");
   await writeFile(`${file}.json`, `${JSON.stringify(report)}\n`);
   await writeFile(`${file}.html`, chaosPage(report));
   for (const line of summaryLines(report)) print(line);
-  print(`\nseed ${seed}; the report is ${file}.html`);
+  print(`\nseed ${seed}; report: ${file}.html`);
   const exitCode = exitCodeOf(report);
   if (exitCode === 0 && keep !== true) await rm(directory, { recursive: true });
   return exitCode;
@@ -85,11 +86,11 @@ function print(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
-// What was started ends with the process, if that comes to an end in this way.
+// Exit explicitly, so that the exit handlers kill the daemons and unmount the disks.
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(130));
 process.once("uncaughtException", (error) => {
   print(`${error.stack}`);
   process.exit(CRASH_EXIT_CODE);
 });
-// Whoever still waits for an answer that does not come keeps nobody.
+// Exit even if client requests are still pending.
 process.exit(await main(process.argv.slice(2)));

@@ -1,15 +1,15 @@
 import { expect, test } from "vitest";
-import { bodyOf, writeOf } from "./object-body.ts";
+import { createBody, identifyWrite } from "./object-body.ts";
 
 const SIZES = [1, 20, 127, 128, 129, 100_000];
 
-test.each(SIZES.slice(1))("an object of %i bytes says who wrote it", (size) => {
-  expect(bodyOf("w1", size)).toHaveLength(size);
-  expect(writeOf(bodyOf("w1", size))).toBe("w1");
+test.each(SIZES.slice(1))("a body of %i bytes identifies its write", (size) => {
+  expect(createBody("w1", size)).toHaveLength(size);
+  expect(identifyWrite(createBody("w1", size))).toBe("w1");
 });
 
-test("what is mixed, moved, cut or changed says so", () => {
-  const [one, other] = [bodyOf("w1", 1_000), bodyOf("w2", 1_000)];
+test("detects mixed, reordered, truncated and corrupt bodies", () => {
+  const [one, other] = [createBody("w1", 1_000), createBody("w2", 1_000)];
   const flipped = Buffer.from(one);
   flipped[700] = (flipped[700] ?? 0) ^ 1;
   const torn = [
@@ -21,5 +21,5 @@ test("what is mixed, moved, cut or changed says so", () => {
     Buffer.alloc(1_000),
     Buffer.alloc(0),
   ];
-  for (const bytes of torn) expect(writeOf(bytes)).toBeUndefined();
+  for (const bytes of torn) expect(identifyWrite(bytes)).toBeUndefined();
 });

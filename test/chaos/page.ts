@@ -1,18 +1,17 @@
-/** The report as one HTML page that needs nothing else, in the style of `kelp bench placement`. */
+/** Renders the report as a self-contained HTML page, styled like that of `kelp bench placement`. */
 import { escapeHtml } from "../../cli/placement-bench/chart.ts";
 import { count } from "../../cli/placement-bench/figure.ts";
-import { section, table, tile } from "../../cli/placement-bench/page.ts";
-import { STYLE } from "../../cli/placement-bench/page-style.ts";
-import { FINDING_KINDS } from "./judge.ts";
+import { STYLE, section, table, tile } from "../../cli/placement-bench/html-report.ts";
+import { ANOMALY_KINDS } from "./checker.ts";
 import {
   type ChaosReport,
   exitCodeOf,
+  formatSeconds,
   GRAY_WAIT_TARGET_MS,
-  remarksOn,
-  secondsOf,
+  listWarnings,
   WAIT_TARGET_MS,
 } from "./report.ts";
-import { clockOf, timeline, waitsChart } from "./timeline.ts";
+import { formatClock, timeline, waitsChart } from "./timeline.ts";
 
 const OWN_STYLE = `
 .tiles { margin-bottom: 1rem; }
@@ -21,7 +20,7 @@ h1 .good { color: var(--good); } h1 .poor { color: var(--poor); }
 .process { --tone: var(--poor); } .disk { --tone: var(--fair); }
 .network { --tone: var(--bar); } .operator { --tone: var(--good); }
 .fault { fill: var(--tone); } .shade { fill: var(--tone); opacity: 0.09; }
-.well { fill: var(--good); opacity: 0.55; } .unwell { fill: var(--fair); opacity: 0.8; } .failed { fill: var(--poor); }
+.healthy { fill: var(--good); opacity: 0.55; } .unhealthy { fill: var(--fair); opacity: 0.8; } .failed { fill: var(--poor); }
 .name { fill: var(--ink); } .title { fill: var(--ink); font-weight: 600; }
 .median { fill: none; stroke: var(--ink); stroke-width: 1.3; } .slowest { fill: var(--ideal); }
 .key { display: flex; flex-wrap: wrap; gap: 0.25rem 1.25rem; margin: 0.5rem 0 0; color: var(--soft); font-size: 0.82rem; }
@@ -44,27 +43,27 @@ export function chaosPage(report: ChaosReport): string {
 <body>
 <header>
 <h1>Chaos: ${verdict(report)}</h1>
-<p>Seed ${seed}, ${clockOf(endMs)} minutes. Every answer that a client got was held against all that was asked before.</p>
-${remarksOn(report)
+<p>Seed ${seed}, ${formatClock(endMs)} minutes. Every client operation was recorded and checked for linearizability.</p>
+${listWarnings(report)
   .map((remark) => `<p class="late">${escapeHtml(remark)}</p>`)
   .join("\n")}
 <dl class="tiles">
 ${tile("faults", count(faults.length))}
-${tile("operations on S3", count(operations.s3))}
-${tile("operations on znodes", count(operations.znodes))}
-${tile("without an answer", count(operations.unanswered))}
-${tile("longest wait for a write, S3", secondsOf(waitMs))}
-${tile("HEALTH_OK after the last fault", secondsOf(healMs))}
+${tile("S3 operations", count(operations.s3))}
+${tile("ZooKeeper operations", count(operations.znodes))}
+${tile("failed or timed out", count(operations.unanswered))}
+${tile("longest S3 write outage", formatSeconds(waitMs))}
+${tile("time to HEALTH_OK after the last fault", formatSeconds(healMs))}
 </dl>
 </header>
 <section>
-<h2>Time line</h2>
-<p>Point at a bar to see what it is.</p>
+<h2>Timeline</h2>
+<p>Hover over a bar for details.</p>
 <figure class="timeline">${timeline(report)}
 <div class="key">
-<span class="process"><i></i>processes</span><span class="disk"><i></i>disks</span>
-<span class="network"><i></i>networks</span><span class="operator"><i></i>operators</span>
-<span>line: how long the median operation of a second took; dot: the slowest one; red below the bars: operations without an answer</span>
+<span class="process"><i></i>process faults</span><span class="disk"><i></i>disk faults</span>
+<span class="network"><i></i>network faults</span><span class="operator"><i></i>operator actions</span>
+<span>line: median latency per second; dot: maximum latency; red mark: failed operations</span>
 </div></figure>
 </section>
 ${findingsSection(report)}
@@ -77,49 +76,47 @@ ${faultsSection(report)}
 
 function verdict(report: ChaosReport): string {
   const [tone, text] = {
-    0: ["good", "nothing was lost"],
-    1: ["poor", `${count(report.findings.length)} answers cannot be true`],
-    3: ["poor", "not all harm could be done"],
-    4: ["poor", "it did not get well"],
+    0: ["good", "no anomalies"],
+    1: ["poor", `anomalies on ${count(report.findings.length)} keys`],
+    3: ["poor", "fault injection failed"],
+    4: ["poor", "the cluster did not recover"],
   }[exitCodeOf(report)] as [string, string];
   return `<span class="${tone}">${text}</span>`;
 }
 
 function findingsSection({ findings, counts }: ChaosReport): string {
-  const tiles = FINDING_KINDS.map((kind) => tile(kind, count(counts[kind])));
+  const tiles = ANOMALY_KINDS.map((kind) => tile(kind, count(counts[kind])));
   const details = findings.map(({ kind, store, key, atMs, explanation }) => {
-    const title = `${kind}: ${store} ${key} at ${clockOf(atMs)}`;
+    const title = `${kind}: ${store} ${key} at ${formatClock(atMs)}`;
     return `<h3>${escapeHtml(title)}</h3><pre>${escapeHtml(explanation)}</pre>`;
   });
   return section(
-    "What cannot be true",
-    "Keys whose history is not linearizable, by the first answer that no order of what was asked explains. Whatever had no answer may have happened or not; nothing else is in doubt.",
+    "Anomalies",
+    "Keys whose history is not linearizable, classified by the first invalid response. An operation without a response is allowed to succeed or fail.",
     `<dl class="tiles">${tiles.join("")}</dl>${details.join("\n")}`,
   );
 }
 
 function waitsSection(report: ChaosReport): string {
   return section(
-    "How long clients waited",
-    `From the first request that hung until something was written, however often it had to be asked for: the longest wait after a fault that came alone. The dot is S3, the ring znodes; the target of ${secondsOf(WAIT_TARGET_MS)} is for a single process, disk or host, and ${secondsOf(GRAY_WAIT_TARGET_MS)} for a gray failure.`,
+    "Write availability",
+    `The longest time from a client's first failed request to its next successful write, for faults injected into a healthy cluster. Dots show S3 and rings show ZooKeeper. The target is ${formatSeconds(WAIT_TARGET_MS)} for the failure of one process, disk or host, and ${formatSeconds(GRAY_WAIT_TARGET_MS)} for a gray failure.`,
     `<figure class="single">${waitsChart(report)}</figure>`,
   );
 }
 
 function faultsSection({ faults, failures }: ChaosReport): string {
   const rows = faults.map(({ text, note, failure, isAlone, startMs, s3WaitMs, znodeWaitMs }) => [
-    `${clockOf(startMs)}  ${text}${note === undefined ? "" : ` (${note})`}${failure === undefined ? "" : ": could not be done"}`,
+    `${formatClock(startMs)}  ${text}${note === undefined ? "" : ` (${note})`}${failure === undefined ? "" : ": injection failed"}`,
     isAlone ? "" : "yes",
-    secondsOf(s3WaitMs),
-    secondsOf(znodeWaitMs),
+    formatSeconds(s3WaitMs),
+    formatSeconds(znodeWaitMs),
   ]);
   const errors = Object.entries(failures).map(([what, times]) => [what, count(times)]);
   return section(
-    "Every fault",
-    "With the longest wait until the next one. One that came on top did not wait for the cluster to be well again.",
-    table(["", "on top", "S3", "znodes"], rows) +
-      (errors.length === 0
-        ? ""
-        : table(["what clients heard instead of an answer", "times"], errors)),
+    "Faults",
+    "Each fault with the longest client wait before the next one. An overlapping fault was injected without waiting for the cluster to recover.",
+    table(["", "overlapping", "S3", "znodes"], rows) +
+      (errors.length === 0 ? "" : table(["client error", "count"], errors)),
   );
 }

@@ -1,42 +1,42 @@
-/** What came of a run, as it is written down: the verdict, how long clients waited for what, and curves. */
+/** Builds the report of a chaos run: anomalies, client waits by fault, and time series. */
 
-import type { Act } from "./act-log.ts";
-import { longestWaits, type Moment, momentsOf, waits } from "./availability.ts";
+import { computeSamples, computeWaits, longestWaits, type Sample } from "./availability.ts";
+import { ANOMALY_KINDS, type Anomaly, type AnomalyKind, findAnomalies } from "./checker.ts";
 import { describeFault, type Fault, isGrayKind, kindOfFault } from "./fault.ts";
-import type { HealthMoment } from "./health-watch.ts";
-import { FINDING_KINDS, type Finding, type FindingKind, judge } from "./judge.ts";
+import type { HealthChange } from "./health-monitor.ts";
+import type { OperationRecord } from "./history.ts";
 
-/** Of a write, while a single process, disk or host is in trouble. */
+/** Target for the longest write outage after the failure of one process, disk or host. */
 export const WAIT_TARGET_MS = 10_000;
 /** A gray failure takes longer to diagnose. */
 export const GRAY_WAIT_TARGET_MS = 15_000;
-const MOMENT_MS = 1_000;
+const SAMPLE_MS = 1_000;
 
-export interface HappenedFault {
+export interface InjectedFault {
   readonly fault: Fault;
-  /** What it came to. */
+  /** Details known only after injection, such as the daemon that was hit. */
   readonly note?: string | undefined;
-  /** Why it could not be done, or undone. */
+  /** The error, if the fault could not be injected or removed. */
   readonly failure?: string;
-  /** Everything was well when it began. */
+  /** True if the cluster was healthy when the fault started. */
   readonly isAlone: boolean;
   readonly startMs: number;
-  /** When it was undone. */
+  /** When the fault was removed. */
   readonly endMs: number;
 }
 
-export interface History {
+export interface RunResult {
   readonly seed: number;
   readonly durationMs: number;
   readonly endMs: number;
-  readonly faults: readonly HappenedFault[];
-  /** From the last fault to HEALTH_OK; undefined if it never came. */
+  readonly faults: readonly InjectedFault[];
+  /** Time from the last fault to HEALTH_OK. Undefined if the cluster did not recover. */
   readonly healMs: number | undefined;
-  /** Whether everything could be read at the end. */
+  /** Whether the final read of all keys completed. */
   readonly isAudited: boolean;
-  readonly acts: readonly Act[];
+  readonly records: readonly OperationRecord[];
   readonly failures: Readonly<Record<string, number>>;
-  readonly health: readonly HealthMoment[];
+  readonly health: readonly HealthChange[];
 }
 
 export interface ReportedFault {
@@ -44,19 +44,23 @@ export interface ReportedFault {
   readonly text: string;
   readonly note?: string | undefined;
   readonly failure?: string;
-  /** Everything was well when it began: what followed until the next one is its own doing. */
+  /**
+   * True if the cluster was healthy when the fault started, so the waits can be attributed to it.
+   */
   readonly isAlone: boolean;
   readonly startMs: number;
   readonly endMs: number;
-  /** The longest that somebody waited for a write, from this fault to the next. */
+  /** The longest client wait between this fault and the next. */
   readonly s3WaitMs: number;
   readonly znodeWaitMs: number;
 }
 
-export interface KindOfFault {
+export interface FaultKindSummary {
   readonly kind: string;
   readonly count: number;
-  /** Of those that struck alone; undefined if none did. */
+  /**
+   * The longest wait over the non-overlapping faults of this kind. Undefined if there were none.
+   */
   readonly s3WaitMs: number | undefined;
   readonly znodeWaitMs: number | undefined;
 }
@@ -70,27 +74,27 @@ export interface ChaosReport {
     readonly znodes: number;
     readonly unanswered: number;
   };
-  readonly findings: readonly Finding[];
-  readonly counts: Readonly<Record<FindingKind, number>>;
+  readonly findings: readonly Anomaly[];
+  readonly counts: Readonly<Record<AnomalyKind, number>>;
   readonly healMs: number | undefined;
   readonly isAudited: boolean;
-  readonly kinds: readonly KindOfFault[];
+  readonly kinds: readonly FaultKindSummary[];
   readonly faults: readonly ReportedFault[];
   readonly failures: Readonly<Record<string, number>>;
-  readonly health: readonly HealthMoment[];
-  readonly curves: { readonly s3: readonly Moment[]; readonly znodes: readonly Moment[] };
+  readonly health: readonly HealthChange[];
+  readonly curves: { readonly s3: readonly Sample[]; readonly znodes: readonly Sample[] };
 }
 
-export function reportOf(history: History): ChaosReport {
-  const { seed, durationMs, endMs, healMs, isAudited, acts, failures, health } = history;
-  const findings = judge(acts);
+export function buildReport(history: RunResult): ChaosReport {
+  const { seed, durationMs, endMs, healMs, isAudited, records, failures, health } = history;
+  const findings = findAnomalies(records);
   const faults = reportedFaults(history);
   const curves = {
-    s3: momentsOf(acts, "s3", MOMENT_MS),
-    znodes: momentsOf(acts, "znodes", MOMENT_MS),
+    s3: computeSamples(records, "s3", SAMPLE_MS),
+    znodes: computeSamples(records, "znodes", SAMPLE_MS),
   };
-  const sum = (moments: readonly Moment[], of: (moment: Moment) => number): number =>
-    moments.reduce((total, moment) => total + of(moment), 0);
+  const sum = (samples: readonly Sample[], of: (sample: Sample) => number): number =>
+    samples.reduce((total, sample) => total + of(sample), 0);
   return {
     ...{ seed, durationMs, endMs, healMs, isAudited, findings, faults, failures, health, curves },
     operations: {
@@ -99,16 +103,16 @@ export function reportOf(history: History): ChaosReport {
       unanswered: sum([...curves.s3, ...curves.znodes], ({ failed }) => failed),
     },
     counts: Object.fromEntries(
-      FINDING_KINDS.map((kind) => [kind, findings.filter((each) => each.kind === kind).length]),
-    ) as Record<FindingKind, number>,
-    kinds: kindsOf(faults),
+      ANOMALY_KINDS.map((kind) => [kind, findings.filter((each) => each.kind === kind).length]),
+    ) as Record<AnomalyKind, number>,
+    kinds: summarizeKinds(faults),
   };
 }
 
-function reportedFaults({ acts, faults }: History): ReportedFault[] {
+function reportedFaults({ records, faults }: RunResult): ReportedFault[] {
   const startsMs = faults.map(({ startMs }) => startMs);
-  const s3 = longestWaits(waits(acts, "s3"), startsMs);
-  const znodes = longestWaits(waits(acts, "znodes"), startsMs);
+  const s3 = longestWaits(computeWaits(records, "s3"), startsMs);
+  const znodes = longestWaits(computeWaits(records, "znodes"), startsMs);
   return faults.map(({ fault, ...rest }, index) => ({
     kind: kindOfFault(fault),
     text: describeFault(fault),
@@ -118,7 +122,7 @@ function reportedFaults({ acts, faults }: History): ReportedFault[] {
   }));
 }
 
-function kindsOf(faults: readonly ReportedFault[]): KindOfFault[] {
+function summarizeKinds(faults: readonly ReportedFault[]): FaultKindSummary[] {
   const kinds = [...new Set(faults.map(({ kind }) => kind))].toSorted();
   return kinds.map((kind) => {
     const all = faults.filter((fault) => fault.kind === kind);
@@ -134,22 +138,22 @@ function kindsOf(faults: readonly ReportedFault[]): KindOfFault[] {
   });
 }
 
-export function isTooLong(waited: KindOfFault): boolean {
-  return longerWait(waited) > targetOf(waited);
+export function missesTarget(summary: FaultKindSummary): boolean {
+  return longerWait(summary) > targetOf(summary);
 }
 
-function targetOf({ kind }: KindOfFault): number {
+function targetOf({ kind }: FaultKindSummary): number {
   if (kind === kindOfFault({ type: "killAll" })) return Number.POSITIVE_INFINITY;
   return isGrayKind(kind) ? GRAY_WAIT_TARGET_MS : WAIT_TARGET_MS;
 }
 
-function longerWait({ s3WaitMs = 0, znodeWaitMs = 0 }: KindOfFault): number {
+function longerWait({ s3WaitMs = 0, znodeWaitMs = 0 }: FaultKindSummary): number {
   return Math.max(s3WaitMs, znodeWaitMs);
 }
 
 /**
- * As `npm run sim` has them: 1 if anything was lost or wrong, 4 if the cluster did not get well by itself. 3 if the run was not what it
- * should be: who did no harm has shown nothing.
+ * Returns 1 for an anomaly and 4 for a failure to recover, as `npm run sim` does. Returns 3 if a
+ * fault could not be injected, which makes the run inconclusive.
  */
 export function exitCodeOf({ findings, healMs, isAudited, faults }: ChaosReport): 0 | 1 | 3 | 4 {
   if (findings.length > 0) return 1;
@@ -157,51 +161,54 @@ export function exitCodeOf({ findings, healMs, isAudited, faults }: ChaosReport)
   return faults.some(({ failure }) => failure !== undefined) ? 3 : 0;
 }
 
-/** What else is not as it should be, in sentences. A wait depends on the machine, too, so it is told and no failure. */
-export function remarksOn({ faults, kinds }: ChaosReport): string[] {
+/**
+ * Lists failed injections and missed wait targets. Waits depend on the machine, so they do not fail
+ * a run.
+ */
+export function listWarnings({ faults, kinds }: ChaosReport): string[] {
   const failed = faults.flatMap(({ text, failure }) =>
-    failure === undefined ? [] : [`This fault could not be done: ${text} (${failure}).`],
+    failure === undefined ? [] : [`Fault injection failed: ${text} (${failure}).`],
   );
   const late = kinds
-    .filter(isTooLong)
+    .filter(missesTarget)
     .map(
       (each) =>
-        `A client waited ${secondsOf(longerWait(each))} for a write after "${each.kind}"; the target is ${secondsOf(targetOf(each))}.`,
+        `A client waited ${formatSeconds(longerWait(each))} for a write after "${each.kind}"; the target is ${formatSeconds(targetOf(each))}.`,
     );
   return [...failed, ...late];
 }
 
-/** 2871 -> "2.9 s". */
-export function secondsOf(ms: number | undefined): string {
+/** Formats 2871 as "2.9 s". */
+export function formatSeconds(ms: number | undefined): string {
   return ms === undefined ? "–" : `${(ms / 1_000).toFixed(1)} s`;
 }
 
-/** For a terminal. */
+/** Formats the report for a terminal. */
 export function summaryLines(report: ChaosReport): string[] {
   const { operations, findings, counts, healMs, kinds, isAudited } = report;
   const { s3, znodes, unanswered } = operations;
   return [
-    `${s3} operations on S3 and ${znodes} on znodes were answered, ${unanswered} were not.`,
-    ...FINDING_KINDS.map((kind) => `  ${kind.padEnd(20)}${counts[kind]}`),
+    `${s3} S3 and ${znodes} ZooKeeper operations completed; ${unanswered} failed or timed out.`,
+    ...ANOMALY_KINDS.map((kind) => `  ${kind.padEnd(20)}${counts[kind]}`),
     ...findings.map(
       ({ kind, store, key, atMs, explanation }) =>
-        `\n${kind}: ${store} ${key} at ${secondsOf(atMs)}\n${explanation}`,
+        `\n${kind}: ${store} ${key} at ${formatSeconds(atMs)}\n${explanation}`,
     ),
     "",
-    "The longest that a client waited for a write after a single fault:",
+    "Longest wait for a write after a single fault:",
     `  ${"".padEnd(28)}${"S3".padStart(8)}${"znodes".padStart(9)}`,
     ...kinds.map(waitsLine),
     "",
     healMs === undefined
-      ? "It did not get well by itself after the last fault."
-      : `HEALTH_OK ${secondsOf(healMs)} after the last fault, without help.`,
-    ...(isAudited ? [] : ["Not everything could be read at the end."]),
-    ...remarksOn(report),
+      ? "The cluster did not recover after the last fault."
+      : `HEALTH_OK ${formatSeconds(healMs)} after the last fault.`,
+    ...(isAudited ? [] : ["The final read of all keys did not complete."]),
+    ...listWarnings(report),
   ];
 }
 
-function waitsLine(waited: KindOfFault): string {
-  const { kind, s3WaitMs, znodeWaitMs } = waited;
-  const remark = isTooLong(waited) ? "  over the target" : "";
-  return `  ${kind.padEnd(28)}${secondsOf(s3WaitMs).padStart(8)}${secondsOf(znodeWaitMs).padStart(9)}${remark}`;
+function waitsLine(summary: FaultKindSummary): string {
+  const { kind, s3WaitMs, znodeWaitMs } = summary;
+  const remark = missesTarget(summary) ? "  over the target" : "";
+  return `  ${kind.padEnd(28)}${formatSeconds(s3WaitMs).padStart(8)}${formatSeconds(znodeWaitMs).padStart(9)}${remark}`;
 }

@@ -1,20 +1,22 @@
-/** One run: a cluster, load on it, faults from a seed, and at the end the question what came of it. */
+/**
+ * Runs one chaos test: starts the workload, injects faults, waits for recovery and reads all keys.
+ */
 import { setTimeout as delay } from "node:timers/promises";
-import { ActLog } from "./act-log.ts";
-import type { ChaosCluster } from "./chaos-cluster.ts";
+import type { ChaosCluster } from "./cluster.ts";
 import { describeFault } from "./fault.ts";
-import { HealthWatch } from "./health-watch.ts";
-import { inject } from "./inject.ts";
-import { Load } from "./load.ts";
-import type { HappenedFault, History } from "./report.ts";
-import { type Ground, Schedule } from "./schedule.ts";
-import { within } from "./within.ts";
+import { HealthMonitor } from "./health-monitor.ts";
+import { OperationLog } from "./history.ts";
+import { inject } from "./nemesis.ts";
+import type { InjectedFault, RunResult } from "./report.ts";
+import { Schedule, type Topology } from "./schedule.ts";
+import { withTimeout } from "./timeout.ts";
+import { Workload } from "./workload.ts";
 
-/** Generous: whoever is not well by then will not get well by itself. */
-const HEAL_MS_MAX = 240_000;
-const INJECT_MS_MAX = 300_000;
-/** In front of the first fault, to see what is usual. */
-const CALM_MS = 3_000;
+/** A cluster that is not healthy after this long is considered stuck. */
+const RECOVERY_TIMEOUT_MS = 240_000;
+const INJECT_TIMEOUT_MS = 300_000;
+/** Fault-free time at the start, which gives the charts a baseline. */
+const WARM_UP_MS = 3_000;
 
 export interface RunOptions {
   readonly cluster: ChaosCluster;
@@ -22,59 +24,66 @@ export interface RunOptions {
   readonly durationMs: number;
   /** See `Schedule`. Empty for all faults. */
   readonly selection: readonly string[];
-  readonly tell: (text: string) => void;
+  readonly print: (text: string) => void;
 }
 
-export async function run(options: RunOptions): Promise<History> {
+export async function run(options: RunOptions): Promise<RunResult> {
   const { cluster, seed, durationMs } = options;
   const startMs = performance.now();
   const nowMs = (): number => performance.now() - startMs;
-  const log = new ActLog(nowMs);
-  const health = new HealthWatch(cluster, nowMs);
-  const load = await Load.start(cluster, { log, seed, nowMs });
-  const { faults, isStuck } = await strike(options, { health, nowMs });
+  const log = new OperationLog(nowMs);
+  const health = new HealthMonitor(cluster, nowMs);
+  const workload = await Workload.start(cluster, { log, seed, nowMs });
+  const { faults, isStuck } = await runNemesis(options, { health, nowMs });
   const lastMs = faults.at(-1)?.endMs ?? 0;
-  if (!isStuck) options.tell("no more faults: waits until all is well");
-  const healedMs = isStuck ? undefined : await health.well(HEAL_MS_MAX);
-  if (healedMs === undefined) options.tell(`still not well: ${health.why}`);
-  await load.end();
-  const isAudited = healedMs !== undefined && (await load.audit());
+  if (!isStuck) options.print("faults finished; waiting for HEALTH_OK");
+  const healedMs = isStuck ? undefined : await health.waitUntilHealthy(RECOVERY_TIMEOUT_MS);
+  if (healedMs === undefined) options.print(`cluster did not recover: ${health.why}`);
+  await workload.end();
+  const isAudited = healedMs !== undefined && (await workload.audit());
   const endMs = nowMs();
   await health.stop();
-  await load.close();
+  await workload.close();
   return {
     ...{ seed, durationMs, endMs, faults, isAudited },
     healMs: healedMs === undefined ? undefined : Math.max(0, healedMs - lastMs),
-    acts: log.acts,
+    records: log.records,
     failures: Object.fromEntries(log.failures),
-    health: health.moments,
+    health: health.changes,
   };
 }
 
-/** Ends early if the cluster does not get well: the next fault might start again what is stuck, and that would be help. */
-async function strike(
-  { cluster, seed, durationMs, selection, tell }: RunOptions,
-  { health, nowMs }: { readonly health: HealthWatch; readonly nowMs: () => number },
-): Promise<{ readonly faults: readonly HappenedFault[]; readonly isStuck: boolean }> {
+/**
+ * Stops early if the cluster does not recover, because the next fault could restart a stuck daemon
+ * and hide the bug.
+ */
+async function runNemesis(
+  { cluster, seed, durationMs, selection, print }: RunOptions,
+  { health, nowMs }: { readonly health: HealthMonitor; readonly nowMs: () => number },
+): Promise<{ readonly faults: readonly InjectedFault[]; readonly isStuck: boolean }> {
   const schedule = new Schedule(seed, selection);
-  const faults: HappenedFault[] = [];
-  await delay(CALM_MS);
+  const faults: InjectedFault[] = [];
+  await delay(WARM_UP_MS);
   while (nowMs() < durationMs) {
-    const ground: Ground = cluster.ground;
-    const step = schedule.next(ground);
+    const topology: Topology = cluster.topology;
+    const step = schedule.next(topology);
     if (step === undefined) break;
     const { fault, pauseMs, isAlone } = step;
     await delay(pauseMs);
-    if (isAlone && (await health.well(HEAL_MS_MAX)) === undefined) return { faults, isStuck: true };
+    if (isAlone && (await health.waitUntilHealthy(RECOVERY_TIMEOUT_MS)) === undefined)
+      return { faults, isStuck: true };
     if (nowMs() >= durationMs) break;
     const startMs = nowMs();
     const text = describeFault(fault);
-    tell(`${(startMs / 1_000).toFixed(1).padStart(6)} s  ${text}${isAlone ? "" : " (on top)"}`);
-    const outcome = await within(INJECT_MS_MAX, inject(cluster, fault)).then(
+    print(
+      `${(startMs / 1_000).toFixed(1).padStart(6)} s  ${text}${isAlone ? "" : " (overlapping)"}`,
+    );
+    const outcome = await withTimeout(INJECT_TIMEOUT_MS, inject(cluster, fault)).then(
       (note) => ({ note }),
       (error: unknown) => ({ failure: String(error) }),
     );
-    for (const said of Object.values(outcome)) if (said !== undefined) tell(`          ${said}`);
+    for (const message of Object.values(outcome))
+      if (message !== undefined) print(`          ${message}`);
     faults.push({ fault, ...outcome, isAlone, startMs, endMs: nowMs() });
   }
   return { faults, isStuck: false };

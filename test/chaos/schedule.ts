@@ -1,8 +1,8 @@
 /**
- * Which fault comes next. All follows from the seed and from which OSDs there are. Kinds are dealt like cards: none comes again before
- * all have come, so that also a short run has many of them.
+ * The fault schedule, determined by the seed and the current set of OSDs. Faults are drawn without
+ * replacement in rounds, so that even a short run covers many kinds.
  */
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import {
   createPrng,
   type Prng,
@@ -14,87 +14,103 @@ import {
 } from "../../cluster/base/prng.ts";
 import { CONTROLLER, type Fault, FIREWALL_FAULTS, isGrayKind, kindOfFault } from "./fault.ts";
 
-const AWAY_MS = [
-  // Longer than a session lasts, or not.
+const DURATION_RANGES_MS = [
+  // Around the session timeout.
   { min: 1_000, max: 8_000 },
-  // Longer than anybody may wait, so others have to take over; long enough for an OSD to be marked out, or not.
+  // Longer than the wait target, so failover is required. An OSD may also be marked out.
   { min: 15_000, max: 35_000 },
 ] as const;
-/** Duration of selected faults: longer than every target. */
+/** Duration of faults selected with `--faults`: longer than every wait target. */
 const SELECTED_MS = 25_000;
 const PAUSE_MS = { min: 500, max: 5_000 } as const;
 const ALONE_SHARE = 0.75;
-/** With three copies, so many OSDs let one go. */
-const OSDS_MIN = 4;
+/** With three replicas, four OSDs can tolerate the loss of one. */
+const MIN_OSDS = 4;
 
-/** What can be hit. */
-export interface Ground {
+/** The parts of the cluster that faults can target. */
+export interface Topology {
   readonly osds: readonly number[];
   readonly monitors: number;
   readonly gateways: number;
   readonly hosts: number;
-  /** Whether OSDs have disks of their own that can be full. */
+  /** Whether each OSD has its own disk that can be filled. */
   readonly hasDisks: boolean;
-  /** Whether hosts have networks of their own that can fail. */
+  /** Whether each host has its own network namespace. */
   readonly hasNetworks: boolean;
 }
 
 export interface Step {
   readonly fault: Fault;
-  /** After the fault before. */
+  /** Delay after the previous fault. */
   readonly pauseMs: number;
-  /** It waits until all is well, so what it does is its own doing. Others come on top of what is still going on. */
+  /** If true, wait for a healthy cluster first. Otherwise the fault may overlap with recovery. */
   readonly isAlone: boolean;
 }
 
-type Draw = (prng: Prng, ground: Ground) => Fault;
+type Draw = (prng: Prng, topology: Topology) => Fault;
 
-function awayMs(prng: Prng): number {
-  const { min, max } = randomPick(prng, AWAY_MS);
+function drawDurationMs(prng: Prng): number {
+  const { min, max } = randomPick(prng, DURATION_RANGES_MS);
   return randomBetween(prng, min, max);
 }
 
-const anyOf = (prng: Prng, name: string, count: number): string =>
+const randomDaemon = (prng: Prng, name: string, count: number): string =>
   `${name}.${randomBetween(prng, 1, count)}`;
-const anyOsd = (prng: Prng, { osds }: Ground): string => `osd.${randomPick(prng, osds)}`;
+const randomOsd = (prng: Prng, { osds }: Topology): string => `osd.${randomPick(prng, osds)}`;
 
 const ALWAYS: readonly Draw[] = [
-  (prng, ground) => ({ type: "kill", daemon: anyOsd(prng, ground) }),
-  (prng, { monitors }) => ({ type: "kill", daemon: anyOf(prng, "mon", monitors) }),
+  (prng, topology) => ({ type: "kill", daemon: randomOsd(prng, topology) }),
+  (prng, { monitors }) => ({ type: "kill", daemon: randomDaemon(prng, "mon", monitors) }),
   () => ({ type: "kill", daemon: CONTROLLER }),
-  (prng, { gateways }) => ({ type: "kill", daemon: anyOf(prng, "gateway", gateways) }),
+  (prng, { gateways }) => ({ type: "kill", daemon: randomDaemon(prng, "gateway", gateways) }),
   () => ({ type: "killAll" }),
-  (prng, ground) => ({ type: "stop", daemon: anyOsd(prng, ground), forMs: awayMs(prng) }),
+  (prng, topology) => ({
+    type: "stop",
+    daemon: randomOsd(prng, topology),
+    forMs: drawDurationMs(prng),
+  }),
   (prng, { monitors }) => {
-    const daemon = randomChance(prng, 0.5) ? CONTROLLER : anyOf(prng, "mon", monitors);
-    return { type: "stop", daemon, forMs: awayMs(prng) };
+    const daemon = randomChance(prng, 0.5) ? CONTROLLER : randomDaemon(prng, "mon", monitors);
+    return { type: "stop", daemon, forMs: drawDurationMs(prng) };
   },
   (prng, { gateways }) => {
-    return { type: "stop", daemon: anyOf(prng, "gateway", gateways), forMs: awayMs(prng) };
+    return {
+      type: "stop",
+      daemon: randomDaemon(prng, "gateway", gateways),
+      forMs: drawDurationMs(prng),
+    };
   },
-  (prng, { osds }) => ({ type: "damageCopies", osd: randomPick(prng, osds) }),
+  (prng, { osds }) => ({ type: "corruptStore", osd: randomPick(prng, osds) }),
   () => ({ type: "restartAll" }),
-  // Twice in each deal: one comes and one goes.
+  // Twice per round, so that one OSD is added and one removed.
   ...Array.from(
     { length: 2 },
     (): Draw =>
       (prng, { osds }) => {
-        if (osds.length <= OSDS_MIN) return { type: "addOsd" };
+        if (osds.length <= MIN_OSDS) return { type: "addOsd" };
         return { type: "removeOsd", osd: randomPick(prng, osds) };
       },
   ),
 ];
 
 const WITH_DISKS: readonly Draw[] = [
-  (prng, { osds }) => ({ type: "fillDisk", osd: randomPick(prng, osds), forMs: awayMs(prng) }),
+  (prng, { osds }) => ({
+    type: "fillDisk",
+    osd: randomPick(prng, osds),
+    forMs: drawDurationMs(prng),
+  }),
 ];
 
 const WITH_NETWORKS: readonly Draw[] = [
-  (prng, { hosts }) => ({ type: "cutOff", host: randomInt(prng, hosts), forMs: awayMs(prng) }),
+  (prng, { hosts }) => ({
+    type: "cutOff",
+    host: randomInt(prng, hosts),
+    forMs: drawDurationMs(prng),
+  }),
   (prng, { hosts }) => {
     const from = randomInt(prng, hosts);
     const to = (from + randomBetween(prng, 1, hosts - 1)) % hosts;
-    return { type: "loseOneWay", from, to, forMs: awayMs(prng) };
+    return { type: "loseOneWay", from, to, forMs: drawDurationMs(prng) };
   },
   ...FIREWALL_FAULTS.map(
     (kind): Draw =>
@@ -102,30 +118,38 @@ const WITH_NETWORKS: readonly Draw[] = [
         type: "firewall",
         kind,
         osd: randomPick(prng, osds),
-        forMs: awayMs(prng),
+        forMs: drawDurationMs(prng),
       }),
   ),
 ];
 
-/** A selection that matches none of this many draws matches no possible fault. */
-const DRAWS_MAX = 1_000;
+/**
+ * If none of this many random faults matches the selection, no possible fault is assumed to match.
+ */
+const MAX_DRAWS = 1_000;
 
 export class Schedule {
   readonly #prng: Prng;
   readonly #selection: readonly string[];
-  #deal: Draw[] = [];
+  #remaining: Draw[] = [];
 
-  /** `selection` limits the faults to kinds that contain one of these texts, or are "gray". */
+  /**
+   * `selection` keeps only the fault kinds that contain one of its strings. "gray" selects gray
+   * failures.
+   */
   constructor(seed: number, selection: readonly string[] = []) {
     this.#prng = createPrng(seed);
     this.#selection = selection;
   }
 
-  /** Undefined if no selected fault is possible. Selected faults come alone and last long. */
-  next(ground: Ground): Step | undefined {
-    if (this.#selection.length === 0) return this.#draw(ground);
-    for (let draws = 0; draws < DRAWS_MAX; draws++) {
-      const { fault, pauseMs } = this.#draw(ground);
+  /**
+   * Returns undefined if no selected fault is possible. Selected faults never overlap and last
+   * SELECTED_MS.
+   */
+  next(topology: Topology): Step | undefined {
+    if (this.#selection.length === 0) return this.#draw(topology);
+    for (let draws = 0; draws < MAX_DRAWS; draws++) {
+      const { fault, pauseMs } = this.#draw(topology);
       const kind = kindOfFault(fault);
       if (
         this.#selection.some((text) => (text === "gray" ? isGrayKind(kind) : kind.includes(text)))
@@ -137,19 +161,19 @@ export class Schedule {
     return undefined;
   }
 
-  #draw(ground: Ground): Step {
-    if (this.#deal.length === 0) {
-      const { hasDisks, hasNetworks } = ground;
+  #draw(topology: Topology): Step {
+    if (this.#remaining.length === 0) {
+      const { hasDisks, hasNetworks } = topology;
       const all = [
         ...ALWAYS,
         ...(hasDisks ? WITH_DISKS : []),
         ...(hasNetworks ? WITH_NETWORKS : []),
       ];
-      this.#deal = randomShuffle(this.#prng, all);
+      this.#remaining = randomShuffle(this.#prng, all);
     }
-    const draw = present(this.#deal.pop(), "a card");
+    const draw = assertDefined(this.#remaining.pop(), "the next fault");
     return {
-      fault: draw(this.#prng, ground),
+      fault: draw(this.#prng, topology),
       pauseMs: randomBetween(this.#prng, PAUSE_MS.min, PAUSE_MS.max),
       isAlone: randomChance(this.#prng, ALONE_SHARE),
     };

@@ -1,4 +1,4 @@
-/** `kelp` as it is typed, in a cluster with a controller in this process and a toy server for its tree. */
+/** Fixture for CLI commands: an in-process controller, stub OSDs and a fake ZooKeeper server. */
 import { randomBytes } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -11,7 +11,7 @@ import { createPrng } from "../../cluster/base/prng.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import { openTree, treeIdentity } from "../../cluster/coordination/identity.ts";
+import { deriveCoordinatorIdentity, openCoordinator } from "../../cluster/coordination/identity.ts";
 import { createKeyFile } from "../../cluster/coordination/key-file.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
@@ -22,7 +22,7 @@ import { Messenger } from "../../cluster/net/messenger.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../cluster/net/transport.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { SPOKEN } from "../../cluster/wire/handshake.ts";
+import { SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { Controller } from "../../monitor/controller/daemon/controller.ts";
@@ -37,7 +37,7 @@ const GIB = 2 ** 30;
 
 interface Osd {
   readonly messenger: Messenger<ControllerMessage>;
-  readonly asked: ControllerClient;
+  readonly controller: ControllerClient;
 }
 
 export class KelpCluster {
@@ -55,18 +55,21 @@ export class KelpCluster {
     this.keyFile = keyFile;
     this.#directory = directory;
     this.key = key;
-    const place = { coordinator: kelp.address, key, clock: realClock, network: tcpNetwork };
-    this.client = openTree(place);
+    const options = { coordinator: kelp.address, key, clock: realClock, network: tcpNetwork };
+    this.client = openCoordinator(options);
   }
 
-  /** With a controller, unless none is wanted. */
   static async start({ withController = true } = {}): Promise<KelpCluster> {
     const kelp = await KelpCommand.start();
     const directory = await mkdtemp(join(tmpdir(), "kelp-cli-"));
     const keyFile = join(directory, "key");
     const key = await createKeyFile(keyFile);
     const cluster = new KelpCluster(kelp, directory, keyFile, key);
-    await initCluster(cluster.client, { id: CLUSTER_ID, wallMs: 1, acl: treeIdentity(key).acl });
+    await initCluster(cluster.client, {
+      id: CLUSTER_ID,
+      wallMs: 1,
+      acl: deriveCoordinatorIdentity(key).acl,
+    });
     if (withController) await cluster.startController();
     vi.stubEnv("KELP_COORDINATOR", kelp.address);
     vi.stubEnv("KELP_KEY_FILE", keyFile);
@@ -83,7 +86,7 @@ export class KelpCluster {
       id: randomBytes(8).toString("hex"),
       clusterId: CLUSTER_ID,
       client: this.client,
-      acl: treeIdentity(this.key).acl,
+      acl: deriveCoordinatorIdentity(this.key).acl,
       clock: realClock,
       log: SILENT_LOG,
       network: tcpNetwork,
@@ -116,29 +119,29 @@ export class KelpCluster {
     await rm(this.#directory, { recursive: true });
   }
 
-  run(...words: string[]): Promise<Outcome> {
-    return this.kelp.run(...words);
+  run(...args: string[]): Promise<Outcome> {
+    return this.kelp.run(...args);
   }
 
-  /** A command that is to work: what it prints. */
-  async out(...words: string[]): Promise<string> {
-    const { out, err, exitCode } = await this.run(...words);
-    if (exitCode !== 0) throw new Error(`kelp ${words.join(" ")}: ${exitCode}: ${err}`);
+  /** Returns stdout, or throws if the command fails. */
+  async out(...args: string[]): Promise<string> {
+    const { out, err, exitCode } = await this.run(...args);
+    if (exitCode !== 0) throw new Error(`kelp ${args.join(" ")}: ${exitCode}: ${err}`);
     return out;
   }
 
-  /** biome-ignore lint/suspicious/noExplicitAny: what tests look into is theirs to know. */
-  async json(...words: string[]): Promise<any> {
-    return JSON.parse(await this.out(...words, "--json"));
+  /** biome-ignore lint/suspicious/noExplicitAny: tests inspect arbitrary JSON output. */
+  async json(...args: string[]): Promise<any> {
+    return JSON.parse(await this.out(...args, "--json"));
   }
 
   get map(): OsdMap {
-    const map = this.#controller?.controller.state.term?.drafting.published;
-    if (map === undefined) throw new Error("no controller leads");
+    const map = this.#controller?.controller.state.leader?.pipeline.published;
+    if (map === undefined) throw new Error("no controller is active");
     return map;
   }
 
-  /** So many OSDs, one a host, of 10 GiB each. */
+  /** Boots `count` stub OSDs of 10 GiB, one per host. */
   async bootOsds(count: number): Promise<void> {
     for (let id = 0; id < count; id++) await this.#bootOsd(osdId(id));
   }
@@ -148,20 +151,20 @@ export class KelpCluster {
     await this.out("osd", "new", uuid, "--id", String(osd));
     const { messenger } = this.#osd(osd);
     const address = await messenger.listen("127.0.0.1:0");
-    const about = { address, nonce: 100 + osd, host: `h${osd}`, version: "0.1.0", uuid };
+    const identity = { address, nonce: 100 + osd, host: `h${osd}`, version: "0.1.0", uuid };
     const onFailure = (error: unknown): never => {
       throw error;
     };
-    const place = { client: this.client, kind: "osd", name: String(osd) } as const;
+    const options = { client: this.client, kind: "osd", name: String(osd) } as const;
     await new Promise<void>((onRegistered) => {
       this.#registrations.push(
-        registerDaemon({ ...place, daemon: about, onRegistered, onFailure }),
+        registerDaemon({ ...options, daemon: identity, onRegistered, onFailure }),
       );
     });
-    await this.tell(osd, {
+    await this.sendAs(osd, {
       type: "boot",
       osd,
-      ...about,
+      ...identity,
       heartbeatAddress: address,
       deviceClass: osd % 2 === 0 ? "hdd" : "ssd",
       bytes: 10 * GIB,
@@ -173,8 +176,8 @@ export class KelpCluster {
     });
   }
 
-  /** What OSDs say when all is well: every PG is clean and has an object of a MiB. */
-  async report(): Promise<void> {
+  /** Sends healthy statistics from every up OSD: each PG is clean and holds one 1 MiB object. */
+  async reportStats(): Promise<void> {
     const { map } = this;
     const stat = osdStat({ totalBytes: 10 * GIB, usedBytes: GIB, wallMs: Date.now() });
     const pgs = new Map(
@@ -185,28 +188,31 @@ export class KelpCluster {
     );
     for (const [osd, { up }] of map.osds) {
       if (!up) continue;
-      await this.tell(osd, {
+      await this.sendAs(osd, {
         type: "stats",
         ...report(map, osd, { pgs: pgs.get(osd) ?? [], stat }),
       });
     }
   }
 
-  /** As that OSD. */
-  async tell(osd: OsdId, message: ControllerMessage): Promise<ControllerMessage> {
-    const { asked } = this.#osds.get(osd) ?? this.#osd(osd);
-    const answer = await asked.request(message);
-    if (answer.type === "refused") throw new Error(`${message.type}: ${answer.message}`);
-    return answer;
+  /** Sends a request to the controller as the given OSD. */
+  async sendAs(osd: OsdId, message: ControllerMessage): Promise<ControllerMessage> {
+    const { controller: client } = this.#osds.get(osd) ?? this.#osd(osd);
+    const response = await client.request(message);
+    if (response.type === "refused") throw new Error(`${message.type}: ${response.message}`);
+    return response;
   }
 
   #osd(id: OsdId): Osd {
     const messenger = this.#messenger(`osd.${id}`, {
       receive: () => {},
-      answer: async () => ({ message: { type: "probed", nonce: 100 + id, records: [] } }),
+      handleRequest: async () => ({ message: { type: "probed", nonce: 100 + id, records: [] } }),
     });
-    const place = { client: this.client, path: PATHS.controller, clock: realClock };
-    const osd = { messenger, asked: new ControllerClient({ ...place, transport: messenger }) };
+    const options = { client: this.client, path: PATHS.controller, clock: realClock };
+    const osd = {
+      messenger,
+      controller: new ControllerClient({ ...options, transport: messenger }),
+    };
     this.#osds.set(id, osd);
     return osd;
   }
@@ -219,7 +225,7 @@ export class KelpCluster {
       identity: {
         name: peerName(name),
         clusterKey: this.key,
-        ...SPOKEN,
+        ...SUPPORTED_PROTOCOL,
       },
       registry: controllerRegistry,
       network: tcpNetwork,

@@ -1,10 +1,10 @@
-/** `kelp` as it is typed, beside a toy server on a real socket. */
+/** Runs `kelp` in this process, optionally with a fake ZooKeeper server on a real socket. */
 import { vi } from "vitest";
-import { failureOf } from "../../cli/args/failure.ts";
+import { describeFailure } from "../../cli/args/errors.ts";
 import { createProgram } from "../../cli/program.ts";
 import type { Listener } from "../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
-import { ToyServer } from "../cluster/zookeeper/client/fake-server.ts";
+import { FakeServer } from "../cluster/zookeeper/client/fake-server.ts";
 
 export interface Outcome {
   readonly out: string;
@@ -13,16 +13,16 @@ export interface Outcome {
 }
 
 export class KelpCommand {
-  readonly server: ToyServer;
+  readonly server: FakeServer;
   readonly #listener: Listener;
 
-  private constructor(server: ToyServer, listener: Listener) {
+  private constructor(server: FakeServer, listener: Listener) {
     this.server = server;
     this.#listener = listener;
   }
 
   static async start(): Promise<KelpCommand> {
-    const server = new ToyServer();
+    const server = new FakeServer();
     return new KelpCommand(server, await server.listen(tcpNetwork, "127.0.0.1:0"));
   }
 
@@ -32,26 +32,43 @@ export class KelpCommand {
 
   async stop(): Promise<void> {
     await this.#listener.close();
-    this.server.cut();
+    this.server.dropConnections();
   }
 
-  async run(...words: string[]): Promise<Outcome> {
-    let [out, err, exitCode] = ["", "", 0];
-    vi.spyOn(process.stdout, "write").mockImplementation((chunk) => {
-      out += chunk;
-      return true;
-    });
-    const writeErr = (text: string): void => {
-      err += text;
-    };
-    const program = createProgram("1.2.3", { writeErr });
-    await program.parseAsync(words, { from: "user" }).catch((error: unknown) => {
-      // As if the terminal were endlessly wide: where lines break is tested where they are broken.
-      const failure = failureOf(error, Number.POSITIVE_INFINITY);
-      err += failure.text;
-      exitCode = failure.exitCode;
-    });
-    vi.restoreAllMocks();
-    return { out, err, exitCode };
+  run(...args: string[]): Promise<Outcome> {
+    return runInProcess(args);
   }
+}
+
+/** Runs `kelp` in this process and captures its output. Error messages are not wrapped. */
+export async function runInProcess(
+  args: readonly string[],
+  encoding: BufferEncoding = "utf8",
+): Promise<Outcome> {
+  const chunks: Buffer[] = [];
+  let err = "";
+  let exitCode = 0;
+  const writeErr = (text: string | Uint8Array): boolean => {
+    err += text;
+    return true;
+  };
+  const program = await createProgram("1.2.3", { writeErr }, args[0]);
+  const stderr = vi.spyOn(process.stderr, "write").mockImplementation(writeErr);
+  const stdout = vi.spyOn(process.stdout, "write").mockImplementation((chunk) => {
+    chunks.push(Buffer.from(chunk));
+    return true;
+  });
+  await program.parseAsync(args, { from: "user" }).catch((error: unknown) => {
+    const failure = describeFailure(error, Number.POSITIVE_INFINITY);
+    err += failure.text;
+    exitCode = failure.exitCode;
+  });
+  stdout.mockRestore();
+  stderr.mockRestore();
+  return { out: Buffer.concat(chunks).toString(encoding), err, exitCode };
+}
+
+/** Undoes the hanging-indent wrapping of an error message. */
+export function unwrap(text: string): string {
+  return text.replaceAll("\n  ", " ");
 }

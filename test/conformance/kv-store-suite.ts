@@ -1,7 +1,6 @@
 /**
- * Every sentence of the contract in cluster/kv/store.ts that can be seen from outside, for whatever
- * implements it. What a crash leaves is tested where crashes can be made: beside each
- * implementation, and in the simulation.
+ * Conformance tests for the KvStore contract in cluster/kv/store.ts. Crash behaviour is tested
+ * separately, beside each implementation and in the simulator.
  */
 import fc from "fast-check";
 import { describe, expect, type TestContext, test } from "vitest";
@@ -10,18 +9,18 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import type { KeyValue, KvStore, ScanOptions, Write } from "../../cluster/kv/store.ts";
 
 export interface KvHarness {
-  /** Whether a store that is opened again after `close` has what was written before. */
+  /** Whether data survives `close` and reopening. */
   readonly persistent: boolean;
-  /** The same place every time; the store opened before has been closed. */
+  /** Opens the same location each time. The previous store must have been closed. */
   open(): Promise<KvStore>;
-  /** Closes what is open and removes what is left. */
+  /** Closes any open store and deletes its data. */
   dispose(): Promise<void>;
 }
 
 type Act = (store: KvStore, harness: KvHarness, context: TestContext) => Promise<void>;
 
 const DURABLE = { durable: true };
-const QUICK = { durable: false };
+const NOT_DURABLE = { durable: false };
 
 export function kvStoreSuite(name: string, factory: () => Promise<KvHarness>): void {
   const check = (behaviour: string, act: Act): void => {
@@ -39,7 +38,7 @@ export function kvStoreSuite(name: string, factory: () => Promise<KvHarness>): v
     describe("scans", () => scans(check));
     describe("concurrent use", () => concurrentUse(check));
     describe("closing", () => closing(check));
-    describe("random use against a twin", () => againstTwin(check));
+    describe("against a reference model", () => againstModel(check));
   });
 }
 
@@ -52,8 +51,8 @@ function readsAndWrites(check: Check): void {
     expect(await store.getMany([])).toEqual([]);
   });
 
-  check("what was put is read, until it is replaced or deleted", async (store) => {
-    for (const options of [DURABLE, QUICK]) {
+  check("a value is returned until it is replaced or deleted", async (store) => {
+    for (const options of [DURABLE, NOT_DURABLE]) {
       await store.batch([put("a", "1"), put("b", "2")], options);
       expect(await read(store, "a")).toBe("1");
       await store.batch([put("a", "3"), remove("b")], options);
@@ -62,13 +61,13 @@ function readsAndWrites(check: Check): void {
     }
   });
 
-  check("getMany answers in the order of its keys, repeated ones too", async (store) => {
+  check("getMany returns values in the order of its keys, including duplicates", async (store) => {
     await store.batch([put("a", "1"), put("c", "3")], DURABLE);
     const values = await store.getMany([utf8("c"), utf8("b"), utf8("a"), utf8("c")]);
     expect(values.map(textOrNone)).toEqual(["3", undefined, "1", "3"]);
   });
 
-  check("getNow, where there is one, finds what get finds", async (store) => {
+  check("getNow, if available, agrees with get", async (store) => {
     const read = store.getNow ?? store.get.bind(store);
     await store.batch([put("a", "1")], DURABLE);
     expect(textOrNone(await read(utf8("a")))).toBe("1");
@@ -76,12 +75,12 @@ function readsAndWrites(check: Check): void {
   });
 
   check("deleting a missing key changes nothing", async (store) => {
-    await store.batch([put("a", "1")], QUICK);
+    await store.batch([put("a", "1")], NOT_DURABLE);
     await store.batch([remove("b")], DURABLE);
     expect(await entriesOf(store)).toEqual([["61", "31"]]);
   });
 
-  check("of several writes of one key in a batch, the last one counts", async (store) => {
+  check("the last write of a key in a batch wins", async (store) => {
     await store.batch([put("a", "1"), put("a", "2"), remove("b"), put("b", "3")], DURABLE);
     await store.batch([put("c", "4"), remove("c")], DURABLE);
     expect(await read(store, "a")).toBe("2");
@@ -90,22 +89,22 @@ function readsAndWrites(check: Check): void {
   });
 
   check("an empty batch changes nothing, durable or not", async (store) => {
-    await store.batch([put("a", "1")], QUICK);
-    await store.batch([], QUICK);
+    await store.batch([put("a", "1")], NOT_DURABLE);
+    await store.batch([], NOT_DURABLE);
     await store.batch([], DURABLE);
     expect(await entriesOf(store)).toEqual([["61", "31"]]);
   });
 
   check("keys and values may be empty", async (store) => {
-    await store.batch([put("", "of nothing"), put("a", "")], DURABLE);
-    expect(await read(store, "")).toBe("of nothing");
+    await store.batch([put("", "empty key"), put("a", "")], DURABLE);
+    expect(await read(store, "")).toBe("empty key");
     expect(await read(store, "a")).toBe("");
-    expect(await entriesOf(store, { limit: 1 })).toEqual([["", toHex(utf8("of nothing"))]]);
+    expect(await entriesOf(store, { limit: 1 })).toEqual([["", toHex(utf8("empty key"))]]);
     await store.batch([remove("")], DURABLE);
     expect(await read(store, "")).toBeUndefined();
   });
 
-  check("a value of a mebibyte comes back whole, by every way of reading", async (store) => {
+  check("a 1 MiB value round-trips through every kind of read", async (store) => {
     const value = Uint8Array.from({ length: 1 << 20 }, (_, index) => (index * 31) >> 3);
     await store.batch([{ type: "put", key: utf8("large"), value }], DURABLE);
     const [many] = await store.getMany([utf8("large")]);
@@ -118,14 +117,14 @@ function readsAndWrites(check: Check): void {
   check("a caller may reuse its buffers once the batch has settled", async (store) => {
     const key = utf8("abc");
     const value = Buffer.from("123");
-    await store.batch([{ type: "put", key, value }], QUICK);
+    await store.batch([{ type: "put", key, value }], NOT_DURABLE);
     key.fill(0);
     value.fill(0);
     expect(await entriesOf(store)).toEqual([["616263", "313233"]]);
   });
 
-  check("what a read returned is the caller's to change", async (store) => {
-    await store.batch([put("abc", "123")], QUICK);
+  check("a caller may modify the bytes that a read returns", async (store) => {
+    await store.batch([put("abc", "123")], NOT_DURABLE);
     const found = [await store.get(utf8("abc")), ...(await store.getMany([utf8("abc")]))];
     for (const entry of await collect(store.iterate({}))) found.push(...entry);
     expect(found).toHaveLength(4);
@@ -133,7 +132,7 @@ function readsAndWrites(check: Check): void {
     expect(await entriesOf(store)).toEqual([["616263", "313233"]]);
   });
 
-  check("the size of a range is a number of bytes, 0 for a range of nothing", async (store) => {
+  check("approximateSize is non-negative, and 0 for an empty range", async (store) => {
     await store.batch([put("a", "1"), put("b", "2")], DURABLE);
     expect(await store.approximateSize(utf8("a"), utf8("z"))).toBeGreaterThanOrEqual(0);
     expect(await store.approximateSize(utf8("a"), utf8("a"))).toBe(0);
@@ -142,7 +141,7 @@ function readsAndWrites(check: Check): void {
 }
 
 function scans(check: Check): void {
-  check("keys are ordered as unsigned bytes, a prefix before what it begins", async (store) => {
+  check("keys sort as unsigned bytes, with a prefix before its extensions", async (store) => {
     const keys = ["", "00", "0000", "01", "0100", "017f", "0180", "7f", "80", "8000", "ff", "ffff"];
     const shuffled = [...keys].sort((left, right) =>
       (left.at(-1) ?? "") < (right.at(-1) ?? "") ? 1 : -1,
@@ -156,37 +155,40 @@ function scans(check: Check): void {
     expect(backwards.map(([key]) => key)).toEqual([...keys].reverse());
   });
 
-  check("every pair of bounds, direction and limit selects what it says", async (store) => {
-    const all: [string, string][] = ["", "10", "1000", "20", "30", "ff"].map((key) => [key, key]);
-    await store.batch(
-      all.map(([key]) => putBytes(key, key)),
-      DURABLE,
-    );
-    const bounds = [undefined, "", "0f", "10", "1000", "20", "25", "ff", "ffff"];
-    for (const options of everyScan(bounds)) {
-      expect(await entriesOf(store, options), JSON.stringify(options)).toEqual(
-        select(all, options),
+  check(
+    "every combination of bounds, direction and limit selects the right entries",
+    async (store) => {
+      const all: [string, string][] = ["", "10", "1000", "20", "30", "ff"].map((key) => [key, key]);
+      await store.batch(
+        all.map(([key]) => putBytes(key, key)),
+        DURABLE,
       );
-    }
-  });
+      const bounds = [undefined, "", "0f", "10", "1000", "20", "25", "ff", "ffff"];
+      for (const options of everyScan(bounds)) {
+        expect(await entriesOf(store, options), JSON.stringify(options)).toEqual(
+          select(all, options),
+        );
+      }
+    },
+  );
 
   check("an empty store has no entries", async (store) => {
     expect(await entriesOf(store)).toEqual([]);
     expect(await entriesOf(store, { reverse: true, gte: utf8("a") })).toEqual([]);
   });
 
-  check("a scan longer than any read-ahead is whole and in order", async (store) => {
+  check("a scan longer than the read-ahead is complete and in order", async (store) => {
     const writes = Array.from({ length: 3000 }, (_, index) =>
       put(String(index).padStart(6, "0"), `value ${index}`),
     );
-    await store.batch(writes, QUICK);
+    await store.batch(writes, NOT_DURABLE);
     const expected = writes.map(({ key }) => toHex(key));
     expect((await entriesOf(store)).map(([key]) => key)).toEqual(expected);
     const backwards = (await entriesOf(store, { reverse: true })).map(([key]) => key);
     expect(backwards).toEqual(expected.reverse());
   });
 
-  check("a scan shows the store as it was when the call was made", async (store) => {
+  check("a scan is a snapshot taken at the time of the call", async (store) => {
     const numbers = Array.from({ length: 500 }, (_, index) => index);
     const name = (number: number): string => String(number).padStart(4, "0");
     await store.batch(
@@ -194,26 +196,26 @@ function scans(check: Check): void {
       DURABLE,
     );
     const before = await entriesOf(store);
-    const untouched = store.iterate({});
-    const whole = store.getRange({});
-    const begun = store.iterate({ reverse: true });
-    const seen = [hexEntry(((await begun.next()) as { value: KeyValue }).value)];
+    const unstartedScan = store.iterate({});
+    const rangeRead = store.getRange({});
+    const startedScan = store.iterate({ reverse: true });
+    const seen = [hexEntry(((await startedScan.next()) as { value: KeyValue }).value)];
     await store.batch(
       numbers.map((number) => (number % 2 === 0 ? remove(name(number)) : put(name(number), "new"))),
       DURABLE,
     );
     await store.batch([put("00005", "between"), put("z", "after")], DURABLE);
-    for await (const entry of begun) seen.push(hexEntry(entry));
+    for await (const entry of startedScan) seen.push(hexEntry(entry));
     expect(seen).toEqual([...before].reverse());
-    expect((await collect(untouched)).map(hexEntry)).toEqual(before);
-    expect((await whole).map(hexEntry)).toEqual(before);
+    expect((await collect(unstartedScan)).map(hexEntry)).toEqual(before);
+    expect((await rangeRead).map(hexEntry)).toEqual(before);
     expect(await entriesOf(store)).toHaveLength(252);
   });
 
-  check("a loop may end early, and the store goes on and closes", async (store) => {
+  check("the store remains usable after a scan is abandoned", async (store) => {
     await store.batch(
       ["a", "b", "c"].map((key) => put(key, key)),
-      QUICK,
+      NOT_DURABLE,
     );
     for (let round = 0; round < 20; round++) {
       for await (const [key] of store.iterate({})) {
@@ -230,8 +232,8 @@ function scans(check: Check): void {
     await store.close();
   });
 
-  check("an iterator that has ended stays ended", async (store) => {
-    await store.batch([put("a", "1")], QUICK);
+  check("an exhausted iterator stays exhausted", async (store) => {
+    await store.batch([put("a", "1")], NOT_DURABLE);
     const iterator = store.iterate({});
     expect((await iterator.next()).done).toBe(false);
     expect((await iterator.next()).done).toBe(true);
@@ -240,7 +242,7 @@ function scans(check: Check): void {
 }
 
 function concurrentUse(check: Check): void {
-  check("batches that nobody awaits take effect in order, durable or not", async (store) => {
+  check("concurrent batches take effect in submission order, durable or not", async (store) => {
     const pending: Promise<void>[] = [];
     for (let number = 0; number < 200; number++) {
       const writes = [
@@ -285,7 +287,7 @@ function concurrentUse(check: Check): void {
 
   check("a read that begins after a batch settled sees it", async (store) => {
     for (let number = 0; number < 50; number++) {
-      const noise = store.batch([put("noise", String(number))], QUICK);
+      const noise = store.batch([put("noise", String(number))], NOT_DURABLE);
       await store.batch([put("a", String(number))], { durable: number % 2 === 0 });
       expect(await read(store, "a")).toBe(String(number));
       expect(await entriesOf(store, { limit: 1 })).toEqual([["61", toHex(utf8(String(number)))]]);
@@ -295,7 +297,7 @@ function concurrentUse(check: Check): void {
 }
 
 function closing(check: Check): void {
-  check("close finishes what was handed over", async (store, harness) => {
+  check("close waits for submitted batches", async (store, harness) => {
     const pending = Array.from({ length: 50 }, (_, index) =>
       store.batch([put(`key ${index}`, "x")], { durable: index % 2 === 0 }),
     );
@@ -306,8 +308,8 @@ function closing(check: Check): void {
     expect(await entriesOf(await harness.open())).toHaveLength(50);
   });
 
-  check("a closed store refuses everything, at once", async (store) => {
-    await store.batch([put("a", "1")], QUICK);
+  check("every call fails as soon as close is called", async (store) => {
+    await store.batch([put("a", "1")], NOT_DURABLE);
     const before = store.iterate({});
     const closed = store.close();
     expect(await codeOf(() => collect(before))).toBe("STORE_CLOSED");
@@ -318,7 +320,7 @@ function closing(check: Check): void {
       ["iterate", async () => collect(store.iterate({}))],
       ["getRange", () => store.getRange({})],
       ["batch", () => store.batch([put("b", "2")], DURABLE)],
-      ["an empty batch", () => store.batch([], QUICK)],
+      ["an empty batch", () => store.batch([], NOT_DURABLE)],
       ["approximateSize", () => store.approximateSize(utf8("a"), utf8("b"))],
     ];
     for (const moment of ["closing", "closed"]) {
@@ -329,32 +331,29 @@ function closing(check: Check): void {
     }
   });
 
-  check("closing twice is fine, also at the same time", async (store) => {
+  check("close is idempotent, even when called concurrently", async (store) => {
     await Promise.all([store.close(), store.close()]);
     await store.close();
   });
 
-  check(
-    "what was written is there when the store is opened again",
-    async (store, harness, context) => {
-      if (!harness.persistent) context.skip("this store is volatile");
-      await store.batch([put("a", "1"), put("b", "2")], DURABLE);
-      await store.batch([put("c", "3"), remove("a")], QUICK);
-      await store.close();
-      const again = await harness.open();
-      expect(await entriesOf(again)).toEqual([
-        ["62", "32"],
-        ["63", "33"],
-      ]);
-      await again.batch([remove("b")], DURABLE);
-      await again.close();
-      expect(await entriesOf(await harness.open())).toEqual([["63", "33"]]);
-    },
-  );
+  check("data survives reopening", async (store, harness, context) => {
+    if (!harness.persistent) context.skip("this store is volatile");
+    await store.batch([put("a", "1"), put("b", "2")], DURABLE);
+    await store.batch([put("c", "3"), remove("a")], NOT_DURABLE);
+    await store.close();
+    const again = await harness.open();
+    expect(await entriesOf(again)).toEqual([
+      ["62", "32"],
+      ["63", "33"],
+    ]);
+    await again.batch([remove("b")], DURABLE);
+    await again.close();
+    expect(await entriesOf(await harness.open())).toEqual([["63", "33"]]);
+  });
 }
 
-function againstTwin(check: Check): void {
-  check("any scan of any entries equals a sorted and filtered list", async (store) => {
+function againstModel(check: Check): void {
+  check("random scans match a sorted and filtered list", async (store) => {
     const property = fc.asyncProperty(
       fc.array(fc.tuple(anyKey, anyValue), { maxLength: 30 }),
       fc.array(anyScan, { minLength: 1, maxLength: 8 }),
@@ -362,38 +361,38 @@ function againstTwin(check: Check): void {
         await clear(store);
         await store.batch(
           entries.map(([key, value]) => ({ type: "put", key, value })),
-          QUICK,
+          NOT_DURABLE,
         );
-        const twin = new Map(entries.map(hexEntry));
+        const model = new Map(entries.map(hexEntry));
         for (const options of scansOf) {
-          expect(await entriesOf(store, options)).toEqual(select([...twin], options));
+          expect(await entriesOf(store, options)).toEqual(select([...model], options));
         }
       },
     );
     await fc.assert(property, { numRuns: 100 });
   });
 
-  check("any sequence of operations leaves what it leaves in a map", async (store) => {
+  check("random operations match a Map", async (store) => {
     const property = fc.asyncProperty(
       fc.array(anyOperation, { maxLength: 25 }),
       async (operations) => {
         await clear(store);
-        const twin = new Map<string, string>();
+        const model = new Map<string, string>();
         let pending: Promise<void>[] = [];
         for (const operation of operations) {
           if (operation.type === "write") {
             pending.push(store.batch(operation.writes, { durable: operation.durable }));
-            for (const write of operation.writes) applyToTwin(twin, write);
+            for (const write of operation.writes) applyToModel(model, write);
             continue;
           }
           await Promise.all(pending);
           pending = [];
           if (operation.type === "scan") {
             expect(await entriesOf(store, operation.options)).toEqual(
-              select([...twin], operation.options),
+              select([...model], operation.options),
             );
           } else {
-            const expected = operation.keys.map((key) => twin.get(toHex(key)));
+            const expected = operation.keys.map((key) => model.get(toHex(key)));
             expect((await store.getMany(operation.keys)).map(hexOrNone)).toEqual(expected);
             for (const [index, key] of operation.keys.entries()) {
               expect(hexOrNone(await store.get(key))).toBe(expected[index]);
@@ -401,7 +400,7 @@ function againstTwin(check: Check): void {
           }
         }
         await Promise.all(pending);
-        expect(await entriesOf(store)).toEqual(select([...twin], {}));
+        expect(await entriesOf(store)).toEqual(select([...model], {}));
       },
     );
     await fc.assert(property, { numRuns: 60 });
@@ -454,12 +453,12 @@ const anyOperation = fc.oneof(
   },
 );
 
-function applyToTwin(twin: Map<string, string>, write: Write): void {
-  if (write.type === "put") twin.set(toHex(write.key), toHex(write.value));
-  else twin.delete(toHex(write.key));
+function applyToModel(model: Map<string, string>, write: Write): void {
+  if (write.type === "put") model.set(toHex(write.key), toHex(write.value));
+  else model.delete(toHex(write.key));
 }
 
-/** The dumb twin of a scan. Hexadecimal text of whole bytes sorts as the bytes do. */
+/** Reference implementation of a scan. Hex strings sort like the bytes that they encode. */
 function select(entries: readonly [string, string][], options: ScanOptions): [string, string][] {
   const { gte, gt, lt, lte, reverse, limit } = options;
   const chosen = entries
@@ -492,7 +491,7 @@ function* everyScan(bounds: readonly (string | undefined)[]): Iterable<ScanOptio
   }
 }
 
-function put(key: string, value: string): Write {
+export function put(key: string, value: string): Write {
   return { type: "put", key: utf8(key), value: utf8(value) };
 }
 
@@ -514,7 +513,7 @@ async function collect(entries: AsyncIterable<KeyValue>): Promise<KeyValue[]> {
   return list;
 }
 
-/** By both ways, which must find the same. */
+/** Scans with both `iterate` and `getRange`, and checks that they agree. */
 async function entriesOf(store: KvStore, options: ScanOptions = {}): Promise<[string, string][]> {
   const entries = (await collect(store.iterate(options))).map(hexEntry);
   expect((await store.getRange(options)).map(hexEntry)).toEqual(entries);
@@ -525,7 +524,7 @@ async function clear(store: KvStore): Promise<void> {
   const entries = await collect(store.iterate({}));
   await store.batch(
     entries.map(([key]) => ({ type: "delete", key })),
-    QUICK,
+    NOT_DURABLE,
   );
 }
 

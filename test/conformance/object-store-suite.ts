@@ -1,33 +1,33 @@
-/** Every sentence of the contract in osd/store/object-store.ts that can be seen from outside. */
+/** Conformance tests for the ObjectStore contract in osd/store/object-store.ts. */
 import { describe, expect, test } from "vitest";
-import { compareBytes, EMPTY_BYTES, textOf, utf8 } from "../../cluster/base/bytes.ts";
+import { compareBytes, decodeUtf8, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import { epoch, poolId } from "../../cluster/base/ids.ts";
 import { createPrng, forkPrng, type Prng, randomPick } from "../../cluster/base/prng.ts";
 import type { Write } from "../../cluster/kv/store.ts";
-import type { ObjectChange } from "../../osd/message/object-change.ts";
 import type { ObjectKey, ObjectStore, OpenObject } from "../../osd/store/object-store.ts";
 import { positionOf } from "../../osd/store/position.ts";
-import { difference, RandomLane } from "./object-twin.ts";
+import type { ObjectChange } from "../../osd/types/object-change.ts";
+import { findDifference, RandomWorkload } from "./object-store-model.ts";
 
 export interface ObjectStoreHarness {
-  /** Whether a store that is opened again after `close` has what was written before. */
+  /** Whether data survives `close` and reopening. */
   readonly persistent: boolean;
-  /** The same place every time; the store opened before has been closed. */
+  /** Opens the same location each time. The previous store must have been closed. */
   open(): Promise<ObjectStore>;
-  /** Closes what is open and removes what is left. */
+  /** Closes any open store and deletes its data. */
   dispose(): Promise<void>;
 }
 
-const TWIN_STEPS = 120;
-export const LANE = "1.0";
-/** Sizes around those at which the data's place changes. */
+const RANDOM_STEPS = 120;
+export const SEQUENCER = "1.0";
+/** Sizes around the thresholds for inline, cached and multi-extent data. */
 const SIZES = [0, 1, 100, 16_384, 16_385, 262_144, 262_145, 700_000];
 
 export function keyOf(name: string, hash = 7): ObjectKey {
   return { pool: poolId(1), hash, name };
 }
 
-/** Of an object that is or comes to be there, and keeps what is not said. */
+/** Builds a change that creates or updates an object, with defaults for the omitted fields. */
 export function changeOf(
   number: number,
   change: Partial<ObjectChange> & Pick<ObjectChange, "size">,
@@ -36,7 +36,7 @@ export function changeOf(
     version: { epoch: epoch(1), number },
     exists: true,
     isFresh: false,
-    keeps: 0,
+    keepBytes: 0,
     writes: [],
     attributes: [],
     removedRanges: [],
@@ -65,16 +65,16 @@ export function objectStoreSuite(name: string, factory: () => Promise<ObjectStor
   };
   describe(name, () => {
     describe("data", () => data(check));
-    describe("attributes and rows", () => attributesAndRows(check));
+    describe("xattrs and omap", () => attributesAndRows(check));
     describe("temporary objects", () => temporaryObjects(check));
-    describe("listings and rows of the caller", () => listings(check));
+    describe("listings and non-object keys", () => listings(check));
     describe("closing", () => closing(check));
-    describe("random use against a twin", () => againstTwin(check));
+    describe("against a reference model", () => againstModel(check));
   });
 }
 
 function data(check: Check): void {
-  check("an object that nobody wrote is not there and has no bytes", async (store) => {
+  check("a missing object reads as empty", async (store) => {
     const object = await store.open(keyOf("a"));
     expect(object.head).toBeUndefined();
     expect(await store.read(object, 0, 100)).toEqual(EMPTY_BYTES);
@@ -82,11 +82,11 @@ function data(check: Check): void {
     expect(await store.getRange(object, { from: EMPTY_BYTES, limit: 10 })).toEqual([]);
   });
 
-  check("what is handed over is there at once, and when it is durable", async (store) => {
+  check("a write is visible both before and after it is durable", async (store) => {
     for (const size of SIZES) {
-      const object = await store.open(keyOf(`of ${size}`));
+      const object = await store.open(keyOf(`size ${size}`));
       const bytes = patternOf(size, 1);
-      const durable = writeWhole(store, object, bytes);
+      const durable = writeFull(store, object, bytes);
       expect(object.head).toMatchObject({ size, version: { epoch: 1, number: 1 } });
       expectBytes(await store.read(object, 0, size + 10), bytes);
       await durable;
@@ -99,15 +99,15 @@ function data(check: Check): void {
     }
   });
 
-  check("a part can be overwritten, and the rest stays", async (store) => {
+  check("a partial overwrite preserves the rest", async (store) => {
     for (const size of SIZES.slice(1)) {
-      const object = await store.open(keyOf(`of ${size}`));
+      const object = await store.open(keyOf(`size ${size}`));
       const expected = patternOf(size, 1);
-      await writeWhole(store, object, expected);
+      await writeFull(store, object, expected);
       const part = patternOf(Math.ceil(size / 3), 9);
       const offset = Math.floor(size / 3);
       expected.set(part, offset);
-      const durable = write(store, object, part, { offset, keeps: size, size });
+      const durable = write(store, object, part, { offset, keepBytes: size, size });
       expectBytes(await store.read(object, 0, size), expected);
       await durable;
       expectBytes(await store.read(object, 0, size), expected);
@@ -115,15 +115,15 @@ function data(check: Check): void {
     }
   });
 
-  check("what is cut off is gone, and zero where the object grows again", async (store) => {
+  check("truncated data reads as zeros when the object grows again", async (store) => {
     for (const size of SIZES) {
-      const object = await store.open(keyOf(`of ${size}`));
+      const object = await store.open(keyOf(`size ${size}`));
       const expected = patternOf(size, 1);
-      await writeWhole(store, object, expected);
+      await writeFull(store, object, expected);
       const kept = size >> 1;
-      await write(store, object, EMPTY_BYTES, { offset: 0, keeps: kept, size: kept });
+      await write(store, object, EMPTY_BYTES, { offset: 0, keepBytes: kept, size: kept });
       expectBytes(await store.read(object, 0, size), expected.subarray(0, kept));
-      await write(store, object, EMPTY_BYTES, { offset: 0, keeps: kept, size: size + 300_000 });
+      await write(store, object, EMPTY_BYTES, { offset: 0, keepBytes: kept, size: size + 300_000 });
       const grown = new Uint8Array(size + 300_000);
       grown.set(expected.subarray(0, kept));
       expectBytes(await store.read(object, 0, grown.byteLength), grown);
@@ -131,46 +131,52 @@ function data(check: Check): void {
     }
   });
 
-  check("a removed object is gone for all who have it open", async (store) => {
+  check("a removal is visible through every handle", async (store) => {
     const [object, same] = [await store.open(keyOf("a")), await store.open(keyOf("a"))];
-    await writeWhole(store, object, patternOf(300_000, 1));
+    await writeFull(store, object, patternOf(300_000, 1));
     expect(same.head?.size).toBe(300_000);
-    const removed = store.commit({ lane: LANE, changes: [removal(object)] });
+    const removed = store.commit({ sequencer: SEQUENCER, changes: [removal(object)] });
     expect(same.head).toBeUndefined();
     await removed;
     expect(await store.read(same, 0, 10)).toEqual(EMPTY_BYTES);
   });
 
-  check("a read goes on while what it reads is replaced", async (store) => {
+  check("a read in flight returns the old data while the object is overwritten", async (store) => {
     const object = await store.open(keyOf("a"));
     const old = patternOf(600_000, 1);
-    await writeWhole(store, object, old);
+    await writeFull(store, object, old);
     const read = store.read(object, 0, old.byteLength);
-    await writeWhole(store, object, patternOf(600_000, 2));
+    await writeFull(store, object, patternOf(600_000, 2));
     expectBytes(await read, old);
   });
 
-  check("an object that is opened anew has nothing of what was there", async (store) => {
+  check("openForReplace discards the old contents", async (store) => {
     const object = await store.open(keyOf("a"));
-    await writeWhole(store, object, patternOf(100, 1), { rows: [rowOf("x", "1")] });
-    const anew = store.openAnew(keyOf("a"));
-    expect(anew.head).toBeUndefined();
+    await writeFull(store, object, patternOf(100, 1), { rows: [rowOf("x", "1")] });
+    const replacement = store.openForReplace(keyOf("a"));
+    expect(replacement.head).toBeUndefined();
     await store.commit({
-      lane: LANE,
-      changes: [{ object: anew, change: changeOf(2, { size: 5 }), payload: EMPTY_BYTES }],
+      sequencer: SEQUENCER,
+      changes: [{ object: replacement, change: changeOf(2, { size: 5 }), payload: EMPTY_BYTES }],
     });
-    expectBytes(await store.read(anew, 0, 10), new Uint8Array(5));
-    expect(await rowTexts(store, anew)).toEqual([]);
+    expectBytes(await store.read(replacement, 0, 10), new Uint8Array(5));
+    expect(await rowTexts(store, replacement)).toEqual([]);
   });
 }
 
 function attributesAndRows(check: Check): void {
-  check("attributes are set and removed", async (store) => {
+  check("xattrs can be set and removed", async (store) => {
     const object = await store.open(keyOf("a"));
     const change = async (number: number, attributes: ObjectChange["attributes"]) => {
       const change = changeOf(number, { size: 0, attributes });
-      await store.commit({ lane: LANE, changes: [{ object, change, payload: EMPTY_BYTES }] });
-      return Array.from(object.head?.attributes ?? [], ([name, value]) => [name, textOf(value)]);
+      await store.commit({
+        sequencer: SEQUENCER,
+        changes: [{ object, change, payload: EMPTY_BYTES }],
+      });
+      return Array.from(object.head?.attributes ?? [], ([name, value]) => [
+        name,
+        decodeUtf8(value),
+      ]);
     };
     expect(
       await change(1, [
@@ -184,7 +190,7 @@ function attributesAndRows(check: Check): void {
     expect(await change(2, [{ name: "a", value: undefined }])).toEqual([["b", "2"]]);
   });
 
-  check("rows are set and removed, one by one and by range, at once", async (store) => {
+  check("omap sets, removals and range removals are visible immediately", async (store) => {
     const object = await store.open(keyOf("a"));
     const rows = ["a", "b", "c", "d", "e"].map((key) => rowOf(key, "1"));
     const first = changeRows(store, object, { rows });
@@ -208,7 +214,7 @@ function attributesAndRows(check: Check): void {
     expect(await rowTexts(store, object)).toEqual([]);
   });
 
-  check("rows of neighbours do not mix", async (store) => {
+  check("the omaps of different objects are separate", async (store) => {
     const objects = await Promise.all(["a", "b", "c"].map((name) => store.open(keyOf(name))));
     for (const object of objects) {
       await changeRows(store, object, { rows: [rowOf(object.key.name, "1"), rowOf("", "0")] });
@@ -220,33 +226,37 @@ function attributesAndRows(check: Check): void {
 }
 
 function temporaryObjects(check: Check): void {
-  check("another object becomes what a temporary one is", async (store) => {
+  check("a move replaces an object with a temporary one", async (store) => {
     const to = await store.open(keyOf("a"));
-    await writeWhole(store, to, patternOf(300_000, 1), { rows: [rowOf("old", "1")] });
+    await writeFull(store, to, patternOf(300_000, 1), { rows: [rowOf("old", "1")] });
     const from = store.openTemporary(keyOf("a"));
     expect(from.head).toBeUndefined();
     const expected = patternOf(600_000, 2);
     const [half, rest] = [expected.subarray(0, 250_000), expected.subarray(250_000)];
-    const pieces = [
-      write(store, from, half, { offset: 0, keeps: 0, size: 250_000 }),
-      write(store, from, rest, { offset: 250_000, keeps: 250_000, size: 600_000 }),
-      changeRows(store, from, { rows: [rowOf("new", "2")], keeps: 600_000, size: 600_000 }),
+    const partialWrites = [
+      write(store, from, half, { offset: 0, keepBytes: 0, size: 250_000 }),
+      write(store, from, rest, { offset: 250_000, keepBytes: 250_000, size: 600_000 }),
+      changeRows(store, from, { rows: [rowOf("new", "2")], keepBytes: 600_000, size: 600_000 }),
     ];
     expect(to.head?.size).toBe(300_000);
-    const moved = store.commit({ lane: LANE, moves: [{ from, to }] });
+    const moved = store.commit({ sequencer: SEQUENCER, moves: [{ from, to }] });
     expect(from.head).toBeUndefined();
     for (const durable of [undefined, moved]) {
       await durable;
       expectBytes(await store.read(to, 0, 600_000), expected);
       expect(await rowTexts(store, to)).toEqual(["new=2"]);
     }
-    await Promise.all(pieces);
+    await Promise.all(partialWrites);
     from.close();
   });
 
-  check("temporary objects are in no listing, and gone after a restart", async (store, harness) => {
+  check("temporary objects are not listed and do not survive a restart", async (store, harness) => {
     const temporary = store.openTemporary(keyOf("a"));
-    await write(store, temporary, patternOf(300_000, 1), { offset: 0, keeps: 0, size: 300_000 });
+    await write(store, temporary, patternOf(300_000, 1), {
+      offset: 0,
+      keepBytes: 0,
+      size: 300_000,
+    });
     expect(await store.list({ pool: poolId(1), limit: 10 })).toEqual([]);
     if (!harness.persistent) return;
     await store.close();
@@ -257,17 +267,17 @@ function temporaryObjects(check: Check): void {
 }
 
 function listings(check: Check): void {
-  check("objects are listed by position, from one and until another", async (store) => {
+  check("objects are listed in position order within bounds", async (store) => {
     const keys = [0, 1, 2, 3, 0x8000_0000, 0xffff_ffff].flatMap((hash) =>
       ["b", "a", "é"].map((name) => keyOf(name, hash)),
     );
     for (const key of keys) {
       const object = await store.open(key);
-      await writeWhole(store, object, patternOf(10, 1));
+      await writeFull(store, object, patternOf(10, 1));
       object.close();
     }
     const other = await store.open({ ...keyOf("other"), pool: poolId(2) });
-    await writeWhole(store, other, patternOf(10, 1));
+    await writeFull(store, other, patternOf(10, 1));
     const sorted = keys
       .map((key) => ({ key, position: positionOf(key) }))
       .sort((left, right) => compareBytes(left.position, right.position));
@@ -281,15 +291,15 @@ function listings(check: Check): void {
     expect(rest.map(({ key }) => key)).toEqual(sorted.slice(7, 9).map(({ key }) => key));
   });
 
-  check("rows of the caller come back in order, within bounds", async (store) => {
+  check("non-object keys are scanned in order within bounds", async (store) => {
     const put = (key: string): Write => ({ type: "put", key: utf8(key), value: utf8(`of ${key}`) });
-    await store.commit({ lane: LANE, rows: ["b", "", "a", "c", "\u0000"].map(put) });
-    await store.commit({ lane: LANE, rows: [{ type: "delete", key: utf8("b") }] });
+    await store.commit({ sequencer: SEQUENCER, rows: ["b", "", "a", "c", "\u0000"].map(put) });
+    await store.commit({ sequencer: SEQUENCER, rows: [{ type: "delete", key: utf8("b") }] });
     const scan = async (range: Parameters<ObjectStore["scanRows"]>[0]): Promise<string[]> => {
       const found: string[] = [];
       for await (const [key, value] of store.scanRows(range)) {
-        expect(textOf(value)).toBe(`of ${textOf(key)}`);
-        found.push(textOf(key));
+        expect(decodeUtf8(value)).toBe(`of ${decodeUtf8(key)}`);
+        found.push(decodeUtf8(key));
       }
       return found;
     };
@@ -300,61 +310,64 @@ function listings(check: Check): void {
 }
 
 function closing(check: Check): void {
-  check("what was handed over is there after a restart", async (store, harness) => {
+  check("submitted transactions survive close and reopening", async (store, harness) => {
     if (!harness.persistent) return;
     const rows = [rowOf("x", "1")];
     for (const size of SIZES) {
-      const object = await store.open(keyOf(`of ${size}`));
-      void writeWhole(store, object, patternOf(size, size), { rows });
+      const object = await store.open(keyOf(`size ${size}`));
+      void writeFull(store, object, patternOf(size, size), { rows });
       object.close();
     }
     await store.close();
     const again = await harness.open();
     for (const size of SIZES) {
-      const object = await again.open(keyOf(`of ${size}`));
+      const object = await again.open(keyOf(`size ${size}`));
       expect(object.head).toMatchObject({ size, version: { epoch: 1, number: 1 } });
       expectBytes(await again.read(object, 0, size), patternOf(size, size));
       expect(await rowTexts(again, object)).toEqual(["x=1"]);
     }
   });
 
-  check("a closed store refuses everything", async (store) => {
+  check("every call fails after close", async (store) => {
     const object = await store.open(keyOf("a"));
     await store.close();
     const closed = { code: "STORE_CLOSED" };
     await expect(store.open(keyOf("a"))).rejects.toMatchObject(closed);
     await expect(store.read(object, 0, 1)).rejects.toMatchObject(closed);
     await expect(store.getRows(object, [])).rejects.toMatchObject(closed);
-    await expect(store.commit({ lane: LANE })).rejects.toMatchObject(closed);
+    await expect(store.commit({ sequencer: SEQUENCER })).rejects.toMatchObject(closed);
     await expect(store.list({ pool: poolId(1), limit: 1 })).rejects.toMatchObject(closed);
     await store.close();
   });
 }
 
-function againstTwin(check: Check): void {
+function againstModel(check: Check): void {
   const seeds = [1, 2, 3, Math.floor(Math.random() * 2 ** 32)];
   for (const seed of seeds) {
-    check(`has the effects of its changes, at once and for good: seed ${seed}`, (store, harness) =>
-      randomUse(store, harness, createPrng(seed)),
+    check(
+      `random transactions match the model before and after reopening: seed ${seed}`,
+      (store, harness) => randomUse(store, harness, createPrng(seed)),
     );
   }
 }
 
 async function randomUse(store: ObjectStore, harness: ObjectStoreHarness, prng: Prng) {
-  const lanes = ["left", "right"].map((name) => new RandomLane(name, forkPrng(prng)));
+  const workloads = ["left", "right"].map((name) => new RandomWorkload(name, forkPrng(prng)));
   const durable: Promise<void>[] = [];
-  for (let step = 0; step < TWIN_STEPS; step++) {
-    const lane = randomPick(prng, lanes);
-    durable.push((await lane.step(store)).durable);
-    if (step % 4 === 0) expect(await difference(store, lane, lane.twin)).toBeUndefined();
+  for (let step = 0; step < RANDOM_STEPS; step++) {
+    const workload = randomPick(prng, workloads);
+    durable.push((await workload.step(store)).durable);
+    if (step % 4 === 0)
+      expect(await findDifference(store, workload, workload.model)).toBeUndefined();
   }
   await Promise.all(durable);
   if (harness.persistent) await store.close();
   const again = harness.persistent ? await harness.open() : store;
-  for (const lane of lanes) expect(await difference(again, lane, lane.twin)).toBeUndefined();
+  for (const workload of workloads)
+    expect(await findDifference(again, workload, workload.model)).toBeUndefined();
 }
 
-export function writeWhole(
+export function writeFull(
   store: ObjectStore,
   object: OpenObject,
   bytes: Uint8Array,
@@ -362,18 +375,18 @@ export function writeWhole(
 ): Promise<void> {
   const writes = [{ offset: 0, length: bytes.byteLength }];
   const change = changeOf(1, { size: bytes.byteLength, writes, ...more });
-  return store.commit({ lane: LANE, changes: [{ object, change, payload: bytes }] });
+  return store.commit({ sequencer: SEQUENCER, changes: [{ object, change, payload: bytes }] });
 }
 
 function write(
   store: ObjectStore,
   object: OpenObject,
   payload: Uint8Array,
-  { offset, keeps, size }: { offset: number; keeps: number; size: number },
+  { offset, keepBytes, size }: { offset: number; keepBytes: number; size: number },
 ): Promise<void> {
   const writes = payload.byteLength === 0 ? [] : [{ offset, length: payload.byteLength }];
-  const change = changeOf(2, { keeps, size, writes });
-  return store.commit({ lane: LANE, changes: [{ object, change, payload }] });
+  const change = changeOf(2, { keepBytes, size, writes });
+  return store.commit({ sequencer: SEQUENCER, changes: [{ object, change, payload }] });
 }
 
 function changeRows(
@@ -381,8 +394,11 @@ function changeRows(
   object: OpenObject,
   change: Partial<ObjectChange>,
 ): Promise<void> {
-  const whole = changeOf(3, { size: 0, ...change });
-  return store.commit({ lane: LANE, changes: [{ object, change: whole, payload: EMPTY_BYTES }] });
+  const fullChange = changeOf(3, { size: 0, ...change });
+  return store.commit({
+    sequencer: SEQUENCER,
+    changes: [{ object, change: fullChange, payload: EMPTY_BYTES }],
+  });
 }
 
 function removal(object: OpenObject) {
@@ -400,12 +416,12 @@ async function rowTexts(
 ): Promise<string[]> {
   const range = { from: utf8(from), until: until === undefined ? undefined : utf8(until), limit };
   const rows = await store.getRange(object, range);
-  return rows.map(({ key, value }) => `${textOf(key)}=${textOf(value)}`);
+  return rows.map(({ key, value }) => `${decodeUtf8(key)}=${decodeUtf8(value)}`);
 }
 
-/** Much faster than toEqual, which looks at each byte as a value of its own. */
-export function expectBytes(found: Uint8Array | "damaged", expected: Uint8Array): void {
-  if (found === "damaged") throw new Error("damaged");
+/** Much faster than toEqual, which compares byte by byte. */
+export function expectBytes(found: Uint8Array | "corrupt", expected: Uint8Array): void {
+  if (found === "corrupt") throw new Error("corrupt");
   expect(found.byteLength).toBe(expected.byteLength);
   expect(Buffer.compare(found, expected)).toBe(0);
 }

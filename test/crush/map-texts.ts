@@ -1,8 +1,8 @@
-/** Map texts for tests: a small one to read, and random ones of every form that is accepted. */
+/** Text maps for tests: a small sample and a fast-check generator. */
 import fc from "fast-check";
-import { CrushError, type CrushErrorCode, type CrushErrorPlace } from "../../crush/map/error.ts";
+import { CrushError, type CrushErrorCode, type CrushErrorLocation } from "../../crush/map/error.ts";
 
-/** Two hosts, four devices of two classes, one rule over all and one over a class. */
+/** Two hosts, four devices in two classes, one rule for all devices and one for a class. */
 export const SAMPLE = `tunable choose_total_tries 50
 device 0 osd.0 class hdd
 device 1 osd.1 class ssd
@@ -53,23 +53,23 @@ rule fast {
 export interface Failure {
   readonly code: CrushErrorCode;
   readonly message: string;
-  readonly place: CrushErrorPlace | undefined;
+  readonly location: CrushErrorLocation | undefined;
 }
 
-/** The CrushError that the body throws. Everything else that it could do is a failed test. */
+/** Returns the CrushError that `body` throws. Any other outcome fails the test. */
 export function failureOf(body: () => unknown): Failure {
   try {
     body();
   } catch (error) {
     if (!(error instanceof CrushError)) throw error;
-    return { code: error.code, message: error.message, place: error.place };
+    return { code: error.code, message: error.message, location: error.location };
   }
   throw new Error("no CrushError was thrown");
 }
 
 const weight = fc.oneof(
   fc.constant(""),
-  fc.integer({ min: 0, max: 100 }).map((whole) => ` weight ${whole}`),
+  fc.integer({ min: 0, max: 100 }).map((integer) => ` weight ${integer}`),
   fc.double({ min: 0, max: 100, noNaN: true }).map((value) => ` weight ${value.toFixed(5)}`),
 );
 
@@ -97,7 +97,7 @@ const shape: fc.Arbitrary<Shape> = fc.record({
   rules: fc.integer({ min: 0, max: 2 }),
 });
 
-/** Hosts may stand in several racks, and what is in no rack stands in the root. */
+/** A host may be in several racks. Hosts in no rack are placed in the root. */
 export const mapTexts: fc.Arbitrary<string> = shape.map((drawn) => {
   let device = 0;
   const devices: string[] = [];

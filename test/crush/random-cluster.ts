@@ -1,7 +1,6 @@
 /**
- * Random maps such as clusters have: straw2 throughout, hosts in racks below one root, up to some
- * dozens of items in each bucket. Their weights are such that scores of the fast path come close:
- * equal, nearly equal, tiny or huge; here and there 0, or so large that it is read as negative.
+ * Generates realistic random maps: straw2 hosts in racks under one root. The weights provoke near
+ * ties in the fast paths: equal, nearly equal, tiny or huge, and occasionally zero or negative.
  */
 import {
   createPrng,
@@ -20,13 +19,13 @@ import {
   type Rule,
   type RuleStep,
 } from "../../crush/map/types.ts";
-import type { RandomWorld } from "./random-map.ts";
+import type { RandomMap } from "./random-map.ts";
 
 const ONE = 0x10000;
 const [HOST, RACK, ROOT] = [1, 2, 3] as const;
 const PROFILES = ["jewel", "hammer", "firefly", "bobtail"] as const;
 
-export function randomCluster(seed: number): RandomWorld {
+export function randomCluster(seed: number): RandomMap {
   const prng = createPrng(seed);
   const buckets: CrushBucket[] = [];
   const add = (type: number, items: readonly number[]): number => {

@@ -1,7 +1,6 @@
 /**
- * Random maps that have some of everything: all algorithms, empty and shared buckets, weights that
- * are equal, zero, tiny, huge or negative, unknown hash functions, choose_args, all profiles of
- * tunables, and rules of every step. One seed makes one map.
+ * Generates random maps that cover every feature: all algorithms, empty and shared buckets, extreme
+ * weights, unknown hash types, choose_args, all tunables profiles and all rule steps.
  */
 import {
   createPrng,
@@ -29,13 +28,13 @@ const ONE = 0x10000;
 const HEIGHT = 3;
 const ALGORITHMS = Object.keys(ALGORITHM) as Algorithm[];
 
-export interface RandomWorld {
+export interface RandomMap {
   readonly map: CrushMap;
   readonly chooseArgs: ChooseArgs | undefined;
   readonly deviceWeights: Uint32Array;
 }
 
-export function randomWorld(seed: number): RandomWorld {
+export function randomMap(seed: number): RandomMap {
   const prng = createPrng(seed);
   const maxDevices = randomBetween(prng, 1, 40);
   const buckets = randomBuckets(prng, maxDevices);
@@ -64,7 +63,7 @@ function times<T>(prng: Prng, min: number, max: number, make: (index: number) =>
   return Array.from({ length: randomBetween(prng, min, max) }, (_, index) => make(index));
 }
 
-/** Each level holds items of the one below; the last bucket is the only one of the top level. */
+/** Each level contains items of the level below. The last bucket is the only root. */
 function randomBuckets(prng: Prng, maxDevices: number): CrushBucket[] {
   const buckets: CrushBucket[] = [];
   let below = Array.from({ length: maxDevices }, (_, device) => device);
@@ -75,7 +74,7 @@ function randomBuckets(prng: Prng, maxDevices: number): CrushBucket[] {
       buckets.push(bucket);
       return bucket.id;
     });
-    // Now and then a bucket holds devices and hosts side by side.
+    // Occasionally mix devices and buckets in one parent.
     below = randomChance(prng, 0.2) ? [...level, 0] : level;
   }
   return buckets;

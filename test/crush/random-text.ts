@@ -1,11 +1,10 @@
 /**
- * Random map texts that have some of everything that the text can say, written in every way in
- * which it may be written: comments, odd white space, names with dots and dashes, numbers of all
- * forms, ids given or not, classes, choose_args, rules of several takes. One generator state makes
- * one text. Some of them are wrong, and then both sides must refuse them.
+ * Generates random text maps that cover the whole syntax: comments, odd whitespace, unusual names,
+ * all number formats, optional IDs, classes, choose_args and rules with several takes. Some are
+ * invalid, and must be rejected by both Kelp and crushtool.
  *
- * Left out is what the original does not define: trees of weight 0, classes below trees, rules that
- * emit buckets, weights that come out negative.
+ * It avoids behaviour that Ceph leaves undefined: tree buckets of weight 0, classes under tree
+ * buckets, rules that emit buckets, and negative weights.
  */
 import {
   type Prng,
@@ -24,11 +23,11 @@ interface Item {
   readonly isDevice: boolean;
 }
 
-interface Drawn {
+interface TextBuilder {
   readonly prng: Prng;
   readonly algorithms: readonly Algorithm[];
   readonly classes: readonly string[];
-  /** From the lowest up; the first one is that of devices. */
+  /** From lowest to highest, starting with the device type. */
   readonly types: readonly string[];
   readonly words: string[];
 }
@@ -36,7 +35,7 @@ interface Drawn {
 export function randomMapText(prng: Prng): string {
   const hasTrees = randomChance(prng, 0.3);
   const names = Object.keys(ALGORITHM) as Algorithm[];
-  const drawn: Drawn = {
+  const builder: TextBuilder = {
     prng,
     algorithms: randomChance(prng, 0.4)
       ? ["straw2"]
@@ -48,12 +47,12 @@ export function randomMapText(prng: Prng): string {
     types: randomTypes(prng),
     words: [],
   };
-  writeTunables(drawn);
-  const devices = writeDevices(drawn);
-  writeTypes(drawn);
-  const buckets = writeBuckets(drawn, devices);
-  writeRules(drawn, devices, buckets);
-  const plain = spaced(prng, drawn.words);
+  writeTunables(builder);
+  const devices = writeDevices(builder);
+  writeTypes(builder);
+  const buckets = writeBuckets(builder, devices);
+  writeRules(builder, devices, buckets);
+  const plain = joinWithRandomSpacing(prng, builder.words);
   return randomChance(prng, 0.5) ? plain : withChooseArgs(prng, plain);
 }
 
@@ -61,14 +60,14 @@ function oneIn(prng: Prng, count: number): boolean {
   return randomInt(prng, count) === 0;
 }
 
-/** Some names are words of the grammar, which they may be. */
+/** Some names are deliberately keywords. */
 function randomTypes(prng: Prng): string[] {
   const lowest = randomPick(prng, ["osd", "device", "d.0"]);
   return [lowest, ...["host", "chassis-1", "rack_A", "root"].slice(randomInt(prng, 3))];
 }
 
-function writeTunables({ prng, words }: Drawn): void {
-  const most = {
+function writeTunables({ prng, words }: TextBuilder): void {
+  const limits = {
     choose_local_tries: 3,
     choose_local_fallback_tries: 6,
     choose_total_tries: 60,
@@ -78,12 +77,12 @@ function writeTunables({ prng, words }: Drawn): void {
     straw_calc_version: 1,
     allowed_bucket_algs: 62,
   };
-  for (const [name, max] of Object.entries(most)) {
+  for (const [name, max] of Object.entries(limits)) {
     if (randomChance(prng, 0.6)) words.push("tunable", name, `${randomInt(prng, max + 1)}`);
   }
 }
 
-function writeDevices({ prng, words, classes }: Drawn): Item[] {
+function writeDevices({ prng, words, classes }: TextBuilder): Item[] {
   const ids = Array.from({ length: randomBetween(prng, 3, 40) }, (_, id) => id);
   const kept = ids.filter(() => !oneIn(prng, 8));
   return randomShuffle(prng, kept.length === 0 ? [0] : kept).map((id) => {
@@ -96,7 +95,7 @@ function writeDevices({ prng, words, classes }: Drawn): Item[] {
   });
 }
 
-function writeTypes({ prng, words, types }: Drawn): void {
+function writeTypes({ prng, words, types }: TextBuilder): void {
   let id = 0;
   for (const [index, name] of types.entries()) {
     words.push("type", `${id}`, name);
@@ -104,9 +103,9 @@ function writeTypes({ prng, words, types }: Drawn): void {
   }
 }
 
-/** Each level holds what the level below left; now and then an item stands in two buckets. */
-function writeBuckets(drawn: Drawn, devices: readonly Item[]): string[] {
-  const { prng, types } = drawn;
+/** Each level contains the items of the level below. An item occasionally has two parents. */
+function writeBuckets(builder: TextBuilder, devices: readonly Item[]): string[] {
+  const { prng, types } = builder;
   const blocks: string[][] = [];
   const names: string[] = [];
   let below = devices;
@@ -119,7 +118,7 @@ function writeBuckets(drawn: Drawn, devices: readonly Item[]): string[] {
       const again = randomPick(prng, below);
       if (oneIn(prng, 10) && !items.includes(again)) items.push(again);
       const name = `${randomPick(prng, ["b", "n-", "x.y."])}${level}${"_".repeat(randomInt(prng, 2))}${made.length}`;
-      blocks.push(bucketWords(drawn, { type: types[level] ?? "", name, items }, blocks.length));
+      blocks.push(bucketWords(builder, { type: types[level] ?? "", name, items }, blocks.length));
       made.push({ name, isDevice: false });
     }
     names.push(...made.map(({ name }) => name));
@@ -129,7 +128,7 @@ function writeBuckets(drawn: Drawn, devices: readonly Item[]): string[] {
     const [left, right] = [randomInt(prng, blocks.length), randomInt(prng, blocks.length)];
     [blocks[left], blocks[right]] = [blocks[right] ?? [], blocks[left] ?? []];
   }
-  drawn.words.push(...blocks.flat());
+  builder.words.push(...blocks.flat());
   return names;
 }
 
@@ -139,8 +138,8 @@ interface Block {
   readonly items: readonly Item[];
 }
 
-function bucketWords(drawn: Drawn, { type, name, items }: Block, index: number): string[] {
-  const { prng, algorithms, classes } = drawn;
+function bucketWords(builder: TextBuilder, { type, name, items }: Block, index: number): string[] {
+  const { prng, algorithms, classes } = builder;
   const alg = randomPick(prng, algorithms);
   const words = [type, name, "{"];
   if (!oneIn(prng, 4)) words.push("id", `${-1 - index - (oneIn(prng, 9) ? 20 : 0)}`);
@@ -151,13 +150,13 @@ function bucketWords(drawn: Drawn, { type, name, items }: Block, index: number):
   if (!oneIn(prng, 4)) words.push("hash", randomPick(prng, ["0", "rjenkins1", "0", "0", "2"]));
   const shared = weightText(prng, true);
   const style = randomInt(prng, 3);
-  const places = randomShuffle(prng, [...items.keys()]);
+  const positions = randomShuffle(prng, [...items.keys()]);
   for (const [at, item] of items.entries()) {
     words.push("item", item.name);
-    const mustSay = alg === "uniform" || alg === "tree";
+    const needsWeight = alg === "uniform" || alg === "tree";
     const ownWeight = style === 0 || alg === "uniform" ? shared : weightText(prng, alg === "tree");
-    if (mustSay || !oneIn(prng, 3)) words.push("weight", ownWeight);
-    if (style === 1 && oneIn(prng, 2)) words.push("pos", `${places[at]}`);
+    if (needsWeight || !oneIn(prng, 3)) words.push("weight", ownWeight);
+    if (style === 1 && oneIn(prng, 2)) words.push("pos", `${positions[at]}`);
   }
   return [...words, "}"];
 }
@@ -169,8 +168,12 @@ function weightText(prng: Prng, mustBePositive: boolean): string {
   return (randomBetween(prng, 50, 9999) / 1000).toFixed(randomBetween(prng, 1, 5));
 }
 
-function writeRules(drawn: Drawn, devices: readonly Item[], buckets: readonly string[]): void {
-  const { prng, words } = drawn;
+function writeRules(
+  builder: TextBuilder,
+  devices: readonly Item[],
+  buckets: readonly string[],
+): void {
+  const { prng, words } = builder;
   const ids = randomShuffle(
     prng,
     Array.from({ length: 12 }, (_, id) => id),
@@ -181,7 +184,7 @@ function writeRules(drawn: Drawn, devices: readonly Item[], buckets: readonly st
     words.push("type", randomPick(prng, ["replicated", "erasure"]));
     words.push("min_size", `${min}`, "max_size", `${min + randomInt(prng, 6)}`);
     const takes = randomBetween(prng, 1, 3);
-    for (let take = 0; take < takes; take += 1) writeTake(drawn, devices, buckets);
+    for (let take = 0; take < takes; take += 1) writeTake(builder, devices, buckets);
     words.push("}");
   }
 }
@@ -195,8 +198,12 @@ const SETTINGS = {
   set_chooseleaf_stable: 1,
 };
 
-function writeTake(drawn: Drawn, devices: readonly Item[], buckets: readonly string[]): void {
-  const { prng, words, classes, types } = drawn;
+function writeTake(
+  builder: TextBuilder,
+  devices: readonly Item[],
+  buckets: readonly string[],
+): void {
+  const { prng, words, classes, types } = builder;
   for (const [name, max] of Object.entries(SETTINGS)) {
     if (oneIn(prng, 5)) words.push("step", name, `${randomInt(prng, max + 1)}`);
   }
@@ -218,15 +225,15 @@ function writeTake(drawn: Drawn, devices: readonly Item[], buckets: readonly str
   words.push("step", "emit");
 }
 
-/** The ids are known only when the text without them is compiled. */
+/** Compiles the text first to learn the bucket IDs. */
 function withChooseArgs(prng: Prng, text: string): string {
-  const map = compiledOrNot(text);
+  const map = tryCompile(text);
   if (map === undefined) return text;
   const words: string[] = [];
   for (const key of ["0", "3", "18446744073709551615"]) {
     if (!oneIn(prng, 3)) words.push("choose_args", key, "{", ...argsWords(prng, map), "}");
   }
-  return `${text}${spaced(prng, words)}`;
+  return `${text}${joinWithRandomSpacing(prng, words)}`;
 }
 
 function argsWords(prng: Prng, map: CrushMap): string[] {
@@ -248,7 +255,7 @@ function argsWords(prng: Prng, map: CrushMap): string[] {
   });
 }
 
-export function compiledOrNot(text: string): CrushMap | undefined {
+export function tryCompile(text: string): CrushMap | undefined {
   try {
     return compileText(text);
   } catch (error) {
@@ -257,7 +264,7 @@ export function compiledOrNot(text: string): CrushMap | undefined {
   }
 }
 
-function spaced(prng: Prng, words: readonly string[]): string {
+function joinWithRandomSpacing(prng: Prng, words: readonly string[]): string {
   const isPlain = oneIn(prng, 2);
   const parts = words.map((word, index) => {
     const next = words[index + 1] ?? "";

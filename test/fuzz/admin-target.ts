@@ -2,7 +2,14 @@
 import { forkPrng, randomChance, randomPick } from "../../cluster/base/prng.ts";
 import type { Credentials } from "../gateway/s3/auth/signer.ts";
 import { HttpConnection } from "./http-connection.ts";
-import { type Draft, draftOf, frame, frameDamaged, mutateDraft, sign } from "./http-request.ts";
+import {
+  createDraft,
+  type Draft,
+  frame,
+  frameMalformed,
+  mutateDraft,
+  sign,
+} from "./http-request.ts";
 import type { Target } from "./runner.ts";
 
 const DICTIONARY = {
@@ -12,7 +19,7 @@ const DICTIONARY = {
 
 function adminRequests(name: string): Record<string, Draft> {
   const json = (line: string, body: object) =>
-    draftOf(line, JSON.stringify(body), { "content-type": "application/json" });
+    createDraft(line, JSON.stringify(body), { "content-type": "application/json" });
   const user = `/v1/users/${name}`;
   const settings = {
     displayName: "Fuzz",
@@ -28,18 +35,18 @@ function adminRequests(name: string): Record<string, Draft> {
       reuseId: true,
       ...settings,
     }),
-    AdminGetUser: draftOf(`GET ${user}`),
+    AdminGetUser: createDraft(`GET ${user}`),
     AdminUpdateUser: json(`PATCH ${user}`, { isSuspended: true, ...settings }),
-    AdminGetUsage: draftOf(`GET ${user}/usage`),
+    AdminGetUsage: createDraft(`GET ${user}/usage`),
     AdminCreateKey: json(`POST ${user}/keys`, { accessKey: name, secretKey: "fuzz-secret" }),
-    AdminDeleteKey: draftOf(`DELETE ${user}/keys/${name}`),
-    AdminDeleteUser: draftOf(`DELETE ${user}`),
-    AdminListUsers: draftOf("GET /v1/users"),
-    AdminListBuckets: draftOf("GET /v1/buckets?after=0."),
-    AdminGetBucket: draftOf("GET /v1/buckets/fuzz-1?tenant="),
-    AdminGetHealth: draftOf("GET /v1/health"),
-    AdminGetMetrics: draftOf("GET /v1/metrics"),
-    AdminGetOpenApi: draftOf("GET /v1/openapi.json"),
+    AdminDeleteKey: createDraft(`DELETE ${user}/keys/${name}`),
+    AdminDeleteUser: createDraft(`DELETE ${user}`),
+    AdminListUsers: createDraft("GET /v1/users"),
+    AdminListBuckets: createDraft("GET /v1/buckets?after=0."),
+    AdminGetBucket: createDraft("GET /v1/buckets/fuzz-1?tenant="),
+    AdminGetHealth: createDraft("GET /v1/health"),
+    AdminGetMetrics: createDraft("GET /v1/metrics"),
+    AdminGetOpenApi: createDraft("GET /v1/openapi.json"),
   };
 }
 
@@ -57,7 +64,7 @@ export function adminTarget(address: string, credentials: Credentials): Target {
             const draft = chance(0.6) ? mutateDraft(prng, valid, DICTIONARY) : valid;
             const scheme = chance(0.1) ? randomPick(prng, ["anonymous", "v2"] as const) : "v4";
             const signed = sign(prng, draft, scheme, { ...credentials, nowMs: Date.now() });
-            const wire = chance(0.1) ? frameDamaged(prng, signed) : frame(prng, signed);
+            const wire = chance(0.1) ? frameMalformed(prng, signed) : frame(prng, signed);
             yield { operation, bytes: wire.bytes, send: () => connection.send(wire) };
           }
         }

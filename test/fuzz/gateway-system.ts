@@ -3,9 +3,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { LocalDaemons } from "../../cli/testing/local-daemons.ts";
-import { memoryPlace } from "../../cli/testing/place.ts";
+import { createMemoryStorage } from "../../cli/testing/storage.ts";
 import { createKeyFile } from "../../cluster/coordination/key-file.ts";
-import { S3_ERRORS } from "../../gateway/s3/protocol/s3-error.ts";
+import { S3_ERRORS } from "../../gateway/s3/s3-error.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { adminTarget } from "./admin-target.ts";
 import { HOST } from "./http-request.ts";
@@ -17,7 +17,7 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   const directory = await mkdtemp(join(tmpdir(), "kelp-fuzz-"));
   const keyFile = join(directory, "cluster.key");
   const key = await createKeyFile(keyFile);
-  const cluster = new LocalDaemons({ ...(await memoryPlace({ osds: 1 })), key });
+  const cluster = new LocalDaemons({ ...(await createMemoryStorage({ osds: 1 })), key });
   const { user, zookeeper } = await cluster.start("us-east-1");
   const args = [
     ...[KELP_SCRIPT, "gateway", "run", "--coordinator", zookeeper, "--key-file", keyFile],

@@ -5,11 +5,13 @@ import type { Outcome } from "./runner.ts";
 
 /** Longer than the gateway takes to answer 503 when the cluster is slow. */
 const RESPONSE_TIMEOUT_MS = 45_000;
-const KEPT_BYTES_MAX = 256 << 10;
+const MAX_KEPT_BYTES = 256 << 10;
 
 export interface WireRequest {
   readonly bytes: Buffer;
-  /** A damaged request is followed by a close or a reset: the server might wait for more. */
+  /**
+   * A malformed request ends with a close or a reset, because the server might wait for more data.
+   */
   readonly ending: "keep-alive" | "close" | "reset";
 }
 
@@ -65,7 +67,7 @@ export class HttpConnection {
         finish();
       };
       const receive = (chunk: Buffer) => {
-        if (text.length > KEPT_BYTES_MAX) droppedBytes += chunk.length;
+        if (text.length > MAX_KEPT_BYTES) droppedBytes += chunk.length;
         else text = (text + chunk.toString("latin1")).replace(/^HTTP\/1.1 100 .*\r\n\r\n/, "");
         const headLength = text.indexOf("\r\n\r\n") + 4;
         if (headLength < 4) return;

@@ -1,9 +1,9 @@
 /** Turns a valid request into bytes in three stages: mutate, sign, and frame. */
-import { wellFormed } from "../../cluster/base/bytes.ts";
+import { toWellFormed } from "../../cluster/base/bytes.ts";
 import { type Prng, randomChance, randomInt, randomPick } from "../../cluster/base/prng.ts";
 import { startHash } from "../../gateway/s3/body/checksums.ts";
-import type { HttpRequest } from "../../gateway/s3/protocol/http-request.ts";
-import { encodeUri } from "../../gateway/s3/protocol/uri.ts";
+import type { HttpRequest } from "../../gateway/s3/protocol/request.ts";
+import { encodeUri } from "../../gateway/s3/protocol/request.ts";
 import {
   chunkedBody,
   presignV2,
@@ -53,7 +53,7 @@ const FRAMING_HEADERS: Pairs = Object.entries({
 });
 
 /** Example: `draftOf("PUT /bucket/key?tagging", xml)`. */
-export function draftOf(line: string, body = "", headers: Record<string, string> = {}): Draft {
+export function createDraft(line: string, body = "", headers: Record<string, string> = {}): Draft {
   const [method = "", path = "", query = ""] = line.split(/[ ?]/);
   return {
     method,
@@ -85,14 +85,14 @@ function mutateBody(prng: Prng, body: Buffer): Buffer {
 /** Produces the canonical form that the signer expects. Presigned URLs hoist x-amz-* headers. */
 function encode({ method, path, query, headers }: Draft, scheme: Scheme): HttpRequest {
   const hoisted = headers.filter(([name]) => scheme === "v4-query" && name.startsWith("x-amz-"));
-  const component = (text: string) => encodeUri(wellFormed(text)).replaceAll("/", "%2F");
+  const component = (text: string) => encodeUri(toWellFormed(text)).replaceAll("/", "%2F");
   const oneLine = (text: string) => text.replace(/[\s\0]+/g, " ").trim();
   const sent = headers
     .filter((header) => !hoisted.includes(header))
     .map((pair) => pair.map(oneLine));
   return {
     method,
-    rawPath: encodeUri(wellFormed(path)),
+    rawPath: encodeUri(toWellFormed(path)),
     rawQuery: [...query, ...hoisted].map((pair) => pair.map(component).join("=")).join("&"),
     headers: { host: HOST, ...Object.fromEntries(sent) },
     remoteAddress: "",
@@ -169,10 +169,10 @@ export function frame(
   return { bytes, ending: "keep-alive" };
 }
 
-/** Damages a request after signing: its credentials, its HTTP framing or its connection. */
-export function frameDamaged(prng: Prng, request: SignedRequest): WireRequest {
+/** Corrupts a request after signing: its credentials, its HTTP framing or its connection. */
+export function frameMalformed(prng: Prng, request: SignedRequest): WireRequest {
   const { bytes } = frame(prng, request);
-  const damaged = oneOf(
+  const malformed = oneOf(
     prng,
     () => {
       const pairs = Object.entries(request.headers).map(
@@ -190,5 +190,5 @@ export function frameDamaged(prng: Prng, request: SignedRequest): WireRequest {
     () => mutateBytes(prng, bytes),
     () => bytes.subarray(0, bytes.length - randomInt(prng, request.body.length + 1)),
   );
-  return { bytes: damaged, ending: randomChance(prng, 0.25) ? "reset" : "close" };
+  return { bytes: malformed, ending: randomChance(prng, 0.25) ? "reset" : "close" };
 }

@@ -114,7 +114,7 @@ export function mutateJson(prng: Prng, json: string): string {
   );
 }
 
-/** Damages line-based framing: HTTP, chunks or a multipart form. */
+/** Corrupts line-based framing: HTTP, chunks or a multipart form. */
 export function mutateBytes(prng: Prng, bytes: Buffer): Buffer {
   const at = randomInt(prng, bytes.length + 1);
   const mutateLine = (mutate: (line: string) => string) =>

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { randomBytes } from "../../cluster/base/prng.ts";
 import {
-  COVERAGE_REQUESTS_MIN,
   FuzzRun,
+  MIN_COVERAGE_REQUESTS,
   type RunOptions,
   SESSION_REQUESTS,
   SESSIONS_PER_SYSTEM,
@@ -29,7 +29,7 @@ async function fuzz(handle: (bytes: Uint8Array) => boolean, options: Partial<Run
   const run = new FuzzRun({
     seed: 1,
     firstSession: 0,
-    requests: COVERAGE_REQUESTS_MIN,
+    requests: MIN_COVERAGE_REQUESTS,
     durationMs: Infinity,
     start,
     ...options,

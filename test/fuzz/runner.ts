@@ -11,7 +11,7 @@ export const SESSION_REQUESTS = 250;
 /** The system is replaced after this many sessions, which bounds the data that it stores. */
 export const SESSIONS_PER_SYSTEM = 200;
 /** In a run of at least this many requests, every required operation must succeed at least once. */
-export const COVERAGE_REQUESTS_MIN = 10_000;
+export const MIN_COVERAGE_REQUESTS = 10_000;
 
 export interface Outcome {
   /** A short label for statistics, such as a status code. */
@@ -28,10 +28,10 @@ export interface FuzzRequest {
 
 /** A protocol to fuzz. */
 export interface Target {
-  /** Relative share of the sessions, a whole number. */
+  /** Relative share of the sessions, as an integer. */
   readonly weight: number;
   readonly requiredOperations: readonly string[];
-  /** Yields requests without end. Each is answered before the next one is requested. */
+  /** Yields an endless sequence of requests. Each completes before the next one is generated. */
   session(prng: Prng, number: number): Iterable<FuzzRequest>;
 }
 
@@ -65,7 +65,7 @@ export class FuzzRun {
   sent = 0;
   readonly #options: RunOptions;
   readonly #deadlineMs: number;
-  /** The last two requests of each concurrent lane: a stall is reported after its response. */
+  /** The last two requests of each worker, because a stall is reported after its response. */
   readonly #recent: SentRequest[][] = Array.from({ length: CONCURRENT_SESSIONS }, () => []);
   #sessionCount = 0;
   #failure: Failure | undefined;
@@ -83,14 +83,14 @@ export class FuzzRun {
       required = system.targets.flatMap((target) => target.requiredOperations);
       const targets = system.targets.flatMap((target) => Array<Target>(target.weight).fill(target));
       const end = this.#sessionCount + SESSIONS_PER_SYSTEM;
-      const runLane = async (recent: SentRequest[]) => {
+      const runWorker = async (recent: SentRequest[]) => {
         while (this.#sessionCount < end && this.#canStartSession())
           await this.#runSession(targets, recent);
       };
-      await Promise.all(this.#recent.map(runLane)).finally(() => system.stop());
+      await Promise.all(this.#recent.map(runWorker)).finally(() => system.stop());
     }
     const missed = required.filter((name) => !this.operations.get(name)?.succeeded);
-    if (this.sent >= COVERAGE_REQUESTS_MIN && missed.length > 0) {
+    if (this.sent >= MIN_COVERAGE_REQUESTS && missed.length > 0) {
       this.#fail(`operations that never succeeded: ${missed.join(", ")}`, []);
     }
     return this.#failure;

@@ -2,9 +2,9 @@
 import { createHmac } from "node:crypto";
 import { type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
 import { STRIPE_BYTES } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { OPERATIONS, type Operation } from "../../gateway/s3/protocol/operation.ts";
+import { OPERATIONS, type Operation } from "../../gateway/s3/protocol/route.ts";
 import { keyOf, type Signing, scopeOf, timestampOf } from "../gateway/s3/auth/signer.ts";
-import { type Dictionary, type Draft, draftOf, HOST } from "./http-request.ts";
+import { createDraft, type Dictionary, type Draft, HOST } from "./http-request.ts";
 import { mutateJson, mutatePairs, type Pairs } from "./mutate.ts";
 
 /** Values that a session has learned from responses. */
@@ -245,44 +245,45 @@ export function validRequest(
   const upload = `${method} /${bucket}/a?uploadId=${uploadId}`;
   const copy = () => ({ "x-amz-copy-source": `${bucket}/a`, ...some(COPY_HEADERS) });
   const read = () =>
-    draftOf(
+    createDraft(
       line + query({ partNumber: "1", "response-content-type": "a/b" }),
       "",
       some({ ...READ_HEADERS, origin: ORIGIN }),
     );
-  const document = (content: object) => draftOf(line, xml(content));
+  const document = (content: object) => createDraft(line, xml(content));
 
   const builders: Partial<Record<Operation, () => Draft>> = {
-    ListBuckets: () => draftOf(line + query({ "max-buckets": "2", "continuation-token": "a2E" })),
+    ListBuckets: () =>
+      createDraft(line + query({ "max-buckets": "2", "continuation-token": "a2E" })),
     CreateBucket: () =>
-      draftOf(
+      createDraft(
         `PUT /${bucket}-empty`,
         xml({ CreateBucketConfiguration: { LocationConstraint: "default", Tags: { Tag } } }),
       ),
-    DeleteBucket: () => draftOf(`DELETE /${bucket}-empty`),
-    HeadBucket: () => draftOf(`HEAD /${randomPick(prng, ["", ":", "tenant:"])}${bucket}`),
-    PutBucketAcl: () => draftOf(line, acl(owner)),
-    PutBucketCors: () => draftOf(line, CORS),
-    PutBucketLifecycleConfiguration: () => draftOf(line, LIFECYCLE),
-    PutBucketPolicy: () => draftOf(line, policy(prng, bucket)),
-    PutBucketTagging: () => draftOf(line, TAGGING),
+    DeleteBucket: () => createDraft(`DELETE /${bucket}-empty`),
+    HeadBucket: () => createDraft(`HEAD /${randomPick(prng, ["", ":", "tenant:"])}${bucket}`),
+    PutBucketAcl: () => createDraft(line, acl(owner)),
+    PutBucketCors: () => createDraft(line, CORS),
+    PutBucketLifecycleConfiguration: () => createDraft(line, LIFECYCLE),
+    PutBucketPolicy: () => createDraft(line, policy(prng, bucket)),
+    PutBucketTagging: () => createDraft(line, TAGGING),
     PutBucketVersioning: () =>
       document({ VersioningConfiguration: { Status: randomPick(prng, ["Enabled", "Suspended"]) } }),
     PutBucketOwnershipControls: () =>
       document({ OwnershipControls: { Rule: { ObjectOwnership: "BucketOwnerPreferred" } } }),
     PutPublicAccessBlock: () =>
       document({ PublicAccessBlockConfiguration: { IgnorePublicAcls: randomChance(prng, 0.2) } }),
-    ListObjects: () => draftOf(line + query({ ...LISTING, marker: "a" })),
+    ListObjects: () => createDraft(line + query({ ...LISTING, marker: "a" })),
     ListObjectsV2: () =>
-      draftOf(
+      createDraft(
         `GET /${bucket}?list-type=2${query({ ...LISTING, "start-after": "a", "continuation-token": "a2E" })}`,
       ),
     ListObjectVersions: () =>
-      draftOf(`${line}&key-marker=a${query({ ...LISTING, "version-id-marker": versionId })}`),
+      createDraft(`${line}&key-marker=a${query({ ...LISTING, "version-id-marker": versionId })}`),
     ListMultipartUploads: () =>
-      draftOf(`${line}&key-marker=a${query({ ...LISTING, "upload-id-marker": uploadId })}`),
+      createDraft(`${line}&key-marker=a${query({ ...LISTING, "upload-id-marker": uploadId })}`),
     Preflight: () =>
-      draftOf(`OPTIONS ${path}`, "", {
+      createDraft(`OPTIONS ${path}`, "", {
         origin: ORIGIN,
         "access-control-request-method": "PUT",
         "access-control-request-headers": "x-a, x-b",
@@ -290,18 +291,18 @@ export function validRequest(
     GetObject: read,
     HeadObject: read,
     GetObjectAttributes: () =>
-      draftOf(line, "", {
+      createDraft(line, "", {
         "x-amz-object-attributes": "ETag,Checksum,ObjectParts,ObjectSize",
         ...some({ "x-amz-max-parts": "1", "x-amz-part-number-marker": "1" }),
       }),
     PutObject: () =>
-      draftOf(line, objectData(prng), some({ ...WRITE_HEADERS, "if-none-match": '"a"' })),
+      createDraft(line, objectData(prng), some({ ...WRITE_HEADERS, "if-none-match": '"a"' })),
     PostObject: () =>
-      draftOf(line, form(prng, bucket, signing), {
+      createDraft(line, form(prng, bucket, signing), {
         "content-type": "multipart/form-data; boundary=boundary",
       }),
-    CopyObject: () => draftOf(line, "", { ...copy(), ...some(WRITE_HEADERS) }),
-    DeleteObject: () => draftOf(line, "", some(DELETE_HEADERS)),
+    CopyObject: () => createDraft(line, "", { ...copy(), ...some(WRITE_HEADERS) }),
+    DeleteObject: () => createDraft(line, "", some(DELETE_HEADERS)),
     DeleteObjects: () => {
       const conditions = some({
         VersionId: versionId,
@@ -311,23 +312,23 @@ export function validRequest(
       });
       return document({ Delete: { Quiet: false, Object: { Key: "dir/b", ...conditions } } });
     },
-    PutObjectAcl: () => draftOf(line, acl(owner)),
-    PutObjectTagging: () => draftOf(line, TAGGING),
+    PutObjectAcl: () => createDraft(line, acl(owner)),
+    PutObjectTagging: () => createDraft(line, TAGGING),
     CreateMultipartUpload: () =>
-      draftOf(
+      createDraft(
         `POST /${bucket}/a?uploads`,
         "",
         some({ ...WRITE_HEADERS, "x-amz-checksum-algorithm": "CRC32" }),
       ),
-    UploadPart: () => draftOf(`${upload}&partNumber=1`, objectData(prng)),
-    UploadPartCopy: () => draftOf(`${upload}&partNumber=2`, "", copy()),
-    ListParts: () => draftOf(upload + query({ "max-parts": "1", "part-number-marker": "1" })),
+    UploadPart: () => createDraft(`${upload}&partNumber=1`, objectData(prng)),
+    UploadPartCopy: () => createDraft(`${upload}&partNumber=2`, "", copy()),
+    ListParts: () => createDraft(upload + query({ "max-parts": "1", "part-number-marker": "1" })),
     CompleteMultipartUpload: () =>
-      draftOf(
+      createDraft(
         upload,
         xml({ CompleteMultipartUpload: { Part: { PartNumber: 1, ETag: partEtag } } }),
       ),
-    AbortMultipartUpload: () => draftOf(upload),
+    AbortMultipartUpload: () => createDraft(upload),
   };
-  return builders[operation]?.() ?? draftOf(line);
+  return builders[operation]?.() ?? createDraft(line);
 }

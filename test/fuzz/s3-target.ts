@@ -1,15 +1,15 @@
 /** Fuzzes the S3 API. Each session works on a bucket of its own that anonymous users may write. */
 import { forkPrng, type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
 import { HANDLERS } from "../../gateway/s3/handlers/operations.ts";
-import type { HttpRequest } from "../../gateway/s3/protocol/http-request.ts";
-import type { Operation } from "../../gateway/s3/protocol/operation.ts";
-import { routeOf } from "../../gateway/s3/protocol/route.ts";
+import type { HttpRequest } from "../../gateway/s3/protocol/request.ts";
+import type { Operation } from "../../gateway/s3/protocol/route.ts";
+import { routeRequest } from "../../gateway/s3/protocol/route.ts";
 import type { Credentials } from "../gateway/s3/auth/signer.ts";
 import { HttpConnection } from "./http-connection.ts";
 import {
-  draftOf,
+  createDraft,
   frame,
-  frameDamaged,
+  frameMalformed,
   HOST,
   mutateDraft,
   type Scheme,
@@ -66,9 +66,9 @@ function* requests(
 ): Generator<FuzzRequest> {
   const state = { bucket, owner: "", uploadId: "none", partEtag: "none", versionId: "null" };
   const signing = { ...credentials, nowMs: Date.now() };
-  const prepare = (prng: Prng, signed: SignedRequest, isDamaged: boolean): FuzzRequest => {
+  const prepare = (prng: Prng, signed: SignedRequest, isMalformed: boolean): FuzzRequest => {
     const operation = operationOf(signed);
-    const wire = isDamaged ? frameDamaged(prng, signed) : frame(prng, signed);
+    const wire = isMalformed ? frameMalformed(prng, signed) : frame(prng, signed);
     const send = async () => {
       const outcome = await connection.send(wire);
       if (outcome.isSuccess) learn(state, operation, outcome.text);
@@ -77,7 +77,7 @@ function* requests(
     return { operation, bytes: wire.bytes, send };
   };
   for (const line of [`PUT /${bucket}`, `GET /${bucket}?acl`]) {
-    const draft = draftOf(line, "", { "x-amz-acl": "public-read-write" });
+    const draft = createDraft(line, "", { "x-amz-acl": "public-read-write" });
     yield prepare(sessionPrng, sign(sessionPrng, draft, "v4", signing), false);
   }
   for (;;) {
@@ -99,10 +99,10 @@ function nextOperations(prng: Prng): readonly Operation[] {
   return [randomPick(prng, randomChance(prng, 0.9) ? IMPLEMENTED : [...ROUTES.keys()])];
 }
 
-/** A mutation can turn a request into another operation, so coverage goes by the actual route. */
+/** A mutation can turn a request into another operation, so coverage uses the actual route. */
 function operationOf(request: HttpRequest): string {
   try {
-    return routeOf(request, [HOST]).operation;
+    return routeRequest(request, [HOST]).operation;
   } catch {
     return "Unroutable";
   }

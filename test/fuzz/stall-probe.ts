@@ -6,7 +6,7 @@
  */
 import { readFileSync } from "node:fs";
 
-const STALL_MS_MAX = 250;
+const MAX_STALL_MS = 250;
 const TICK_MS = 10;
 const LINUX_CLOCK_TICK_MS = 10;
 
@@ -34,7 +34,7 @@ function sample(): void {
   const now = { cpuMs: cpuMs(), wallMs: performance.now() };
   previous ??= now;
   const stallMs = Math.round(Math.min(now.cpuMs - previous.cpuMs, now.wallMs - previous.wallMs));
-  if (stallMs > STALL_MS_MAX) send({ stallMs });
+  if (stallMs > MAX_STALL_MS) send({ stallMs });
   previous = now;
 }
 

@@ -1,13 +1,14 @@
 /** Runs a Node.js daemon and reports its exit and its event-loop stalls. */
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
-import { present } from "../../cluster/base/assert.ts";
-import { KELP_SCRIPT } from "../support/kelp-script.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { compiledPath } from "../support/kelp-script.ts";
 import type { ProbeMessage } from "./stall-probe.ts";
 
-const PROBE = new URL("../test/fuzz/stall-probe.js", pathToFileURL(KELP_SCRIPT)).href;
+const PROBE = pathToFileURL(compiledPath("test/fuzz/stall-probe.js")).href;
 const PROBE_TIMEOUT_MS = 30_000;
 
 export interface WatchOptions {
@@ -27,8 +28,8 @@ export async function startWatched(args: readonly string[], { onFailure, onLog }
     if (message === "ack") child.emit("ack");
     else onFailure(`the event loop stalled for ${message.stallMs} ms of CPU time`);
   });
-  createInterface(present(child.stderr ?? undefined, "stderr")).on("line", onLog);
-  const stdout = createInterface(present(child.stdout ?? undefined, "stdout"));
+  createInterface(assertDefined(child.stderr ?? undefined, "stderr")).on("line", onLog);
+  const stdout = createInterface(assertDefined(child.stdout ?? undefined, "stdout"));
   const [firstLine] = (await Promise.race([once(stdout, "line"), exited])) ?? [];
   if (firstLine === undefined) throw new Error(`${args.join(" ")} exited during startup`);
 

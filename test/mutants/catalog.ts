@@ -1,5 +1,6 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
+import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
@@ -10,7 +11,6 @@ import { PEERING_MUTANTS } from "./catalog/peering.ts";
 import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
 import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
-import { SEALED_STORE_MUTANTS } from "./catalog/sealed-store.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -27,6 +27,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...REACHABILITY_MUTANTS,
   ...RECLAIM_MUTANTS,
   ...REPLICATION_MUTANTS,
-  ...SEALED_STORE_MUTANTS,
+  ...CHECKSUMMED_STORE_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];

@@ -1,7 +1,7 @@
 /** npm run mutants -- [NAME...]. Exits with 0 only if every selected mutant is killed. */
 import { availableParallelism } from "node:os";
 import { Command } from "commander";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { parseCount } from "../support/run-options.ts";
 import { MUTANTS } from "./catalog.ts";
 import type { Mutant } from "./mutant.ts";
@@ -40,7 +40,7 @@ const counts = { killed: 0, survived: 0, invalid: 0 };
 
 async function drainQueue(sandbox: Sandbox, overlays: ReadonlyMap<Mutant, Overlay>): Promise<void> {
   for (let mutant = queue.shift(); mutant !== undefined; mutant = queue.shift()) {
-    const overlay = present(overlays.get(mutant), mutant.name);
+    const overlay = assertDefined(overlays.get(mutant), mutant.name);
     const { status, detail } = await runKiller(sandbox, overlay, selectKiller(mutant));
     counts[status] += 1;
     const done = counts.killed + counts.survived + counts.invalid;

@@ -1,17 +1,18 @@
-/** OSDs that are killed under load, one by one, two at a time, and all at once: nothing that was acknowledged is lost. */
+/** Kills OSDs under load, singly, in pairs and all at once. No acknowledged write may be lost. */
+
 import { test } from "vitest";
 import { createPrng, randomShuffle } from "../../cluster/base/prng.ts";
-import type { OsdProcess } from "./process/osd-process.ts";
-import { type Scene, underLoad } from "./process/scene.ts";
+import type { OsdProcess } from "../support/cluster/test-cluster.ts";
+import { type LoadedCluster, underLoad } from "./process/under-load.ts";
 
-/** Generous: they only decide how long a failure takes on a machine with much else to do. */
-const TEST_MS_MAX = 300_000;
-const LONG_TEST_MS_MAX = 1_200_000;
+/** Generous, for loaded machines. The timeouts matter only when a test fails. */
+const TIMEOUT_MS = 300_000;
+const LONG_TIMEOUT_MS = 1_200_000;
 const { KELP_LONG } = process.env;
 const isLong = KELP_LONG === "1";
 
-/** Clients go on while each of these is away. */
-async function killOneByOne({ cluster, load }: Scene, kills: number): Promise<void> {
+/** Clients must make progress while each OSD is down. */
+async function killOneByOne({ cluster, load }: LoadedCluster, kills: number): Promise<void> {
   const prng = createPrng(kills);
   let order: OsdProcess[] = [];
   for (let count = 0; count < kills; count++) {
@@ -28,15 +29,15 @@ async function killAtOnce(osds: readonly OsdProcess[]): Promise<void> {
   await Promise.all(osds.map((osd) => osd.start()));
 }
 
-test("OSDs that are killed one after the other lose nothing", { timeout: TEST_MS_MAX }, () =>
-  underLoad({ osds: 4 }, (scene) => killOneByOne(scene, 2)),
+test("killing OSDs one at a time loses no writes", { timeout: TIMEOUT_MS }, () =>
+  underLoad({ osds: 4 }, (fixture) => killOneByOne(fixture, 2)),
 );
 
-test("OSDs that are all killed at once lose nothing", { timeout: TEST_MS_MAX }, () =>
+test("killing all OSDs at once loses no writes", { timeout: TIMEOUT_MS }, () =>
   underLoad({ osds: 3 }, ({ cluster }) => killAtOnce([...cluster.osds.values()])),
 );
 
-test("an OSD that lost its disk is filled again", { timeout: TEST_MS_MAX }, () =>
+test("an OSD that lost its disk is backfilled", { timeout: TIMEOUT_MS }, () =>
   underLoad({ osds: 3 }, async ({ cluster, load }) => {
     await cluster.osd(1).wipe();
     await load.untilAcknowledged(50);
@@ -44,33 +45,28 @@ test("an OSD that lost its disk is filled again", { timeout: TEST_MS_MAX }, () =
   }),
 );
 
-test.runIf(isLong)(
-  "OSDs that are killed again and again lose nothing",
-  { timeout: LONG_TEST_MS_MAX },
-  () => underLoad({ osds: 5 }, (scene) => killOneByOne(scene, 25)),
+test.runIf(isLong)("repeatedly killing OSDs loses no writes", { timeout: LONG_TIMEOUT_MS }, () =>
+  underLoad({ osds: 5 }, (fixture) => killOneByOne(fixture, 25)),
+);
+
+test.runIf(isLong)("killing two OSDs at a time loses no writes", { timeout: LONG_TIMEOUT_MS }, () =>
+  underLoad({ osds: 5 }, async ({ cluster, load }) => {
+    const prng = createPrng(2);
+    for (let round = 0; round < 6; round++) {
+      const two = randomShuffle(prng, [...cluster.osds.values()]).slice(0, 2);
+      await Promise.all(two.map((osd) => osd.kill("SIGKILL")));
+      await cluster.until("both are down", ({ osds }) =>
+        two.every(({ id }) => osds.get(id)?.up === false),
+      );
+      await Promise.all(two.map((osd) => osd.start()));
+      await load.untilAcknowledged(50);
+    }
+  }),
 );
 
 test.runIf(isLong)(
-  "with two OSDs down at a time some writes wait, and nothing is lost",
-  { timeout: LONG_TEST_MS_MAX },
-  () =>
-    underLoad({ osds: 5 }, async ({ cluster, load }) => {
-      const prng = createPrng(2);
-      for (let round = 0; round < 6; round++) {
-        const two = randomShuffle(prng, [...cluster.osds.values()]).slice(0, 2);
-        await Promise.all(two.map((osd) => osd.kill("SIGKILL")));
-        await cluster.until("both are down", ({ osds }) =>
-          two.every(({ id }) => osds.get(id)?.up === false),
-        );
-        await Promise.all(two.map((osd) => osd.start()));
-        await load.untilAcknowledged(50);
-      }
-    }),
-);
-
-test.runIf(isLong)(
-  "OSDs that are all killed again and again lose nothing",
-  { timeout: LONG_TEST_MS_MAX },
+  "repeatedly killing all OSDs loses no writes",
+  { timeout: LONG_TIMEOUT_MS },
   () =>
     underLoad({ osds: 5 }, async ({ cluster, load }) => {
       for (let round = 0; round < 6; round++) {

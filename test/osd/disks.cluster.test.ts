@@ -1,56 +1,62 @@
-/** Disks that are full, damaged, lost and new, under load. Takes minutes, so only with KELP_LONG=1. */
+/**
+ * Full, corrupt, lost and new disks under load. Takes minutes, so it runs only with KELP_LONG=1.
+ */
+
 import { rm, statfs, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { present } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
-import { type Damage, damageTable } from "./process/damaged-table.ts";
+import type { TestCluster } from "../support/cluster/test-cluster.ts";
+import { type Corruption, corruptTable } from "./process/corrupt-table.ts";
 import { deepScrub } from "./process/object-audit.ts";
-import type { OsdCluster } from "./process/osd-cluster.ts";
-import { type Scene, underLoad } from "./process/scene.ts";
+import { type LoadedCluster, underLoad } from "./process/under-load.ts";
 
-const TEST_MS_MAX = 1_200_000;
+const TIMEOUT_MS = 1_200_000;
 const { KELP_LONG } = process.env;
 const DISK_BYTES = 512 << 20;
-/** From which on an OSD takes nothing that needs space: low, so that what is under way still finds room on a small disk. */
+/** Low thresholds, so that writes in flight still fit on a small disk after it is marked full. */
 const RATIOS = { nearfull: 0.5, backfillfull: 0.55, full: 0.6 };
 const FULL_SHARE = 0.65;
 const FULL_OSD = osdId(1);
 
 describe.runIf(KELP_LONG === "1")("an OSD under load", () => {
-  test("takes its part when it is new, and no client notices", { timeout: TEST_MS_MAX }, () =>
+  test("joins the cluster without client errors", { timeout: TIMEOUT_MS }, () =>
     underLoad({ osds: 3 }, async ({ cluster, load }) => {
       await cluster.addOsd();
       await load.untilAcknowledged(100);
       await cluster.addOsd();
       await load.untilAcknowledged(100);
-      await cluster.activeAndClean(TEST_MS_MAX);
+      await cluster.activeAndClean(TIMEOUT_MS);
     }),
   );
 
-  test.each<readonly [Damage["store"], Damage["part"]]>([
+  test.each<readonly [Corruption["store"], Corruption["part"]]>([
     ["extent", "rows"],
     ["extent", "index"],
     ["meta", "rows"],
-  ])("repairs %s/ whose %s are damaged", { timeout: TEST_MS_MAX }, (store, part) =>
-    underLoad({ osds: 4 }, async (scene) => {
-      await damageWhileDown(scene, { store, part });
-      await scene.cluster.osd(1).start();
-      await scene.load.untilAcknowledged(100);
-      await scene.load.end();
-      await scene.cluster.activeAndClean(TEST_MS_MAX);
-      await deepScrub(scene.client, scene.load.pool);
-    }),
+  ])(
+    "repairs its %s store after corruption of the table %s",
+    { timeout: TIMEOUT_MS },
+    (store, part) =>
+      underLoad({ osds: 4 }, async (fixture) => {
+        await corruptWhileDown(fixture, { store, part });
+        await fixture.cluster.osd(1).start();
+        await fixture.load.untilAcknowledged(100);
+        await fixture.load.end();
+        await fixture.cluster.activeAndClean(TIMEOUT_MS);
+        await deepScrub(fixture.client, fixture.load.pool);
+      }),
   );
 
-  test.each<Damage["part"]>(["own rows", "index"])(
-    "says what to do when the %s of its meta/ are damaged",
-    { timeout: TEST_MS_MAX },
+  test.each<Corruption["part"]>(["own rows", "index"])(
+    "prints replacement instructions after corruption of its meta store (%s)",
+    { timeout: TIMEOUT_MS },
     (part) =>
-      underLoad({ osds: 4 }, async (scene) => {
-        await damageWhileDown(scene, { store: "meta", part });
-        const osd = scene.cluster.osd(1);
+      underLoad({ osds: 4 }, async (fixture) => {
+        await corruptWhileDown(fixture, { store: "meta", part });
+        const osd = fixture.cluster.osd(1);
         await expect(osd.start()).rejects.toThrow(/kelp\s+osd\s+destroy\s+1/);
         await osd.wipe();
         await osd.start();
@@ -59,25 +65,28 @@ describe.runIf(KELP_LONG === "1")("an OSD under load", () => {
 });
 
 describe.runIf(KELP_LONG === "1" && canMountTmpfs())("with a full disk (needs root)", () => {
-  test("writes to it are refused until there is room", { timeout: TEST_MS_MAX }, () =>
+  test("writes are rejected until space is freed", { timeout: TIMEOUT_MS }, () =>
     onSmallDisks(async ({ cluster, load }, disk) => {
-      await cluster.order({ type: "ratiosSet", ...RATIOS });
+      await cluster.runCommand({ type: "ratiosSet", ...RATIOS });
       const ballast = join(disk.directory, "almost-all");
       await writeFile(ballast, Buffer.alloc(DISK_BYTES * FULL_SHARE - (await usedBytes(disk))));
-      await load.until("change is refused", () => load.refusedCount > 0);
+      await load.until("a rejected write", () => load.rejectedCount > 0);
       await load.untilAcknowledged(50);
       await rm(ballast);
-      await cluster.until("there is room", ({ osds }) => osds.get(FULL_OSD)?.fullness === "ok");
+      await cluster.until(
+        "the OSD is no longer full",
+        ({ osds }) => osds.get(FULL_OSD)?.fullness === "ok",
+      );
       await load.untilAcknowledged(100);
     }),
   );
 
-  test("its OSD ends and says why, and the others go on", { timeout: TEST_MS_MAX }, () =>
+  test("the OSD exits with an explanation and the others continue", { timeout: TIMEOUT_MS }, () =>
     onSmallDisks(async ({ cluster, load }, disk) => {
       const osd = cluster.osd(FULL_OSD);
       disk.fill();
-      await load.until("end of the OSD", () => !osd.isRunning);
-      await cluster.until("it is down", ({ osds }) => osds.get(FULL_OSD)?.up === false);
+      await load.until("the OSD's exit", () => !osd.isRunning);
+      await cluster.until("the OSD is down", ({ osds }) => osds.get(FULL_OSD)?.up === false);
       await load.untilAcknowledged(100);
       await expect(osd.start()).rejects.toThrow(/the disk is full/);
       disk.free();
@@ -87,22 +96,25 @@ describe.runIf(KELP_LONG === "1" && canMountTmpfs())("with a full disk (needs ro
   );
 });
 
-/** Each OSD has one, as they take equal shares only if their disks are alike. `happens` gets that of FULL_OSD. */
+/**
+ * Gives every OSD a small disk, so that their weights are equal. `scenario` gets the disk of
+ * FULL_OSD.
+ */
 async function onSmallDisks(
-  happens: (scene: Scene, disk: SmallDisk) => Promise<void>,
+  scenario: (fixture: LoadedCluster, disk: SmallDisk) => Promise<void>,
 ): Promise<void> {
   const disks: SmallDisk[] = [];
-  const prepare = async (cluster: OsdCluster): Promise<void> => {
+  const prepare = async (cluster: TestCluster): Promise<void> => {
     for (let id = 0; id < 4; id++) {
       const disk = SmallDisk.mount(DISK_BYTES);
       disks.push(disk);
-      await symlink(disk.directory, join(cluster.monitors.directory, `osd-${id}`));
+      await symlink(disk.directory, join(cluster.directory, `osd-${id}`));
       await cluster.addOsd();
     }
   };
   try {
-    await underLoad({ osds: 0, prepare, load: { mayBeFull: true } }, (scene) =>
-      happens(scene, present(disks[FULL_OSD], "a disk")),
+    await underLoad({ osds: 0, prepare, load: { mayBeFull: true } }, (fixture) =>
+      scenario(fixture, assertDefined(disks[FULL_OSD], "a disk")),
     );
   } finally {
     for (const disk of disks) disk.unmount();
@@ -114,14 +126,20 @@ async function usedBytes({ directory }: SmallDisk): Promise<number> {
   return (blocks - bfree) * bsize;
 }
 
-/** It has tables then, and was away for some writes. */
-async function damageWhileDown({ cluster, load }: Scene, damage: Damage): Promise<void> {
+/**
+ * Restarts osd.1 so that LevelDB writes tables, then kills it and corrupts one while writes
+ * continue.
+ */
+async function corruptWhileDown(
+  { cluster, load }: LoadedCluster,
+  corruption: Corruption,
+): Promise<void> {
   const osd = cluster.osd(1);
   await load.untilAcknowledged(200);
   await osd.kill("SIGKILL");
   await osd.start();
   await load.untilAcknowledged(50);
   await osd.kill("SIGKILL");
-  await damageTable(osd, damage);
+  await corruptTable(osd, corruption);
   await load.untilAcknowledged(50);
 }

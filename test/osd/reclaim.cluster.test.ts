@@ -1,24 +1,25 @@
-/** Disk space comes back in clusters of real processes. */
+/** Disk space reclamation in clusters of real processes. */
+
 import { symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { addGateway } from "../../bench/load/s3-cluster.ts";
 import { expectStatus, S3Connection } from "../../bench/load/s3-connection.ts";
 import { osdId } from "../../cluster/base/ids.ts";
-import { VERSIONED } from "../gateway/s3/handlers/gateway-fixture.ts";
+import { ENABLE_VERSIONING } from "../gateway/s3/handlers/gateway-fixture.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
+import { TestCluster } from "../support/cluster/test-cluster.ts";
 import { directoryBytes } from "../support/directory-bytes.ts";
-import { OsdCluster } from "./process/osd-cluster.ts";
 
 const { KELP_LONG } = process.env;
 const MIB = 1 << 20;
 const DISK_BYTES = 256 * MIB;
 const BODY = Buffer.alloc(2 * MIB, "kelp");
 const SLOW = { timeout: 1_200_000 };
-const PATIENT = { timeout: KELP_LONG === "1" ? 900_000 : 120_000, interval: 500 };
+const POLL = { timeout: KELP_LONG === "1" ? 900_000 : 120_000, interval: 500 };
 
 test("an idle OSD shrinks after its PGs migrate and after its pool is deleted", SLOW, async () => {
-  const cluster = await OsdCluster.start({ osds: 2 });
+  const cluster = await TestCluster.start({ osds: 2 });
   onTestFinished(() => cluster.close());
   await cluster.set("controller", "pool-delete-allowed", "true");
   const pool = await cluster.createPool({ name: "data", size: 1, minSize: 1, pgNum: 8 });
@@ -27,15 +28,15 @@ test("an idle OSD shrinks after its PGs migrate and after its pool is deleted", 
   for (let index = 0; index < 16; index++) {
     await client.operate({ pool, object: `${index}` }, write, { data: BODY });
   }
-  const bytesOn = (osd: number) => directoryBytes(join(cluster.monitors.directory, `osd-${osd}`));
+  const bytesOn = (osd: number) => directoryBytes(join(cluster.directory, `osd-${osd}`));
 
   expect(bytesOn(0)).toBeGreaterThan(2 * MIB);
-  await cluster.order({ type: "osdOut", osds: [osdId(0)] });
-  await expect.poll(() => bytesOn(0), PATIENT).toBeLessThan(MIB);
+  await cluster.runCommand({ type: "osdOut", osds: [osdId(0)] });
+  await expect.poll(() => bytesOn(0), POLL).toBeLessThan(MIB);
 
   expect(bytesOn(1)).toBeGreaterThan(32 * MIB);
-  await cluster.order({ type: "poolDelete", name: "data", nameAgain: "data", confirm: true });
-  await expect.poll(() => bytesOn(1), PATIENT).toBeLessThan(MIB);
+  await cluster.runCommand({ type: "poolDelete", name: "data", nameAgain: "data", confirm: true });
+  await expect.poll(() => bytesOn(1), POLL).toBeLessThan(MIB);
 });
 
 async function startOnSmallDisks() {
@@ -43,16 +44,14 @@ async function startOnSmallDisks() {
   onTestFinished(() => {
     for (const disk of disks) disk.unmount();
   });
-  const cluster = await OsdCluster.start({ osds: 0 });
-  let close = () => cluster.close();
-  onTestFinished(() => close());
+  const cluster = await TestCluster.start({ osds: 0 });
+  onTestFinished(() => cluster.close());
   for (const [id, { directory }] of disks.entries()) {
-    await symlink(directory, join(cluster.monitors.directory, `osd-${id}`));
+    await symlink(directory, join(cluster.directory, `osd-${id}`));
     await cluster.addOsd();
   }
   const gateway = await addGateway(cluster, 4);
-  close = gateway.close;
-  return { cluster, kelp: gateway.kelp, s3: await S3Connection.open(gateway.place) };
+  return { cluster, kelp: gateway.kelp, s3: await S3Connection.open(gateway.endpoint) };
 }
 
 test.runIf(canMountTmpfs())("a full cluster is writable again after S3 deletes", SLOW, async () => {
@@ -60,18 +59,19 @@ test.runIf(canMountTmpfs())("a full cluster is writable again after S3 deletes",
   const send = async (method: string, target: string, body?: Uint8Array) =>
     expectStatus(await s3.send(method, target, body), method === "DELETE" ? 204 : 200).text ?? "";
   for (const bucket of ["/plain", "/versioned"]) await send("PUT", bucket);
-  await send("PUT", "/versioned?versioning=", Buffer.from(VERSIONED));
+  await send("PUT", "/versioned?versioning=", Buffer.from(ENABLE_VERSIONING));
   await send("PUT", "/versioned/key", BODY);
   const [, upload] = /<UploadId>([^<]+)/.exec(await send("POST", "/plain/parts?uploads=")) ?? [];
   await send("PUT", `/plain/parts?partNumber=1&uploadId=${upload}`, BODY);
 
-  // Small enough that the gateway keeps the connection open when it refuses the body.
+  // The body is small enough that the gateway keeps the connection open when it rejects the PUT.
   const object = BODY.subarray(0, MIB);
   const paths: string[] = [];
   const putNext = () => s3.send("PUT", `/plain/${paths.length}`, object);
   while ((await putNext()).status === 200) paths.push(`/plain/${paths.length}`);
-  // Usage dips when LevelDB replaces a log by a table. Lower ratios keep the OSDs full regardless.
-  await cluster.order({ type: "ratiosSet", nearfull: 0.8, backfillfull: 0.85, full: 0.88 });
+  // Disk usage dips when LevelDB replaces a log with a table. Lower the full ratios so that the
+  // OSDs stay full.
+  await cluster.runCommand({ type: "ratiosSet", nearfull: 0.8, backfillfull: 0.85, full: 0.88 });
   await cluster.until("all OSDs are full", ({ osds }) =>
     [...osds.values()].every(({ fullness }) => fullness === "full"),
   );
@@ -85,13 +85,13 @@ test.runIf(canMountTmpfs())("a full cluster is writable again after S3 deletes",
   await send("DELETE", "/versioned");
   const batch = Buffer.from("<Delete><Object><Key>0</Key></Object></Delete>");
   expect(await send("POST", "/plain?delete=", batch)).toContain("<Deleted>");
-  // Scattered deletes leave live data in every table, so compaction needs the reserve.
+  // Scattered deletes leave live data in every table, so compaction needs the reserved free space.
   for (const path of paths.filter((_, index) => index % 3 === 0)) await send("DELETE", path);
-  expect((await putNext()).text).toContain("no room left");
+  expect((await putNext()).text).toContain("The storage cluster is full");
 
   // The long variant waits out the grace period instead.
   if (KELP_LONG !== "1") await kelp("gateway", "gc", "--now");
-  await expect.poll(async () => (await putNext()).status, PATIENT).toBe(200);
+  await expect.poll(async () => (await putNext()).status, POLL).toBe(200);
   for (const path of paths.filter((_, index) => index % 3 !== 0)) {
     expect(await s3.send("GET", path)).toMatchObject({ status: 200, length: object.length });
   }

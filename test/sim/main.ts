@@ -1,9 +1,10 @@
 /**
  * npm run sim -- [--scenario NAME] [--seed N] [--seeds COUNT] [--trace] [--minutes M]
  *
- * Replays one seed, or hunts over many until one fails or the time is over. A failure prints all
- * that is needed to understand it and the command that replays it. Exit codes: 0 passed, 1
- * correctness, 2 usage, 3 crash, 4 liveness.
+ * Replays one seed, or runs many until one fails or the time limit is reached. A failure prints the
+ * end of the trace, the configuration and a replay command.
+ *
+ * Exit codes: 0 passed, 1 correctness, 2 usage, 3 crash, 4 liveness.
  */
 
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
@@ -11,20 +12,25 @@ import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../support/run
 import { cluster } from "./cluster/cluster.ts";
 import { grayFailure } from "./cluster/gray-failure.ts";
 import { controllers } from "./controller/controllers.ts";
-import { PLANTS } from "./demo/plant.ts";
+import { INJECTED_BUGS } from "./demo/protocol.ts";
 import { replicatedCounter } from "./demo/replicated-counter.ts";
+import {
+  type Outcome,
+  runSimulation,
+  type Scenario,
+  type SimulationResult,
+} from "./engine/simulation.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
-import { type Outcome, runSimulation, type Scenario, type SimulationResult } from "./simulation.ts";
-import { talkingMembers } from "./transport/talking-members.ts";
+import { transport } from "./transport/transport.ts";
 
 const COUNTER = replicatedCounter();
 const SCENARIOS: readonly Scenario[] = [
   COUNTER,
-  ...PLANTS.map((plant) => replicatedCounter(plant)),
-  talkingMembers(),
+  ...INJECTED_BUGS.map((bug) => replicatedCounter(bug)),
+  transport(),
   ensemble(),
   ensemble({ losesDisks: true }),
   monitors(),
@@ -56,16 +62,20 @@ interface Arguments {
 
 async function main(argv: readonly string[]): Promise<number> {
   const command = new Command("npm run sim --")
-    .description("Simulates a cluster from a seed: replays one, or hunts over many.")
+    .description("Run deterministic cluster simulations: replay one seed or search many.")
     .addOption(
       new Option("--scenario <name>", scenarioNames())
         .argParser(parseScenario)
         .default(COUNTER, COUNTER.name),
     )
-    .option("--seed <n>", "the seed to replay, or the first one of --seeds", parseCount)
-    .option("--seeds <count>", "so many seeds (default: 1 with --seed, else 100)", parseCount)
-    .option("--minutes <m>", "seeds until so much time is over", parseMinutes)
-    .option("--trace", "print every line of the trace")
+    .option("--seed <n>", "seed to replay, or the first seed with --seeds", parseCount)
+    .option(
+      "--seeds <count>",
+      "number of seeds to run (default: 1 with --seed, otherwise 100)",
+      parseCount,
+    )
+    .option("--minutes <m>", "run seeds for this many minutes", parseMinutes)
+    .option("--trace", "print the full trace")
     .exitOverride();
   try {
     command.parse(argv, { from: "user" });
@@ -73,12 +83,12 @@ async function main(argv: readonly string[]): Promise<number> {
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : USAGE_EXIT_CODE;
     throw error;
   }
-  const failed = await hunt(command.opts<Arguments>());
+  const failed = await searchSeeds(command.opts<Arguments>());
   return failed === undefined ? 0 : EXIT_CODES[failed.outcome];
 }
 
-/** Runs seed after seed; answers with the first that fails. */
-async function hunt({
+/** Runs consecutive seeds and returns the first failure. */
+async function searchSeeds({
   scenario,
   trace,
   ...wanted
@@ -103,7 +113,7 @@ async function hunt({
   return undefined;
 }
 
-/** On a terminal one line that is written over; elsewhere a line now and then. */
+/** Updates one line in place on a terminal, and otherwise prints a line periodically. */
 class Progress {
   readonly #scenario: Scenario;
   readonly #total: number | undefined;
@@ -165,13 +175,15 @@ function describeFailure(result: SimulationResult): string {
 }
 
 function scenarioNames(): string {
-  return SCENARIOS.map(({ name, about }) => `${name}: ${about}`).join("; ");
+  return SCENARIOS.map(({ name, description }) => `${name}: ${description}`).join("; ");
 }
 
 function parseScenario(name: string): Scenario {
   const scenario = SCENARIOS.find((each) => each.name === name);
   if (scenario !== undefined) return scenario;
-  throw new InvalidArgumentError(`There are: ${SCENARIOS.map((each) => each.name).join(", ")}.`);
+  throw new InvalidArgumentError(
+    `Choose one of: ${SCENARIOS.map((each) => each.name).join(", ")}.`,
+  );
 }
 
 function print(text: string): void {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { shownCommands } from "./document-commands.ts";
+import { extractCommands } from "./document-commands.ts";
 
 test.each([
   ["```sh\nkelp osd out 3   # and wait\n```", ["osd", "out", "3"]],
@@ -13,12 +13,12 @@ test.each([
     '```sh\nkelp user create alice \\\n  --name "Alice B."\n```',
     ["user", "create", "alice", "--name", "Alice B."],
   ],
-])("%j shows a whole command", (markdown, words) => {
-  expect(shownCommands(markdown)).toEqual([{ words, isWhole: true }]);
+])("extracts a complete command from %j", (markdown, words) => {
+  expect(extractCommands(markdown)).toEqual([{ words, isComplete: true }]);
 });
 
-test("in a sentence it can be a part of one", () => {
-  expect(shownCommands("Write `kelp osd out`.\n")).toEqual([
-    { words: ["osd", "out"], isWhole: false },
+test("marks a command in inline code as possibly incomplete", () => {
+  expect(extractCommands("Write `kelp osd out`.\n")).toEqual([
+    { words: ["osd", "out"], isComplete: false },
   ]);
 });

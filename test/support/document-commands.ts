@@ -1,27 +1,30 @@
-/** The calls of `kelp` that a document shows. */
+/** Extracts `kelp` invocations from Markdown. */
 
-export interface ShownCommand {
+export interface DocumentedCommand {
   readonly words: readonly string[];
-  /** In a block for a shell, so that people paste it. Others stand in a sentence, and may leave out what the command takes. */
-  readonly isWhole: boolean;
+  /** True in a code block. Inline code may omit required arguments. */
+  readonly isComplete: boolean;
 }
 
 const BLOCK = /^```(\w*)\n([\s\S]*?)^```/gm;
 const PREFIX = String.raw`(?:\$ |npx |until |while )*kelp `;
 
-export function shownCommands(markdown: string): ShownCommand[] {
-  const whole = [...markdown.matchAll(BLOCK)].flatMap(([, , code = ""]) =>
+export function extractCommands(markdown: string): DocumentedCommand[] {
+  const complete = [...markdown.matchAll(BLOCK)].flatMap(([, , code = ""]) =>
     [...code.replaceAll(/\\\n\s*/g, "").matchAll(new RegExp(`^\\s*${PREFIX}(.*)$`, "gm"))].map(
-      ([, rest = ""]) => ({ words: wordsOf(rest), isWhole: true }),
+      ([, rest = ""]) => ({ words: splitArguments(rest), isComplete: true }),
     ),
   );
   const spans = markdown.replaceAll(BLOCK, "").matchAll(/`(?:npx )?kelp ([^`]+)`/g);
-  const parts = [...spans].map(([, rest = ""]) => ({ words: wordsOf(rest), isWhole: false }));
-  return [...whole, ...parts];
+  const parts = [...spans].map(([, rest = ""]) => ({
+    words: splitArguments(rest),
+    isComplete: false,
+  }));
+  return [...complete, ...parts];
 }
 
-/** As a shell splits them, up to a comment, a pipe, a redirection, or the end of the command. */
-function wordsOf(line: string): string[] {
+/** Splits a line like a shell, stopping at a comment, pipe, redirection or separator. */
+function splitArguments(line: string): string[] {
   const words: string[] = [];
   for (const [word] of line.matchAll(/(?:"[^"]*"|'[^']*'|[^\s"';])+|;/g)) {
     if (/^(?:#|;|\||&|\d?[<>])/.test(word)) break;

@@ -1,27 +1,26 @@
 import { isPortFree } from "../../cli/local-cluster/free-ports.ts";
 
 /**
- * Below those that systems give to outgoing connections: one of these could take the port of a server that is down for a moment, or that
- * it needs only when it becomes the leader. And beside those that `kelp up` takes.
+ * Test ports are below the ephemeral range, so an outgoing connection cannot take the port of a
+ * server that is restarting or that binds only when it becomes leader.
  */
-const PORT_MIN = 10_000;
+const FIRST_PORT = 10_000;
 /**
- * Workers of one run each have ports of their own: a server that a test starts again finds its port as it left it. Those of another run
- * are most likely elsewhere.
+ * Each vitest worker has its own port range, so no other worker takes a restarting server's port.
  */
-const PORTS_EACH = 250;
-const SHARE_COUNT = 40;
+const PORTS_PER_WORKER = 250;
+const RANGE_COUNT = 40;
 
 const { VITEST_POOL_ID: worker = 0 } = process.env;
-const share = (7 * process.ppid + Number(worker)) % SHARE_COUNT;
+const range = (7 * process.ppid + Number(worker)) % RANGE_COUNT;
 let next = 0;
 
-/** Ports that nobody has at this moment. */
+/** Returns ports that are currently unused. */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
   while (ports.length < count) {
-    const port = PORT_MIN + share * PORTS_EACH + next;
-    next = (next + 1) % PORTS_EACH;
+    const port = FIRST_PORT + range * PORTS_PER_WORKER + next;
+    next = (next + 1) % PORTS_PER_WORKER;
     if (await isPortFree(port)) ports.push(port);
   }
   return ports;

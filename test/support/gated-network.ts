@@ -1,4 +1,4 @@
-/** A network that a test can close: connections end, and no new ones are made until it is opened. */
+/** A network that a test can cut. Closing it drops all connections and refuses new ones. */
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { ByteStream, StreamNetwork } from "../../cluster/net/stream.ts";
 

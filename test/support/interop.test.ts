@@ -1,20 +1,17 @@
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { interopTool } from "./interop.ts";
+import { temporaryDirectory } from "./temporary-directory.ts";
 
 const TOOL = { command: "crushtool", debianPackage: "ceph-base" };
 
 let folder = "";
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "kelp-interop-"));
-});
-afterEach(() => {
-  rmSync(folder, { recursive: true });
+  folder = temporaryDirectory();
 });
 
-/** What becomes of the suite "maps", in words. */
+/** Declares a suite named "maps" and returns what happened to it. */
 function declare(options: { readonly isCi: boolean; readonly command?: string }): string[] {
   const declared: string[] = [];
   const { command = TOOL.command } = options;
@@ -47,7 +44,7 @@ describe("a suite that needs a tool", () => {
     expect(declare({ isCi })).toEqual(["run maps", "body"]);
   });
 
-  test("is skipped on a laptop without the tool, and says what to install", () => {
+  test("is skipped outside CI if the tool is missing, with an installation hint", () => {
     expect(declare({ isCi: false })).toEqual([
       "skip maps (needs crushtool: apt-get install ceph-base)",
     ]);
@@ -59,21 +56,21 @@ describe("a suite that needs a tool", () => {
     ]);
   });
 
-  test("runs where the file is that it names by an absolute path", () => {
+  test("accepts a readable file given by absolute path", () => {
     const command = join(folder, TOOL.command);
     expect(declare({ isCi: true, command })).toEqual([expect.stringMatching(/^fail/)]);
     install(0o644);
     expect(declare({ isCi: true, command })).toEqual(["run maps", "body"]);
   });
 
-  test("does not take a file that cannot be executed for the tool", () => {
+  test("ignores a file in PATH that is not executable", () => {
     install(0o644);
     expect(declare({ isCi: false })).toEqual([expect.stringMatching(/^skip/)]);
   });
 });
 
-interopTool({ command: "node", debianPackage: "nodejs" })("with the tool at hand", () => {
-  test("tests run in their suite", (context) => {
-    expect(context.task.suite?.name).toBe("with the tool at hand");
+interopTool({ command: "node", debianPackage: "nodejs" })("with the tool installed", () => {
+  test("tests run inside the declared suite", (context) => {
+    expect(context.task.suite?.name).toBe("with the tool installed");
   });
 });

@@ -1,31 +1,30 @@
 /**
- * Suites that need a program which is no package of npm. Where it is missing, a laptop shows the
- * suite as skipped with what to install; CI fails, because a suite that is skipped everywhere
- * guards nothing.
+ * Declares suites that need an external program. If the program is missing, the suite is skipped
+ * with an installation hint, except in CI, where it fails.
  */
 import { accessSync, constants } from "node:fs";
 import { delimiter, isAbsolute, join } from "node:path";
 import { describe, test } from "vitest";
 
-/** Who needs it, and where to get it. */
+/** An external program and the package that provides it. */
 export type InteropTool = {
-  /** Looked for in PATH, or a file, by its absolute path, that the package brings. */
+  /** A command in PATH, or the absolute path of a file that the package installs. */
   readonly command: string;
 } & (
   | {
-      /** Must also stand in .ci/debian-packages. */
+      /** Must also be listed in .ci/debian-packages. */
       readonly debianPackage: string;
     }
   | {
-      /** Must also be among those that .ci/run installs beside the project. */
+      /** Must also be installed by .ci/run. */
       readonly npmPackage: string;
     }
 );
 
 export type Suite = (name: string, body: () => void) => void;
 
-/** Where the tool is looked for, and how suites are declared. */
-export interface Surroundings {
+/** The search path and suite constructors; replaced in this module's tests. */
+export interface Environment {
   readonly path: string;
   readonly isCi: boolean;
   readonly run: Suite;
@@ -35,7 +34,7 @@ export interface Surroundings {
 
 const { CI, PATH = "" } = process.env;
 
-const HERE: Surroundings = {
+const DEFAULT_ENVIRONMENT: Environment = {
   path: PATH,
   isCi: Boolean(CI),
   run: (name, body) => describe(name, body),
@@ -46,23 +45,26 @@ const HERE: Surroundings = {
     }),
 };
 
-/** `describe` for suites that run the tool. */
-export function interopTool(tool: InteropTool, surroundings: Surroundings = HERE): Suite {
-  const { path, isCi, run, skip, fail } = surroundings;
+/** Returns a `describe` function for suites that need the tool. */
+export function interopTool(
+  tool: InteropTool,
+  environment: Environment = DEFAULT_ENVIRONMENT,
+): Suite {
+  const { path, isCi, run, skip, fail } = environment;
   if (isInstalled(tool.command, path)) return run;
   const { command } = tool;
-  const { install, place } = remedies(tool);
+  const { install, place } = installHints(tool);
   if (isCi) return (name) => fail(name, `${command} is not installed; add ${place}`);
   return (name, body) => skip(`${name} (needs ${command}: ${install})`, body);
 }
 
-/** What somebody without the tool is to type, and what is missing if CI is without it. */
-function remedies(tool: InteropTool): { readonly install: string; readonly place: string } {
+/** Returns the installation hint for developers and for CI. */
+function installHints(tool: InteropTool): { readonly install: string; readonly place: string } {
   if ("npmPackage" in tool) {
     const { npmPackage } = tool;
     return {
-      install: `npm install ${npmPackage} in a folder that KELP_ZOOKEEPER_CLIENTS names`,
-      place: `${npmPackage} to what .ci/run installs`,
+      install: `npm install ${npmPackage} in the directory named by KELP_ZOOKEEPER_CLIENTS`,
+      place: `${npmPackage} to the npm packages in .ci/run`,
     };
   }
   const { debianPackage } = tool;
@@ -73,13 +75,13 @@ function remedies(tool: InteropTool): { readonly install: string; readonly place
 }
 
 function isInstalled(command: string, path: string): boolean {
-  if (isAbsolute(command)) return isThere(command, constants.R_OK);
+  if (isAbsolute(command)) return isAccessible(command, constants.R_OK);
   return path
     .split(delimiter)
-    .some((folder) => folder !== "" && isThere(join(folder, command), constants.X_OK));
+    .some((folder) => folder !== "" && isAccessible(join(folder, command), constants.X_OK));
 }
 
-function isThere(file: string, mode: number): boolean {
+function isAccessible(file: string, mode: number): boolean {
   try {
     accessSync(file, mode);
     return true;

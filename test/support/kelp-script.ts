@@ -1,9 +1,11 @@
-/** The compiled command, for whoever runs it as a process: from a source, or from a compiled file as benches are. */
 import { fileURLToPath } from "node:url";
 
-export const KELP_SCRIPT = fileURLToPath(
-  new URL(
-    import.meta.url.includes("/dist/test/") ? "../../cli/main.js" : "../../dist/cli/main.js",
-    import.meta.url,
-  ),
-);
+/** Tests load this module from source; benchmarks and runners load it from dist/. */
+const DIST = new URL(import.meta.url.endsWith(".ts") ? "../../dist/" : "../../", import.meta.url);
+
+/** Returns the absolute path of a file in dist/, for running it in a child process. */
+export function compiledPath(path: string): string {
+  return fileURLToPath(new URL(path, DIST));
+}
+
+export const KELP_SCRIPT = compiledPath("cli/main.js");

@@ -1,7 +1,7 @@
 /**
- * An OSD without data, as a process: `node osd-stub-process.js COORDINATOR KEY_FILE UUID HOST`. It gets an id for its uuid,
- * registers, boots and pings its peers as an OSD does. Prints "osd.N up" each time that it is up in the map, and "epoch E"
- * with every map that it is shown.
+ * An OSD process that stores no data: `node osd-stub-process.js COORDINATOR KEY_FILE UUID HOST`. It
+ * allocates an id, registers, boots and sends heartbeats like a real OSD. It prints "osd.N up"
+ * whenever it is marked up, and "epoch E" for every map.
  */
 import { randomBytes } from "node:crypto";
 import { assert } from "../../cluster/base/assert.ts";
@@ -9,7 +9,7 @@ import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { createPrng } from "../../cluster/base/prng.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import { openTree } from "../../cluster/coordination/identity.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
@@ -17,9 +17,9 @@ import { Messenger } from "../../cluster/net/messenger.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../cluster/net/transport.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { SPOKEN } from "../../cluster/wire/handshake.ts";
+import { SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
 import { randomNumber } from "../../monitor/daemon/monitor-process.ts";
-import { OsdMember } from "../../osd/daemon/member.ts";
+import { OsdMembership } from "../../osd/daemon/membership.ts";
 
 const [coordinator = "", keyFile = "", uuid = "", host = ""] = process.argv.slice(2);
 const { STUB_SESSION_TIMEOUT_MS: timeoutText = "4000" } = process.env;
@@ -32,7 +32,7 @@ const fail = (error: unknown): never => {
   process.exit(1);
 };
 
-function messengerOf(
+function createMessenger(
   name: PeerName,
   handler: TransportHandler<ControllerMessage>,
 ): Messenger<ControllerMessage> {
@@ -40,7 +40,7 @@ function messengerOf(
     identity: {
       name,
       clusterKey: key,
-      ...SPOKEN,
+      ...SUPPORTED_PROTOCOL,
     },
     registry: controllerRegistry,
     network: tcpNetwork,
@@ -53,47 +53,48 @@ function messengerOf(
   });
 }
 
-const client = openTree({
+const client = openCoordinator({
   coordinator,
   key,
   clock: realClock,
   network: tcpNetwork,
   sessionTimeoutMs: SESSION_TIMEOUT_MS,
 });
-const asking = messengerOf(peerName(`client.${randomBytes(4).toString("hex")}`), {
+const clientMessenger = createMessenger(peerName(`client.${randomBytes(4).toString("hex")}`), {
   receive: () => {},
-  answer: () => Promise.reject(new Error("nobody asks a client")),
+  handleRequest: () => Promise.reject(new Error("unexpected request to a client")),
 });
-const enrolment = new ControllerClient({
+const controller = new ControllerClient({
   client,
-  transport: asking,
+  transport: clientMessenger,
   path: PATHS.controller,
   clock: realClock,
 });
-const created = await enrolment.request({
+const created = await controller.request({
   type: "osdCreate",
   uuid,
   host,
   deviceClass: "",
   bytes: BYTES,
 });
-assert(created.type === "osdCreated", `an id: ${JSON.stringify(created)}`);
-await asking.close(0);
+assert(created.type === "osdCreated", `osdCreate failed: ${JSON.stringify(created)}`);
+await clientMessenger.close(0);
 
 const { osd } = created;
 const name = peerName(`osd.${osd}`);
-// The address is part of what the member says, and the handler is the member's.
+// OsdMembership needs the messenger's address, and the messenger needs its handler from
+// OsdMembership.
 let attached: (handler: TransportHandler<ControllerMessage>) => void = () => {};
 const handler = new Promise<TransportHandler<ControllerMessage>>((resolve) => {
   attached = resolve;
 });
-const messenger = messengerOf(name, {
+const messenger = createMessenger(name, {
   receive: async (received) => (await handler).receive(received),
-  answer: async (received, context) => (await handler).answer(received, context),
+  handleRequest: async (received, context) => (await handler).handleRequest(received, context),
 });
 const address = await messenger.listen("127.0.0.1:0");
 let wasUp = false;
-const member: OsdMember = new OsdMember({
+const member: OsdMembership = new OsdMembership({
   osd,
   uuid,
   nonce: randomNumber(),
@@ -113,7 +114,7 @@ const member: OsdMember = new OsdMember({
     return messenger;
   },
   connectivity: messenger,
-  sharing: () => new Set(),
+  pgPeers: () => new Set(),
   onMap: (map) => {
     process.stdout.write(`epoch ${map.epoch} ${performance.timeOrigin + performance.now()}\n`);
     const { isUp } = member;

@@ -2,11 +2,11 @@ import { expect, test } from "vitest";
 import type { TestModule } from "vitest/node";
 import { OverdueTests } from "./overdue-tests.ts";
 
-test("only files that take long are told, with the test that ended last", () => {
-  const told: string[] = [];
+test("reports only slow files, with their last finished test", () => {
+  const printed: string[] = [];
   let nowMs = 0;
   const overdue = new OverdueTests(
-    (line) => told.push(line),
+    (line) => printed.push(line),
     () => nowMs,
   );
   const [ended, stuck, silent] = ["ended", "stuck", "silent"].map(
@@ -18,9 +18,9 @@ test("only files that take long are told, with the test that ended last", () => 
   overdue.report();
   overdue.onTestModuleEnd(ended);
   nowMs = 360_000;
-  expect(told).toEqual([]);
+  expect(printed).toEqual([]);
   overdue.report();
-  expect(told).toEqual([
+  expect(printed).toEqual([
     'stuck has been running for 6 min; after "a > b"',
     "silent has been running for 6 min; no test has ended",
   ]);

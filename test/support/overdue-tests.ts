@@ -1,33 +1,33 @@
 /**
- * Says which files a run has long been waiting for, and which of their tests ended last: of a run that somebody had to end, nothing
- * else tells.
+ * Vitest reporter that names the files that have been running for a long time, so that the log of a
+ * killed run shows where it hung.
  */
 import type { Reporter, TestCase, TestModule } from "vitest/node";
 
 const OVERDUE_MS = 300_000;
-const AGAIN_MS = 60_000;
+const REPORT_INTERVAL_MS = 60_000;
 
-interface Begun {
+interface RunningFile {
   readonly sinceMs: number;
   lastTest: string | undefined;
 }
 
 export class OverdueTests implements Reporter {
-  readonly #begun = new Map<string, Begun>();
-  readonly #tell: (line: string) => void;
+  readonly #running = new Map<string, RunningFile>();
+  readonly #print: (line: string) => void;
   readonly #nowMs: () => number;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(
-    tell = (line: string): void => void process.stderr.write(`${line}\n`),
+    print = (line: string): void => void process.stderr.write(`${line}\n`),
     nowMs = (): number => performance.now(),
   ) {
-    this.#tell = tell;
+    this.#print = print;
     this.#nowMs = nowMs;
   }
 
   onTestRunStart(): void {
-    this.#timer = setInterval(() => this.report(), AGAIN_MS).unref();
+    this.#timer = setInterval(() => this.report(), REPORT_INTERVAL_MS).unref();
   }
 
   onTestRunEnd(): void {
@@ -35,25 +35,25 @@ export class OverdueTests implements Reporter {
   }
 
   onTestModuleQueued({ relativeModuleId }: Pick<TestModule, "relativeModuleId">): void {
-    this.#begun.set(relativeModuleId, { sinceMs: this.#nowMs(), lastTest: undefined });
+    this.#running.set(relativeModuleId, { sinceMs: this.#nowMs(), lastTest: undefined });
   }
 
   onTestCaseResult({ module, fullName }: Pick<TestCase, "fullName" | "module">): void {
-    const begun = this.#begun.get(module.relativeModuleId);
-    if (begun !== undefined) begun.lastTest = fullName;
+    const running = this.#running.get(module.relativeModuleId);
+    if (running !== undefined) running.lastTest = fullName;
   }
 
   onTestModuleEnd({ relativeModuleId }: Pick<TestModule, "relativeModuleId">): void {
-    this.#begun.delete(relativeModuleId);
+    this.#running.delete(relativeModuleId);
   }
 
   report(): void {
     const nowMs = this.#nowMs();
-    for (const [path, { sinceMs, lastTest }] of this.#begun) {
+    for (const [path, { sinceMs, lastTest }] of this.#running) {
       if (nowMs - sinceMs < OVERDUE_MS) continue;
       const minutes = Math.floor((nowMs - sinceMs) / 60_000);
       const after = lastTest === undefined ? "no test has ended" : `after "${lastTest}"`;
-      this.#tell(`${path} has been running for ${minutes} min; ${after}`);
+      this.#print(`${path} has been running for ${minutes} min; ${after}`);
     }
   }
 }

@@ -1,33 +1,33 @@
 /**
- * The compiled command as a process that is waited for. Nothing else happens here meanwhile, and no test's time limit ends it: so it
- * has one of its own.
+ * Runs the compiled CLI synchronously. It has its own timeout because a test timeout cannot
+ * interrupt a blocking call.
  */
 import { spawnSync } from "node:child_process";
 import { KELP_SCRIPT } from "./kelp-script.ts";
 
-const RUN_MS_MAX = 120_000;
+const TIMEOUT_MS = 120_000;
 
-export interface Ended {
+export interface RunResult {
   readonly status: number | null;
   readonly out: string;
   readonly err: string;
-  /** What `out` is, as it came. */
+  /** Raw standard output. */
   readonly bytes: Buffer;
 }
 
 export interface RunOptions {
-  /** Beside what this process has. */
+  /** Added to this process's environment. */
   readonly env?: NodeJS.ProcessEnv;
   readonly input?: Uint8Array | undefined;
 }
 
-export function runKelp(words: readonly string[], { env, input }: RunOptions = {}): Ended {
-  const { status, stdout, stderr, error } = spawnSync(process.execPath, [KELP_SCRIPT, ...words], {
+export function runKelp(args: readonly string[], { env, input }: RunOptions = {}): RunResult {
+  const { status, stdout, stderr, error } = spawnSync(process.execPath, [KELP_SCRIPT, ...args], {
     env: { ...process.env, ...env },
     input,
-    timeout: RUN_MS_MAX,
+    timeout: TIMEOUT_MS,
     killSignal: "SIGKILL",
   });
-  if (error) throw new Error(`kelp ${words.join(" ")}: ${error.message}`, { cause: error });
+  if (error) throw new Error(`kelp ${args.join(" ")}: ${error.message}`, { cause: error });
   return { status, out: stdout.toString(), err: stderr.toString(), bytes: stdout };
 }

@@ -1,4 +1,4 @@
-/** What runs that go by seeds are told on their command lines. */
+/** Command-line option parsers shared by the simulator, fuzzer, chaos and mutant runners. */
 import { InvalidArgumentError } from "commander";
 
 export const SEED_BOUND = 2 ** 32;
@@ -10,11 +10,11 @@ export function randomSeed(): number {
 export function parseCount(text: string): number {
   const value = Number(text);
   if (/^\d+$/.test(text) && Number.isSafeInteger(value)) return value;
-  throw new InvalidArgumentError("It must be a whole number from 0 up.");
+  throw new InvalidArgumentError("Expected a non-negative integer.");
 }
 
 export function parseMinutes(text: string): number {
   const value = Number(text);
   if (value > 0) return value;
-  throw new InvalidArgumentError("It must be a number above 0.");
+  throw new InvalidArgumentError("Expected a positive number.");
 }

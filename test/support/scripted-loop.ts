@@ -1,10 +1,10 @@
 /**
- * A loop around a core that does what each event says, on a clock and a store that move by hand:
- * what a test of the loop's own rules needs. All that happens leaves a line in one trace.
+ * Fixture for testing `Loop`: a scripted core, a manual clock and a manual store. Every step,
+ * effect and batch is appended to one trace.
  */
 import { expect } from "vitest";
-import { assert, present } from "../../cluster/base/assert.ts";
-import { textOf, utf8 } from "../../cluster/base/bytes.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
+import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import type { Persist, Tick } from "../../cluster/runtime/core.ts";
@@ -15,7 +15,7 @@ export interface Say {
   readonly name: string;
 }
 
-/** The core under the loop does what the event says: an event carries the effects of its step. */
+/** A test event. It carries the effects that the scripted core returns for it. */
 export interface Script {
   readonly type: "script";
   readonly name: string;
@@ -30,7 +30,7 @@ export const script = (name: string, ...effects: (Say | Persist<Say>)[]): Script
 
 export const say = (name: string): Say => ({ type: "say", name });
 
-/** One write per key; effects inside `then` may be persists again, as the loop allows. */
+/** Creates one write per key. `then` may contain nested persists. */
 export function persist(keys: string, ...then: (Say | Persist<Say>)[]): Persist<Say> {
   const writes = keys.split(" ").filter((key) => key !== "");
   return { type: "persist", writes: writes.map((key) => put(key, 0)), then: then as Say[] };
@@ -40,7 +40,7 @@ export function put(key: string, size: number): Write {
   return { type: "put", key: utf8(key), value: new Uint8Array(size) };
 }
 
-/** Time and turns pass when a test says so. */
+/** A clock that advances only when the test advances it. */
 class ManualClock implements Clock {
   #nowMs = 0;
   #soon: (() => void)[] = [];
@@ -52,7 +52,7 @@ class ManualClock implements Clock {
   }
 
   wallMs(): number {
-    throw new Error("the loop has no use for wall time");
+    throw new Error("the loop must not read the wall clock");
   }
 
   after(delayMs: number, callback: () => void, slackMs = 0): Timer {
@@ -74,7 +74,7 @@ class ManualClock implements Clock {
     return this.#timers.length;
   }
 
-  /** When all timers will have fired. */
+  /** The latest deadline of any timer, including slack. */
   get latestMs(): number {
     return Math.max(...this.#timers.map((timer) => timer.latestMs));
   }
@@ -83,23 +83,23 @@ class ManualClock implements Clock {
     return this.#timers.some((timer) => timer.dueMs <= this.#nowMs);
   }
 
-  get isTurnPlanned(): boolean {
+  get hasPendingCallbacks(): boolean {
     return this.#soon.length > 0;
   }
 
-  /** Time alone passes: nothing gets to run, as in a process that is stopped. */
-  passMs(ms: number): void {
+  /** Advances time without running callbacks, as in a paused process. */
+  advance(ms: number): void {
     this.#nowMs += ms;
   }
 
-  /** Runs what was planned for the next turn before this call. */
+  /** Runs the callbacks that were scheduled with `soon` before this call. */
   turn(): void {
     const planned = this.#soon;
     this.#soon = [];
     for (const callback of planned) callback();
   }
 
-  /** Calls each timer once that is due now. */
+  /** Fires each timer that is due. */
   fireTimers(): void {
     const due = this.#timers.filter((timer) => timer.dueMs <= this.#nowMs);
     this.#timers = this.#timers.filter((timer) => timer.dueMs > this.#nowMs);
@@ -107,7 +107,7 @@ class ManualClock implements Clock {
   }
 }
 
-/** A store that only takes batches; each is durable, or fails, when a test says so. */
+/** A store whose batches complete or fail only when the test says so. */
 class ManualStore {
   readonly #trace: string[];
   readonly durableKeys = new Set<string>();
@@ -122,13 +122,14 @@ class ManualStore {
   }
 
   batch(writes: readonly Write[], options: { readonly durable: boolean }): Promise<void> {
-    assert(options.durable, "the loop asks for durable batches");
-    assert(this.#running === undefined, "one batch at a time");
-    assert(writes.length > 0, "a batch of nothing is a sync for nothing");
-    const keys = writes.map((write) => textOf(write.key));
+    assert(options.durable, "batches must be durable");
+    assert(this.#running === undefined, "only one batch may be in flight");
+    assert(writes.length > 0, "batches must not be empty");
+    const keys = writes.map((write) => decodeUtf8(write.key));
     this.#trace.push(`batch ${keys.join(" ")}`);
     const done = new Promise<void>((resolve, reject) => {
-      // The loop listens before the caller of `settle` does, so it has reacted when that call ends.
+      // The loop attached its handler to `done` first, so it has run by the time this promise
+      // resolves.
       const settle = (error?: Error): Promise<void> => {
         if (error === undefined) resolve();
         else reject(error);
@@ -151,7 +152,7 @@ class ManualStore {
   }
 
   #take() {
-    const running = present(this.#running, "a batch with the store");
+    const running = assertDefined(this.#running, "the batch in flight");
     this.#running = undefined;
     return running;
   }
@@ -159,7 +160,7 @@ class ManualStore {
 
 interface ScriptedLoopOptions {
   readonly queueCapacity?: number;
-  /** Called when an event is stepped or an effect performed, after the line in the trace. */
+  /** Called after the step or effect has been appended to the trace. */
   readonly onStep?: (name: string, parts: ScriptedLoop) => void;
   readonly onPerform?: (name: string, parts: ScriptedLoop) => void;
   readonly tickEffects?: Script["effects"];
@@ -198,14 +199,14 @@ export function scriptedLoop({
     queueCapacity,
     ...timing,
   });
-  /** What happened since the last look. */
-  const news = (): string[] => trace.splice(0);
+  /** Returns and clears the trace. */
+  const takeTrace = (): string[] => trace.splice(0);
   const run = (...events: Script[]): string[] => {
     for (const event of events) expect(loop.submit(event)).toBe(true);
     clock.turn();
-    return news();
+    return takeTrace();
   };
-  const parts = { clock, store, failures, loop, trace, news, run };
+  const parts = { clock, store, failures, loop, trace, takeTrace, run };
   return parts;
 }
 

@@ -1,7 +1,7 @@
 import type { Clock } from "../../cluster/base/clock.ts";
-import type { Scheduler } from "../sim/scheduler.ts";
+import type { Scheduler } from "../sim/engine/scheduler.ts";
 
-/** A clock that is exactly the scheduler's virtual time: for tests of one part, without a whole simulated process. */
+/** A clock on the scheduler's virtual time, for component tests without a simulated process. */
 export function virtualClock(scheduler: Scheduler): Clock {
   return {
     nowMs: () => scheduler.nowMs,

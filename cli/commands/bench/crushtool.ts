@@ -1,7 +1,6 @@
 /**
- * The real crushtool on the same map, beside our mapper. What is compared is processor time per
- * mapping, because on a machine that does other work too the time on the wall belongs to nobody.
- * The two take turns, so that whatever slows the machine down slows both.
+ * Compares Kelp's CRUSH mapper with Ceph's crushtool on the same map. The metric is CPU time per
+ * mapping. The two run in alternating rounds, so that background load affects both equally.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -11,47 +10,50 @@ import { encodeBinary } from "../../../crush/format/binary.ts";
 import { chooseArgsFor, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";
 import { compile } from "../../../crush/mapper/compiled.ts";
 import { simdMapper } from "../../../crush/simd/simd.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import type { Cluster } from "../../placement-bench/cluster.ts";
-import { type PeerFigures, type PeerTurn, peerFigures } from "../../placement-bench/peer.ts";
+import {
+  type PeerComparison,
+  type PeerRound,
+  summarizeRounds,
+} from "../../placement-bench/report.ts";
 
 export interface PeerRun {
   readonly mappingCount: number;
-  readonly turnCount: number;
+  readonly roundCount: number;
 }
 
-/** Throws CommandError where crushtool is not installed or does not run. */
+/** Throws CommandError if crushtool cannot be executed. */
 export function requireCrushtool(): void {
-  // Its exit code says nothing: crushtool ends with 1 after its version.
+  // Ignore the exit code: `crushtool --version` exits with 1.
   const { error } = spawnSync("crushtool", ["--version"], { stdio: "ignore" });
-  if (error !== undefined) throw notRun(error);
+  if (error !== undefined) throw crushtoolError(error);
 }
 
-/** Throws CommandError where crushtool does not run. */
+/** Throws CommandError if crushtool fails. */
 export function compareWithCrushtool(
   cluster: Cluster,
-  { mappingCount, turnCount }: PeerRun,
-  progress: (turn: number) => void,
-): PeerFigures {
+  { mappingCount, roundCount }: PeerRun,
+  progress: (round: number) => void,
+): PeerComparison {
   const directory = mkdtempSync(join(tmpdir(), "kelp-bench-"));
   try {
     const file = join(directory, "map");
     writeFileSync(file, encodeBinary(cluster.map));
     const scalar = scalarMapper(cluster);
     const vector = vectorMapper(cluster);
-    // The engine compiles what it runs, and that is no part of a mapping.
-    for (const own of [scalar, vector]) own?.(Math.min(mappingCount, WARM_UP_COUNT));
-    const turns: PeerTurn[] = [];
-    for (let turn = 0; turn < turnCount; turn++) {
-      progress(turn);
-      turns.push({
-        peerNs: crushtoolNs(cluster, file, mappingCount),
-        scalarNs: ownNs(scalar, mappingCount),
-        ...(vector !== undefined && { simdNs: ownNs(vector, mappingCount) }),
+    // Warm up, to keep JIT compilation out of the measurement.
+    for (const mapper of [scalar, vector]) mapper?.(Math.min(mappingCount, WARM_UP_COUNT));
+    const rounds: PeerRound[] = [];
+    for (let round = 0; round < roundCount; round++) {
+      progress(round);
+      rounds.push({
+        peerNs: timeCrushtool(cluster, file, mappingCount),
+        scalarNs: timeMapper(scalar, mappingCount),
+        ...(vector !== undefined && { simdNs: timeMapper(vector, mappingCount) }),
       });
     }
-    return peerFigures("crushtool", turns);
+    return summarizeRounds("crushtool", rounds);
   } finally {
     rmSync(directory, { recursive: true });
   }
@@ -59,37 +61,41 @@ export function compareWithCrushtool(
 
 const WARM_UP_COUNT = 20_000;
 
-/** The start of the process, which reads the map, is measured by a run over one x, and taken off. */
-function crushtoolNs({ ruleId, replicas }: Cluster, file: string, mappingCount: number): number {
+/**
+ * Returns nanoseconds per mapping. A run with one input measures startup time, which is subtracted.
+ */
+function timeCrushtool({ ruleId, replicas }: Cluster, file: string, mappingCount: number): number {
   const userSeconds = (maxX: number): number => {
-    const words = ["-i", file, "--test", "--show-bad-mappings", "--rule", String(ruleId)];
+    const args = ["-i", file, "--test", "--show-bad-mappings", "--rule", String(ruleId)];
     const range = ["--num-rep", String(replicas), "--min-x", "0", "--max-x", String(maxX)];
-    return childUserSeconds([...words, ...range]);
+    return measureUserSeconds([...args, ...range]);
   };
   return ((userSeconds(mappingCount) - userSeconds(0)) * 1e9) / mappingCount;
 }
 
-/** The shell's own `times` tells what its children used; Node tells only what this process did. */
-function childUserSeconds(words: readonly string[]): number {
+/**
+ * Uses the shell's `times` builtin, because Node does not report the CPU time of child processes.
+ */
+function measureUserSeconds(args: readonly string[]): number {
   const script = '"$@" >/dev/null && times';
-  const shellWords = ["-c", script, "sh", "crushtool", ...words];
+  const shellArgs = ["-c", script, "sh", "crushtool", ...args];
   try {
-    return parseTimes(execFileSync("/bin/sh", shellWords, { encoding: "utf8", stdio: "pipe" }));
+    return parseTimes(execFileSync("/bin/sh", shellArgs, { encoding: "utf8", stdio: "pipe" }));
   } catch (error) {
-    throw notRun(error);
+    throw crushtoolError(error);
   }
 }
 
-function notRun(cause: unknown): CommandError {
-  const message = `crushtool did not run; install Debian's ceph-base, or leave --peer out`;
+function crushtoolError(cause: unknown): CommandError {
+  const message = "cannot run crushtool; install it (Debian: ceph-base) or omit --peer";
   return new CommandError(EXIT_CODE.failure, message, { cause });
 }
 
-/** The second line is that of the children, user time first: "0m1.250000s 0m0.010000s". */
+/** Returns the children's user time in seconds: the first field on the second line of `times`. */
 export function parseTimes(text: string): number {
   const [, minutes, seconds] = /\n(\d+)m([\d.]+)s/.exec(text) ?? [];
   if (minutes === undefined || seconds === undefined) {
-    throw new Error(`the shell's times are not understood: ${JSON.stringify(text)}`);
+    throw new Error(`cannot parse the output of times: ${JSON.stringify(text)}`);
   }
   return Number(minutes) * 60 + Number(seconds);
 }
@@ -106,7 +112,7 @@ function scalarMapper({ map, ruleId, replicas, deviceWeights }: Cluster): RangeM
   };
 }
 
-/** Undefined where the engine or the rule is not made for it. */
+/** Returns undefined if the runtime lacks SIMD support or the SIMD mapper cannot run the rule. */
 function vectorMapper({ map, ...cluster }: Cluster): RangeMapper | undefined {
   const { ruleId, replicas: resultMax, deviceWeights } = cluster;
   const chooseArgs = chooseArgsFor(map, DEFAULT_CHOOSE_ARGS);
@@ -115,7 +121,7 @@ function vectorMapper({ map, ...cluster }: Cluster): RangeMapper | undefined {
   return mapper && ((count) => mapper.mapRange(0, count));
 }
 
-function ownNs(map: RangeMapper, mappingCount: number): number {
+function timeMapper(map: RangeMapper, mappingCount: number): number {
   const start = process.cpuUsage();
   map(mappingCount);
   return (process.cpuUsage(start).user * 1000) / mappingCount;

@@ -1,30 +1,38 @@
-/** `kelp blocklist`: clients that must not be served any more. */
+/** `kelp blocklist`: manages the list of clients that OSDs reject. */
 import type { Command } from "commander";
-import { parseDuration } from "../../args/option.ts";
+import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { type ControllerFlags, ordered, takesController } from "../../connect/controller.ts";
-import { type MapFlags, takesMap, withMap } from "../../connect/latest-map.ts";
-import { formatDuration } from "../../output/amount.ts";
-import { print, screen } from "../../output/output.ts";
-import { tableLines } from "../../output/table.ts";
+import {
+  addControllerOptions,
+  type ControllerFlags,
+  runControllerCommand,
+} from "../../connect/controller.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { formatDuration } from "../../output/format.ts";
+import { print, terminalOptions } from "../../output/output.ts";
+import { formatTable } from "../../output/table.ts";
 
 export function registerBlocklist(program: Command): void {
   const blocklist = program
     .command("blocklist")
-    .summary("shut clients out")
-    .description("Shuts clients out that must not be served any more.");
-  takesController(subcommand(blocklist, "add", "refuse a client from now on"))
-    .argument("<address>", "of the client, as the OSDs see it")
-    .option("--for <duration>", "as 10m (1h)", parseDuration)
+    .summary("block or unblock clients")
+    .description("Manage the list of client addresses whose requests OSDs reject.");
+  addControllerOptions(subcommand(blocklist, "add", "add a client to the blocklist"))
+    .argument("<address>", "client address, as seen by the OSDs")
+    .option(
+      "--for <duration>",
+      "how long to block the client, e.g. 10m (default: 1h)",
+      parseDuration,
+    )
     .action((address: string, flags: ControllerFlags & { readonly for?: number }) =>
-      ordered(flags, { type: "blocklistAdd", address, durationMs: flags.for }),
+      runControllerCommand(flags, { type: "blocklistAdd", address, durationMs: flags.for }),
     );
-  takesController(subcommand(blocklist, "rm", "serve a client again"))
-    .argument("<address>", "as blocklist ls shows it")
+  addControllerOptions(subcommand(blocklist, "rm", "remove a client from the blocklist"))
+    .argument("<address>", "client address, as shown by kelp blocklist ls")
     .action((address: string, flags: ControllerFlags) =>
-      ordered(flags, { type: "blocklistRemove", address }),
+      runControllerCommand(flags, { type: "blocklistRemove", address }),
     );
-  takesMap(subcommand(blocklist, "ls", "list the clients that are refused")).action(
+  addQueryOptions(subcommand(blocklist, "ls", "list blocklisted clients")).action(
     (flags: MapFlags) =>
       withMap(flags, async (map) => {
         const nowMs = Date.now();
@@ -34,7 +42,7 @@ export function registerBlocklist(program: Command): void {
           .toSorted((left, right) => left.untilMs - right.untilMs);
         const rows = entries.map(({ address, leftMs }) => [address, formatDuration(leftMs)]);
         const lines = (): string[] =>
-          tableLines([{ title: "ADDRESS" }, { title: "STILL FOR" }], rows, screen());
+          formatTable([{ title: "ADDRESS" }, { title: "EXPIRES IN" }], rows, terminalOptions());
         await print(flags, { value: () => entries, lines });
       }),
   );

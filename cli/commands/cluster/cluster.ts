@@ -1,26 +1,28 @@
-/** `kelp cluster`: makes a cluster in a tree, and says what is known of it. */
+/**
+ * `kelp cluster`: creates a cluster in the monitors or an external ZooKeeper, and shows its
+ * identity.
+ */
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import type { Command } from "commander";
 import { type InitResult, initCluster } from "../../../cluster/coordination/cluster-node.ts";
-import { treeIdentity } from "../../../cluster/coordination/identity.ts";
+import { deriveCoordinatorIdentity } from "../../../cluster/coordination/identity.ts";
 import { createKeyFile, readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { readEpochNode } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
-import { persistently } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
+import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import {
-  type ClusterPlace,
+  addClusterOptions,
+  type ClusterLocation,
   COORDINATOR_VARIABLE,
   type CoordinatorFlags,
   KEY_FILE_VARIABLE,
-  placeOf,
-  takesCoordinator,
+  resolveCluster,
+  withCluster,
   withSession,
-  withTree,
 } from "../../connect/coordinator.ts";
-import { withClient } from "../znode/connection.ts";
+import { withClient } from "../../connect/zookeeper.ts";
 
 interface Flags extends CoordinatorFlags {
   readonly json?: true;
@@ -29,76 +31,79 @@ interface Flags extends CoordinatorFlags {
 export function registerCluster(program: Command): void {
   const cluster = program
     .command("cluster")
-    .summary("make a cluster, and say what is known of it")
-    .description("Makes a cluster in a tree of znodes, and says what is known of it.");
-  takesCoordinator(cluster.command("init"))
-    .summary("make a cluster, and its key unless there is one")
+    .summary("create a cluster or show its identity")
+    .description("Create a cluster on a coordinator, or show its identity.");
+  addClusterOptions(cluster.command("init"))
+    .summary("create a cluster and, if needed, its key file")
     .description(
-      "Makes a cluster at the coordinator: Kelp's monitors, or any ZooKeeper of 3.8 or newer. Everything of it stands " +
-        "below /kelp and is closed to whoever has not its key. The key file is made, unless it is there already. " +
-        "An attempt that failed half-way can be made again; where there is a cluster another one is refused.",
+      "Create a cluster on a coordinator: Kelp's monitors or ZooKeeper 3.8 or later. Its " +
+        "state is stored under /kelp and is accessible only with the cluster key. The key " +
+        "file is created if it does not exist. A failed run can safely be repeated; an " +
+        "existing cluster is never overwritten.",
     )
-    .option("--json", "print one JSON value")
+    .option("--json", "print the result as JSON")
     .action(init);
-  takesCoordinator(cluster.command("info"))
-    .summary("print the cluster's id, age and epoch")
-    .description("Prints the cluster's id, when it was made, and the newest epoch of its map.")
-    .option("--json", "print one JSON value")
+  addClusterOptions(cluster.command("info"))
+    .summary("show the cluster ID, creation time and epoch")
+    .description("Show the cluster ID, its creation time and the current map epoch.")
+    .option("--json", "print the result as JSON")
     .action(info);
 }
 
 async function init(flags: Flags): Promise<void> {
-  const place = placeOf(flags);
-  const { isNew, key } = await keyFor(place);
-  const result = await withSession({ coordinator: place.coordinator, key }, (client) =>
+  const location = resolveCluster(flags);
+  const { isNew, key } = await readOrCreateKey(location);
+  const result = await withSession({ coordinator: location.coordinator, key }, (client) =>
     initCluster(client, {
       id: randomUUID(),
       wallMs: Date.now(),
-      acl: treeIdentity(key).acl,
+      acl: deriveCoordinatorIdentity(key).acl,
     }),
   );
-  if (result.type === "exists") throw exists(place);
-  if (flags.json === true) printJson({ ...result.cluster, ...place, isNewKey: isNew });
-  else process.stdout.write(initReport(result, { ...place, isNew }));
+  if (result.type === "exists") throw clusterExistsError(location);
+  if (flags.json === true) printJson({ ...result.cluster, ...location, isNewKey: isNew });
+  else process.stdout.write(formatInitReport(result, { ...location, isNew }));
 }
 
 /**
- * A new key is made only where there is no cluster yet. It stays, whatever comes of the attempt: what was made so far is
- * closed by it, and the next attempt takes it up.
+ * Reads the key file, or creates it if no cluster exists yet. A new key is kept even if init then
+ * fails: znodes created so far are protected by it, and a retry needs the same key.
  */
-async function keyFor({
+async function readOrCreateKey({
   coordinator,
   keyFile,
-}: ClusterPlace): Promise<{ readonly isNew: boolean; readonly key: Uint8Array }> {
+}: ClusterLocation): Promise<{ readonly isNew: boolean; readonly key: Uint8Array }> {
   if (existsSync(keyFile)) return { isNew: false, key: await readClusterKey(keyFile) };
   await withClient({ server: coordinator, flag: "--coordinator" }, async (client) => {
-    if ((await client.exists(PATHS.cluster)) !== undefined) throw exists({ coordinator, keyFile });
+    if ((await client.exists(PATHS.cluster)) !== undefined)
+      throw clusterExistsError({ coordinator, keyFile });
   });
   return { isNew: true, key: await createKeyFile(keyFile) };
 }
 
-function exists({ coordinator }: ClusterPlace): CommandError {
+function clusterExistsError({ coordinator }: ClusterLocation): CommandError {
   return new CommandError(
     EXIT_CODE.failure,
-    `there is a cluster at ${coordinator} already, and nothing was changed\n` +
-      "  kelp cluster info --key-file with its key says which. For another cluster on the same servers,\n" +
-      "  create a node for it and name that behind them: --coordinator host:port/node.",
+    `a cluster already exists at ${coordinator}; nothing was changed\n` +
+      "  To identify it, run kelp cluster info with its --key-file.\n" +
+      "  To create a second cluster on these servers, create a znode for it and use " +
+      "that as a chroot: --coordinator host:port/node.",
   );
 }
 
-function initReport(
+function formatInitReport(
   { cluster }: InitResult,
-  { coordinator, keyFile, isNew }: ClusterPlace & { readonly isNew: boolean },
+  { coordinator, keyFile, isNew }: ClusterLocation & { readonly isNew: boolean },
 ): string {
-  const origin = isNew ? "made just now" : "as it was";
+  const origin = isNew ? "created" : "existing";
   return [
     `cluster   ${cluster.id}`,
     `at        ${coordinator}`,
-    `key file  ${keyFile}, ${origin}`,
+    `key file  ${keyFile} (${origin})`,
     "",
-    "Whoever has the key file is a member of the cluster: keep a copy, and give it to",
-    "no stranger. Every host with daemons needs it, mode 600. Then daemons and",
-    "commands find the cluster by",
+    "The key file grants full access to the cluster. Back it up and keep it secret.",
+    "Copy it, with mode 600, to every host that runs a daemon. To point daemons and",
+    "commands at this cluster, run:",
     "",
     `  export ${COORDINATOR_VARIABLE}=${coordinator}`,
     `  export ${KEY_FILE_VARIABLE}=${keyFile}`,
@@ -108,8 +113,8 @@ function initReport(
 }
 
 async function info(flags: Flags): Promise<void> {
-  await withTree(flags, async ({ client, cluster, coordinator }) => {
-    const { epoch, checkpoint } = await persistently(client, () => readEpochNode(client));
+  await withCluster(flags, async ({ client, cluster, coordinator }) => {
+    const { epoch, checkpoint } = await withRetries(client, () => readEpochNode(client));
     if (flags.json === true) {
       printJson({ ...cluster, coordinator, epoch, checkpoint });
       return;

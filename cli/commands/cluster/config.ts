@@ -1,74 +1,125 @@
-/** `kelp config`: what daemons are told by all of the cluster, from now on and without a restart. */
+/** `kelp config`: reads and changes the central configuration. */
 import type { Command } from "commander";
 import type { ConfigTable } from "../../../cluster/config/config-value.ts";
 import {
+  type CentralEntry,
   GLOBAL,
   hasSetting,
-  listCentral,
+  listCentralConfig,
   removeCentral,
-  setCentral,
+  setCentralConfig,
 } from "../../../cluster/coordination/central-config.ts";
-import { unknownName } from "../../args/did-you-mean.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { asWrongUsage, CommandError } from "../../args/failure.ts";
+import { formatUnknownName } from "../../args/did-you-mean.ts";
+import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { withTree } from "../../connect/coordinator.ts";
-import { type MapFlags, takesMap } from "../../connect/latest-map.ts";
-import { type OutputFlags, print, screen } from "../../output/output.ts";
-import { effectiveLines, entryLines, helpLines, helpListLines } from "./config-lines.ts";
-import { CONFIG_TABLES } from "./config-tables.ts";
+import { withCluster } from "../../connect/coordinator.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { type OutputFlags, print, terminalOptions } from "../../output/output.ts";
+import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
+import { wrapText } from "../../output/text.ts";
 import {
-  coveredBy,
-  effectiveSettings,
-  kindOf,
+  CONFIG_TABLES,
+  daemonTypeOf,
+  describeSettings,
+  type EffectiveSetting,
+  findOverrides,
+  parseSettingName,
+  resolveSettings,
   type SettingHelp,
-  settingHelps,
-  settingName,
-} from "./effective.ts";
+} from "./settings.ts";
 
-const WHO = "global, controller, osd, or one daemon, as osd.3";
-const NAME = "as down-out-interval; kelp config ls has them all";
+const HELP_WIDTH = 76;
+
+export function formatEntries(
+  entries: readonly CentralEntry[],
+  options: TableOptions = {},
+): string[] {
+  const rows = entries.map(({ who, name, text }) => [who, name, text]);
+  return formatTable([{ title: "WHO" }, { title: "NAME" }, { title: "VALUE" }], rows, options);
+}
+
+export function formatEffectiveSettings(
+  settings: readonly EffectiveSetting[],
+  options: TableOptions = {},
+): string[] {
+  const rows = settings.map(({ name, value, source }): Cell[] => [
+    name,
+    value === "" ? "-" : value,
+    { text: source, style: source === "default" ? "faint" : "strong" },
+  ]);
+  return formatTable([{ title: "NAME" }, { title: "VALUE" }, { title: "SOURCE" }], rows, options);
+}
+
+export function formatSettingHelp(help: SettingHelp): string[] {
+  return formatFields([
+    ["name", help.name],
+    ["daemon", help.kind],
+    ["description", help.about],
+    ["expects", help.expects],
+    ["default", help.default === "" ? "-" : help.default],
+    ["takes effect", help.isRuntime ? "immediately" : "after a restart"],
+  ]);
+}
+
+/** Formats each setting as a heading with its default, followed by its description and type. */
+export function formatSettingList(helps: readonly SettingHelp[]): string[] {
+  return helps.flatMap(({ kind, name, default: defaultValue, about, expects }) => [
+    `${kind}  ${name}  (${defaultValue === "" ? "unset" : `default ${defaultValue}`})\n`,
+    ...wrapText(about, HELP_WIDTH).map((line) => `    ${line}\n`),
+    ...wrapText(`expects ${expects}`, HELP_WIDTH).map((line) => `    ${line}\n`),
+  ]);
+}
+
+const SCOPE_HELP = "global, a daemon type (controller, osd) or a daemon (osd.3)";
+const NAME_HELP = "setting name, e.g. down-out-interval (see kelp config ls)";
 
 export function registerConfig(program: Command): void {
   const config = program
     .command("config")
-    .summary("change the settings of daemons while they run")
-    .description("Changes the settings of daemons for the whole cluster, while they run.");
+    .summary("show or change daemon settings")
+    .description(
+      "Show or change the central configuration. Most settings apply without a restart.",
+    );
   registerChanges(config);
   registerViews(config);
 }
 
 function registerChanges(config: Command): void {
-  takesMap(subcommand(config, "set", "set a setting"))
-    .argument("<who>", WHO)
-    .argument("<name>", NAME, settingName)
-    .argument("<value>", "as the setting expects it")
+  addQueryOptions(subcommand(config, "set", "set a setting"))
+    .argument("<who>", SCOPE_HELP)
+    .argument("<name>", NAME_HELP, parseSettingName)
+    .argument("<value>", "new value")
     .action((who: string, name: string, text: string, flags: MapFlags) =>
-      withTree(flags, async ({ client }) => {
-        if (!hasSetting(knownTable(who), name)) throw unknownSetting(name);
-        await setCentral(client, CONFIG_TABLES, { who, name, text }).catch((error: unknown) => {
-          throw asWrongUsage(error);
-        });
-        const covered = coveredBy(await listCentral(client), { who, name });
+      withCluster(flags, async ({ client }) => {
+        if (!hasSetting(requireTable(who), name)) throw unknownSettingError(name);
+        await setCentralConfig(client, CONFIG_TABLES, { who, name, text }).catch(
+          (error: unknown) => {
+            throw toUsageError(error);
+          },
+        );
+        const overrides = findOverrides(await listCentralConfig(client), { who, name });
         const lines = (): string[] => [
-          `${who}: ${name} is ${text} from now on${isRuntime(name) ? "" : ", where a daemon is started again"}\n`,
-          ...covered.map((one) => `but ${one.who} is told ${one.text}, which counts there\n`),
+          `${who}: set ${name} to ${text}${isRuntime(name) ? "" : " (takes effect after a restart)"}\n`,
+          ...overrides.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
         ];
-        await print(flags, { value: () => ({ who, name, value: text, covered }), lines });
+        await print(flags, {
+          value: () => ({ who, name, value: text, covered: overrides }),
+          lines,
+        });
       }),
     );
-  takesMap(subcommand(config, "rm", "take a setting back"))
-    .argument("<who>", WHO)
-    .argument("<name>", NAME, settingName)
+  addQueryOptions(subcommand(config, "rm", "remove a setting, restoring the inherited value"))
+    .argument("<who>", SCOPE_HELP)
+    .argument("<name>", NAME_HELP, parseSettingName)
     .action((who: string, name: string, flags: MapFlags) =>
-      withTree(flags, async ({ client }) => {
+      withCluster(flags, async ({ client }) => {
         const isRemoved = await removeCentral(client, { who, name });
-        const found = tableOf(who);
-        const entries = await listCentral(client);
+        const found = findTable(who);
+        const entries = await listCentralConfig(client);
         const now =
-          found && effectiveSettings(found, entries, who).find((one) => one.name === name);
-        const what = isRemoved ? "is taken back" : "was not set";
-        const rest = now === undefined ? "" : `; ${now.value} (${now.source}) counts`;
+          found && resolveSettings(found, entries, who).find((entry) => entry.name === name);
+        const what = isRemoved ? "removed" : "was not set";
+        const rest = now === undefined ? "" : `; effective value: ${now.value} (${now.source})`;
         await print(flags, {
           value: () => ({ who, name, isRemoved, value: now?.value, source: now?.source }),
           lines: () => [`${who}: ${name} ${what}${rest}\n`],
@@ -78,73 +129,80 @@ function registerChanges(config: Command): void {
 }
 
 function registerViews(config: Command): void {
-  takesMap(subcommand(config, "get", "print which value counts for somebody"))
-    .argument("<who>", WHO)
-    .argument("<name>", NAME, settingName)
+  addQueryOptions(subcommand(config, "get", "print the effective value of a setting"))
+    .argument("<who>", SCOPE_HELP)
+    .argument("<name>", NAME_HELP, parseSettingName)
     .action((who: string, name: string, flags: MapFlags) =>
-      withTree(flags, async ({ client }) => {
-        const settings = effectiveSettings(knownTable(who), await listCentral(client), who);
-        const setting = settings.find((one) => one.name === name);
-        if (setting === undefined) throw unknownSetting(name);
+      withCluster(flags, async ({ client }) => {
+        const settings = resolveSettings(requireTable(who), await listCentralConfig(client), who);
+        const setting = settings.find((entry) => entry.name === name);
+        if (setting === undefined) throw unknownSettingError(name);
         await print(flags, {
           value: () => ({ who, ...setting }),
           lines: () => [`${setting.value}\n`],
         });
       }),
     );
-  takesMap(subcommand(config, "show", "print all that is set, or all that counts for somebody"))
-    .argument("[who]", WHO)
+  addQueryOptions(
+    subcommand(config, "show", "show all stored settings, or a daemon's effective settings"),
+  )
+    .argument("[who]", SCOPE_HELP)
     .action((who: string | undefined, flags: MapFlags) =>
-      withTree(flags, async ({ client }) => {
-        const entries = await listCentral(client);
+      withCluster(flags, async ({ client }) => {
+        const entries = await listCentralConfig(client);
         if (who === undefined || who === GLOBAL) {
           const shown = entries.filter((entry) => who === undefined || entry.who === who);
-          await print(flags, { value: () => shown, lines: () => entryLines(shown, screen()) });
+          await print(flags, {
+            value: () => shown,
+            lines: () => formatEntries(shown, terminalOptions()),
+          });
           return;
         }
-        const settings = effectiveSettings(knownTable(who), entries, who);
+        const settings = resolveSettings(requireTable(who), entries, who);
         await print(flags, {
           value: () => settings,
-          lines: () => effectiveLines(settings, screen()),
+          lines: () => formatEffectiveSettings(settings, terminalOptions()),
         });
       }),
     );
-  subcommand(config, "ls", "explain the settings that there are, or one of them")
-    .argument("[name]", NAME, settingName)
-    .option("--json", "print one line of JSON")
+  subcommand(config, "ls", "describe all available settings, or one")
+    .argument("[name]", NAME_HELP, parseSettingName)
+    .option("--json", "print the result as JSON")
     .action(async (name: string | undefined, flags: OutputFlags) => {
-      const helps = settingHelps(CONFIG_TABLES);
+      const helps = describeSettings(CONFIG_TABLES);
       const shown = helps.filter((help) => name === undefined || help.name === name);
-      if (shown.length === 0) throw unknownSetting(name ?? "");
+      if (shown.length === 0) throw unknownSettingError(name ?? "");
       const lines = (): string[] =>
-        name === undefined ? helpListLines(shown) : shown.flatMap((help) => helpLines(help));
+        name === undefined
+          ? formatSettingList(shown)
+          : shown.flatMap((help) => formatSettingHelp(help));
       await print(flags, { value: () => shown, lines });
     });
 }
 
 function isRuntime(name: string): boolean {
-  return settingHelps(CONFIG_TABLES).every((help) => help.name !== name || help.isRuntime);
+  return describeSettings(CONFIG_TABLES).every((help) => help.name !== name || help.isRuntime);
 }
 
-function tableOf(who: string): ConfigTable | undefined {
+function findTable(who: string): ConfigTable | undefined {
   const tables: Readonly<Record<string, ConfigTable>> = CONFIG_TABLES;
-  const kind = kindOf(who);
+  const kind = daemonTypeOf(who);
   return Object.hasOwn(tables, kind) ? tables[kind] : undefined;
 }
 
-function knownTable(who: string): ConfigTable {
-  // What is said to everybody counts for each kind that has such a setting.
+function requireTable(who: string): ConfigTable {
+  // A global setting applies to every daemon type that defines it.
   if (who === GLOBAL) return Object.assign({}, ...Object.values(CONFIG_TABLES));
-  const table = tableOf(who);
+  const table = findTable(who);
   if (table !== undefined) return table;
   const known = [GLOBAL, ...Object.keys(CONFIG_TABLES)];
   throw new CommandError(
     EXIT_CODE.usage,
-    unknownName({ kind: "kind of daemon", plural: "kinds" }, who, known),
+    formatUnknownName({ kind: "daemon type", plural: "types" }, who, known),
   );
 }
 
-function unknownSetting(name: string): CommandError {
-  const known = settingHelps(CONFIG_TABLES).map((help: SettingHelp) => help.name);
-  return new CommandError(EXIT_CODE.usage, unknownName({ kind: "setting" }, name, known));
+function unknownSettingError(name: string): CommandError {
+  const known = describeSettings(CONFIG_TABLES).map((help: SettingHelp) => help.name);
+  return new CommandError(EXIT_CODE.usage, formatUnknownName({ kind: "setting" }, name, known));
 }

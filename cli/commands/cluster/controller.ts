@@ -1,4 +1,4 @@
-/** `kelp controller`: runs a controller on its own, beside Kelp's monitors or any ZooKeeper. */
+/** `kelp controller`: runs a standalone controller against Kelp's monitors or any ZooKeeper. */
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
@@ -7,12 +7,14 @@ import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   runController,
 } from "../../../monitor/controller/daemon/controller-process.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { parseDuration, parseLevel } from "../../args/option.ts";
-import { type CoordinatorFlags, placeOf, takesCoordinator } from "../../connect/coordinator.ts";
-import { runInForeground } from "../../connect/foreground.ts";
-import { refuseLoopback } from "../../connect/loopback.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseDuration, parseLogLevel } from "../../args/parsers.ts";
+import {
+  addClusterOptions,
+  type CoordinatorFlags,
+  resolveCluster,
+} from "../../connect/coordinator.ts";
+import { rejectLoopback, runInForeground } from "../../connect/foreground.ts";
 
 interface Flags extends CoordinatorFlags {
   readonly name: string;
@@ -23,27 +25,35 @@ interface Flags extends CoordinatorFlags {
 }
 
 export function registerController(program: Command): void {
-  takesCoordinator(program.command("controller"))
-    .summary("run a controller, which keeps the cluster map")
+  addClusterOptions(program.command("controller"))
+    .summary("run a standalone controller")
     .description(
-      "Runs a controller in the foreground. Of all that run one is elected, and it alone changes the cluster map: it boots " +
-        "OSDs, marks them down and out, creates pools, balances, and answers operators' commands. Monitors can run it " +
-        "themselves; on its own it works with any ZooKeeper, too. Prints a line when it can be asked, and logs to " +
-        "standard error.",
+      "Run a controller in the foreground. One controller is elected active and is the " +
+        "only writer of the cluster map: it marks OSDs up, down and out, creates pools, " +
+        "runs the balancer and executes operator commands. Monitors can embed a controller; " +
+        "a standalone one also works with any ZooKeeper. Prints one line when ready and " +
+        "logs to standard error.",
     )
-    .option("--name <name>", "what tells it from other controllers", defaultName())
-    .option(
-      "--listen <address>",
-      "where OSDs and operators ask it; port 0: any that is free",
-      "127.0.0.1:0",
-    )
-    .option("--advertise <address>", "where others reach it, if that is another address")
     .addOption(
-      new Option("--session-timeout <duration>", "after which another one takes over if it is gone")
+      new Option("--name <name>", "unique name of this controller").default(
+        defaultName(),
+        "HOST-PID",
+      ),
+    )
+    .option("--listen <address>", "address to listen on; port 0 picks a free port", "127.0.0.1:0")
+    .option(
+      "--advertise <address>",
+      "address that other hosts use to reach this controller (default: the --listen address)",
+    )
+    .addOption(
+      new Option(
+        "--session-timeout <duration>",
+        "ZooKeeper session timeout; a standby controller takes over when it expires",
+      )
         .argParser(parseDuration)
         .default(CONTROLLER_SESSION_TIMEOUT_MS, `${CONTROLLER_SESSION_TIMEOUT_MS / 1000}s`),
     )
-    .option("--log-level <level>", `how much to log: ${LOG_LEVELS.join(", ")}`, parseLevel, "info")
+    .option("--log-level <level>", `log level: ${LOG_LEVELS.join(", ")}`, parseLogLevel, "info")
     .action(run);
 }
 
@@ -52,25 +62,25 @@ async function run(flags: Flags): Promise<void> {
   if (!/^[a-z0-9][a-z0-9._-]{0,40}$/.test(name)) {
     throw new CommandError(
       EXIT_CODE.usage,
-      `--name: "${name}" is no name for a controller; use lower-case letters, digits, ".", "_" and "-"`,
+      `--name: invalid controller name "${name}"; use lower-case letters, digits, ".", "_" and "-"`,
     );
   }
-  const place = placeOf(flags);
+  const location = resolveCluster(flags);
   if (advertise === undefined)
-    await refuseLoopback({ ...place, flag: "--listen", address: listen });
-  const key = await readClusterKey(place.keyFile);
-  const about = { name: `controller.${name}`, what: "the controller", level: logLevel };
-  await runInForeground(about, async (foreground) => {
+    await rejectLoopback({ ...location, flag: "--listen", address: listen });
+  const key = await readClusterKey(location.keyFile);
+  const daemon = { name: `controller.${name}`, label: "the controller", level: logLevel };
+  await runInForeground(daemon, async (foreground) => {
     const { address } = await runController({
       ...foreground,
       name,
-      coordinator: place.coordinator,
+      coordinator: location.coordinator,
       key,
       listen,
       ...(advertise !== undefined && { advertise }),
       sessionTimeoutMs: sessionTimeout,
     });
-    process.stdout.write(`controller.${name}: asked at ${address}\n`);
+    process.stdout.write(`controller.${name}: listening on ${address}\n`);
   });
 }
 

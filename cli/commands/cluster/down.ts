@@ -1,44 +1,49 @@
-/** `kelp down`: ends what `kelp up` started. */
+/** `kelp down`: stops the cluster that `kelp up` started. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { orderAgent, runningAgent } from "../../local-cluster/agent-client.ts";
-import { DIRECTORY, DIRECTORY_VARIABLE, directoryOf } from "../../local-cluster/data-directory.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import {
+  DEFAULT_DIRECTORY,
+  DIRECTORY_VARIABLE,
+  resolveDirectory,
+} from "../../data-directory/data-directory.ts";
+import { findRunningAgent, runAgentCommand } from "../../local-cluster/agent-client.ts";
 
-/** Longer than daemons may take to close. */
-const END_MS_MAX = 45_000;
-const LOOK_MS = 20;
+/** How long to wait for the cluster to stop. Longer than the shutdown deadline of `kelp up`. */
+const STOP_TIMEOUT_MS = 45_000;
+const POLL_INTERVAL_MS = 20;
 
 export function registerDown(program: Command): void {
   program
     .command("down")
-    .summary("end the cluster that kelp up started on this machine")
-    .description("Ends the cluster that kelp up started on this machine. All data stays.")
-    .option("--dir <path>", `where it is (${DIRECTORY_VARIABLE}, or ./${DIRECTORY})`)
+    .summary("stop the local cluster, keeping its data")
+    .description("Stop the local cluster that kelp up started. Its data is kept.")
+    .option(
+      "--dir <path>",
+      `data directory (default: $${DIRECTORY_VARIABLE} or ./${DEFAULT_DIRECTORY})`,
+    )
     .action(async ({ dir }: { readonly dir?: string }) => {
-      const directory = directoryOf(dir);
-      const agent = await runningAgent(directory);
+      const directory = resolveDirectory(dir);
+      const agent = await findRunningAgent(directory);
       if (agent === undefined) {
-        process.stdout.write(`no cluster runs in ${directory}\n`);
+        process.stdout.write(`no cluster is running in ${directory}\n`);
         return;
       }
-      await orderAgent(agent, { type: "endAll" }, END_MS_MAX);
-      await untilGone(agent.pid);
-      process.stdout.write(
-        `the cluster in ${directory} has ended; kelp up goes on with its data\n`,
-      );
+      await runAgentCommand(agent, { type: "endAll" }, STOP_TIMEOUT_MS);
+      await waitForExit(agent.pid);
+      process.stdout.write(`stopped the cluster in ${directory}; run kelp up to start it again\n`);
     });
 }
 
-async function untilGone(pid: number): Promise<void> {
-  for (let leftMs = END_MS_MAX; isThere(pid); leftMs -= LOOK_MS) {
-    if (leftMs <= 0) throw new CommandError(EXIT_CODE.failure, `process ${pid} does not end`);
-    await delay(LOOK_MS);
+async function waitForExit(pid: number): Promise<void> {
+  for (let leftMs = STOP_TIMEOUT_MS; isAlive(pid); leftMs -= POLL_INTERVAL_MS) {
+    if (leftMs <= 0)
+      throw new CommandError(EXIT_CODE.failure, `timed out waiting for process ${pid} to exit`);
+    await delay(POLL_INTERVAL_MS);
   }
 }
 
-function isThere(pid: number): boolean {
+function isAlive(pid: number): boolean {
   try {
     return process.kill(pid, 0);
   } catch {

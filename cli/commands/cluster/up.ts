@@ -1,4 +1,4 @@
-/** `kelp up`: a whole cluster on this machine, with one command. */
+/** `kelp up`: runs a complete cluster on this machine, one process per daemon. */
 import { closeSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -7,47 +7,46 @@ import type { Command } from "commander";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { endOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError, failureOf } from "../../args/failure.ts";
-import { countOperand, positiveOperand, sizeOperand } from "../../args/operand.ts";
-import { onceOrphaned } from "../../connect/foreground.ts";
-import { Agent } from "../../local-cluster/agent.ts";
-import { claim } from "../../local-cluster/claim.ts";
+import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
+import { CommandError, describeFailure, EXIT_CODE } from "../../args/errors.ts";
+import { parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
+import { onParentExit } from "../../connect/foreground.ts";
 import {
+  DEFAULT_DIRECTORY,
   DETACHED_LOG,
-  DIRECTORY,
   DIRECTORY_VARIABLE,
-  directoryOf,
-  onceGone,
+  onDirectoryRemoved,
   readLayout,
-} from "../../local-cluster/data-directory.ts";
-import { report, startDetached } from "../../local-cluster/detached.ts";
+  resolveDirectory,
+} from "../../data-directory/data-directory.ts";
 import {
-  HOST,
   hostCount,
   keyPath,
   type Layout,
   layoutPath,
   S3_PORT,
-} from "../../local-cluster/layout.ts";
+} from "../../data-directory/layout.ts";
+import { lockDirectory } from "../../data-directory/lock.ts";
+import { Agent } from "../../local-cluster/agent.ts";
+import { type ConnectionInfo, formatBanner, shellQuote } from "../../local-cluster/banner.ts";
+import { sendToParent, startDetached } from "../../local-cluster/detached.ts";
 import { LocalCluster } from "../../local-cluster/local-cluster.ts";
-import { type Ready, readyLines, shellWord } from "../../local-cluster/ready-report.ts";
-import { type Settling, settle } from "../../local-cluster/settle.ts";
+import { type PrepareOptions, prepareDirectory } from "../../local-cluster/prepare-directory.ts";
 import { Supervisor } from "../../local-cluster/supervisor.ts";
-import { formatNumberOf } from "../../output/amount.ts";
-import { type OutputFlags, printJson, screen } from "../../output/output.ts";
-import { writeOut } from "../../output/write-out.ts";
+import { formatQuantity } from "../../output/format.ts";
+import { type OutputFlags, printJson, terminalOptions, writeOut } from "../../output/output.ts";
 
 const MAIN = fileURLToPath(new URL("../../main.js", import.meta.url));
-/** Three layers, each of which may need all the time that a daemon gives itself. */
-const CLOSE_MS_MAX = 40_000;
-/** For goodbyes to a tree that may have nobody to take them. */
-const GOODBYE_MS_MAX = 1_000;
-/** Of S3, with room for further gateways behind it. */
-const PORT_MAX = 65_000;
+/**
+ * Shutdown deadline. Gateways, OSDs and monitors stop in turn, and each may use its full timeout.
+ */
+const SHUTDOWN_TIMEOUT_MS = 40_000;
+/** Time allowed for deregistering the agent; the monitors may already be unreachable. */
+const DEREGISTER_TIMEOUT_MS = 1_000;
+/** Highest S3 port, leaving room for the ports of additional gateways. */
+const MAX_S3_PORT = 65_000;
 
-interface Flags extends OutputFlags, Settling {
+interface Flags extends OutputFlags, PrepareOptions {
   readonly dir?: string;
   readonly detach?: true;
 }
@@ -55,110 +54,125 @@ interface Flags extends OutputFlags, Settling {
 export function registerUp(program: Command): void {
   program
     .command("up")
-    .summary("start a whole cluster on this machine")
+    .summary("start a complete cluster on this machine")
     .description(
-      "Starts a whole cluster on this machine, of real processes: monitors, OSDs on pretended hosts, and an S3 gateway. Prints where it " +
-        "is, keys, and lines to paste. What ends by itself starts again. Ctrl-C ends all; the next start goes on with the same data.",
+      "Start a complete cluster on this machine: monitors, OSDs on simulated hosts and an " +
+        "S3 gateway, each as a separate process. Prints the endpoint, credentials and " +
+        "example commands. Daemons that crash are restarted. Ctrl-C stops the cluster; its " +
+        "data is kept for the next start.",
     )
-    .option("--dir <path>", `where all data is (${DIRECTORY_VARIABLE}, or ./${DIRECTORY})`)
-    .option("--port <port>", `of S3 (${S3_PORT}); 0: any that is free`, portOperand)
-    .option("--monitors <n>", "1, 3 or 5 (3)", monitorsOperand)
-    .option("--osds <n>", "how many OSDs (4)", positiveOperand)
-    .option("--hosts <n>", "on how many pretended hosts (4)", positiveOperand)
-    .option("--gateways <n>", "how many S3 gateways (1)", positiveOperand)
-    .option("--memory <size>", "what all daemons together may take, as 2GiB", sizeOperand)
-    .option("--fresh", "delete what is there and begin anew")
-    .option("--detach", "go on behind this terminal; kelp down ends it")
-    .option("--json", "print one line of JSON when it is ready")
+    .option(
+      "--dir <path>",
+      `data directory (default: $${DIRECTORY_VARIABLE} or ./${DEFAULT_DIRECTORY})`,
+    )
+    .option("--port <port>", `S3 port; 0 picks a free port (default: ${S3_PORT})`, parsePort)
+    .option("--monitors <n>", "number of monitors: 1, 3 or 5 (default: 3)", parseMonitorCount)
+    .option("--osds <n>", "number of OSDs (default: 4)", parsePositive)
+    .option("--hosts <n>", "number of simulated hosts (default: 4)", parsePositive)
+    .option("--gateways <n>", "number of S3 gateways (default: 1)", parsePositive)
+    .option("--memory <size>", "memory target for all daemons together, e.g. 2GiB", parseSize)
+    .option("--fresh", "delete the existing cluster and create a new one")
+    .option("--detach", "run in the background; stop with kelp down")
+    .option("--json", "print the connection details as JSON when ready")
     .action(up);
 }
 
 async function up(flags: Flags): Promise<void> {
   const startMs = performance.now();
-  const directory = directoryOf(flags.dir);
+  const directory = resolveDirectory(flags.dir);
   const ready =
     flags.detach === true
-      ? await startDetached({ command: ownCommand(), log: join(directory, DETACHED_LOG), tell })
+      ? await startDetached({
+          command: foregroundCommand(),
+          log: join(directory, DETACHED_LOG),
+          notify,
+        })
       : await run(directory, flags);
   if (ready === undefined) return;
   const tookMs = performance.now() - startMs;
-  // Other commands look where this one does if nobody says where.
-  const isFound = directory === directoryOf(undefined);
-  const prefix = isFound ? "" : `${DIRECTORY_VARIABLE}=${shellWord(directory)} `;
+  // Suggested commands need KELP_DIR only if this is not the default directory.
+  const isDefault = directory === resolveDirectory(undefined);
+  const prefix = isDefault ? "" : `${DIRECTORY_VARIABLE}=${shellQuote(directory)} `;
   const { osds = [] } = readLayout(directory) ?? {};
   const osd = osds[osds.length >> 1]?.id ?? 0;
-  const text = { ...screen(), tookMs, prefix, osd, isDetached: flags.detach === true };
-  // Never through a pager, which would have the terminal that Ctrl-C is for.
+  const text = { ...terminalOptions(), tookMs, prefix, osd, isDetached: flags.detach === true };
+  // Bypass the pager: it would take over the terminal and swallow Ctrl-C.
   if (flags.json === true) await printJson(ready);
-  else await writeOut(process.stdout, readyLines(ready, text));
+  else await writeOut(process.stdout, formatBanner(ready, text));
 }
 
-/** Resolves when the cluster is ready; it goes on until a signal ends the process. Undefined if that comes first. */
-async function run(directory: string, flags: Flags): Promise<Ready | undefined> {
-  const layout = await settle(directory, flags, tell, claim);
+/**
+ * Resolves when the cluster is ready, or with undefined if shutdown starts first. The cluster keeps
+ * running until the process receives a signal.
+ */
+async function run(directory: string, flags: Flags): Promise<ConnectionInfo | undefined> {
+  const layout = await prepareDirectory(directory, flags, notify, lockDirectory);
   const key = await readClusterKey(keyPath(directory));
   const shutdown = new Shutdown(SILENT_LOG);
-  const log = { ...SILENT_LOG, error: tell, flush: () => {} };
-  endOnSignals({ shutdown, process, clock: realClock, log, deadlineMs: CLOSE_MS_MAX });
+  const log = { ...SILENT_LOG, error: notify, flush: () => {} };
+  exitOnSignals({ shutdown, process, clock: realClock, log, deadlineMs: SHUTDOWN_TIMEOUT_MS });
   const logDirectory = join(directory, "log");
   const program = [process.execPath, MAIN] as const;
-  const supervisor = new Supervisor({ program, logDirectory, clock: realClock, tell });
-  shutdown.register({ name: "daemons", phase: "finish running", close: () => supervisor.close() });
-  const place = { directory, layout, key, supervisor, tell };
-  const agent = new Agent({ ...place, end, fail });
+  const supervisor = new Supervisor({ program, logDirectory, clock: realClock, notify });
+  shutdown.register({ name: "daemons", phase: "drain", close: () => supervisor.close() });
+  const context = { directory, layout, key, supervisor, notify };
+  const agent = new Agent({ ...context, shutdown: requestShutdown, fail });
   await agent.listen();
-  const cluster = new LocalCluster({ ...place, agent });
-  let isEnding = false;
+  const cluster = new LocalCluster({ ...context, agent });
+  let isStopping = false;
   let isReady = false;
-  const sayGoodbye = async (): Promise<void> => {
-    isEnding = true;
-    tell("ends the cluster; a second Ctrl-C ends it at once");
-    await Promise.race([agent.close().then(() => cluster.close()), delay(GOODBYE_MS_MAX)]);
+  const closeAgent = async (): Promise<void> => {
+    isStopping = true;
+    notify("stopping the cluster; press Ctrl-C again to exit immediately");
+    await Promise.race([agent.close().then(() => cluster.close()), delay(DEREGISTER_TIMEOUT_MS)]);
   };
-  shutdown.register({ name: "agent", phase: "stop accepting", close: sayGoodbye });
-  onceHungUp(() => {
-    // After Ctrl-C it would count as a second one.
-    if (!isEnding) end();
+  shutdown.register({ name: "agent", phase: "stop accepting", close: closeAgent });
+  onHangup(() => {
+    // During shutdown another signal would count as a second Ctrl-C.
+    if (!isStopping) requestShutdown();
   });
-  // Whoever waits for a detached cluster may give up before it is ready.
-  onceOrphaned(() => {
-    if (!isReady) end();
+  // With --detach, the parent may exit before the cluster is ready.
+  onParentExit(() => {
+    if (!isReady) requestShutdown();
   });
-  onceGone(directory, () => {
-    const what = `${layoutPath(directory)} is gone, and its cluster has ended`;
-    fail(new CommandError(EXIT_CODE.failure, what));
+  onDirectoryRemoved(directory, () => {
+    const message = `${layoutPath(directory)} was deleted; stopped the cluster`;
+    fail(new CommandError(EXIT_CODE.failure, message));
   });
-  tell(`starts ${describe(layout)} in ${shown(directory)}`);
+  notify(`starting ${describeLayout(layout)} in ${displayPath(directory)}`);
   try {
     const ready = await cluster.start();
     isReady = true;
-    report({ type: "ready", ready });
+    sendToParent({ type: "ready", ready });
     return ready;
   } catch (error) {
-    if (!isEnding) {
+    if (!isStopping) {
       await shutdown.close().catch(() => {});
-      fail(error); // What could not say goodbye would keep the process for ever.
+      fail(error); // Exit explicitly: open connections would keep the process alive.
     }
     return undefined;
   }
 }
 
-function tell(text: string): void {
+function notify(text: string): void {
   process.stderr.write(`kelp: ${text}\n`);
-  report({ type: "told", text });
+  sendToParent({ type: "notice", text });
 }
 
-/** In order, as Ctrl-C does. */
-function end(): void {
+/** Starts a graceful shutdown, like Ctrl-C. */
+function requestShutdown(): void {
   process.kill(process.pid, "SIGTERM");
 }
 
-/** When the terminal is closed. A detached cluster has none, and what nohup does Node undoes at its start. */
-function onceHungUp(callback: () => void): void {
-  // The shell and the kernel may each say so.
+/**
+ * Calls `callback` when the terminal is closed. This includes running under nohup, because Node
+ * resets the SIGHUP disposition at startup. A detached cluster has no terminal.
+ */
+function onHangup(callback: () => void): void {
+  // The shell and the kernel may both send SIGHUP; ignore the second one.
   process.on("SIGHUP", () => {});
   process.once("SIGHUP", () => {
-    // At its exit Node resets a terminal that is still open, and crashes if that is gone.
+    // On exit Node restores the mode of open TTYs, and crashes if the terminal is gone.
     process.once("exit", () => {
       for (const handle of [0, 1, 2]) closeSync(handle);
     });
@@ -166,40 +180,40 @@ function onceHungUp(callback: () => void): void {
   });
 }
 
-/** The daemons end with this process. */
+/** Exits immediately. The supervisor kills the daemons on exit. */
 function fail(error: unknown): void {
-  const { text, exitCode } = failureOf(error, process.stderr.columns);
+  const { text, exitCode } = describeFailure(error, process.stderr.columns);
   process.stderr.write(text);
   process.exit(exitCode);
 }
 
-function ownCommand(): readonly [string, ...string[]] {
-  const words = process.argv.slice(2).filter((word) => word !== "--detach");
-  return [process.execPath, MAIN, ...words];
+function foregroundCommand(): readonly [string, ...string[]] {
+  const args = process.argv.slice(2).filter((arg) => arg !== "--detach");
+  return [process.execPath, MAIN, ...args];
 }
 
-function describe(layout: Layout): string {
+function describeLayout(layout: Layout): string {
   const { monitors, osds, gateways } = layout;
   return [
-    formatNumberOf(monitors, "monitor"),
-    `${formatNumberOf(osds.length, "OSD")} on ${formatNumberOf(hostCount(layout), "host")}`,
-    formatNumberOf(gateways, "gateway"),
+    formatQuantity(monitors, "monitor"),
+    `${formatQuantity(osds.length, "OSD")} on ${formatQuantity(hostCount(layout), "host")}`,
+    formatQuantity(gateways, "gateway"),
   ].join(", ");
 }
 
-function shown(directory: string): string {
-  const near = relative("", directory);
-  return near.startsWith("..") ? directory : `./${near}`;
+function displayPath(directory: string): string {
+  const relativePath = relative("", directory);
+  return relativePath.startsWith("..") ? directory : `./${relativePath}`;
 }
 
-function portOperand(text: string): number {
-  const port = countOperand(text);
-  if (port <= PORT_MAX) return port;
-  throw new CommandError(EXIT_CODE.usage, `--port: ${text} is no port that ${HOST} has to spare`);
+function parsePort(text: string): number {
+  const port = parseCount(text);
+  if (port <= MAX_S3_PORT) return port;
+  throw new CommandError(EXIT_CODE.usage, `--port must be at most ${MAX_S3_PORT}, got ${text}`);
 }
 
-function monitorsOperand(text: string): number {
-  const count = positiveOperand(text);
+function parseMonitorCount(text: string): number {
+  const count = parsePositive(text);
   if (count % 2 === 1 && count <= 5) return count;
-  throw new CommandError(EXIT_CODE.usage, "--monitors: an ensemble is of 1, 3 or 5");
+  throw new CommandError(EXIT_CODE.usage, "--monitors must be 1, 3 or 5");
 }

@@ -1,4 +1,4 @@
-/** What is in the cluster's CRUSH map: its buckets and what they hold, its rules, its tunables. */
+/** Lists and formats the buckets, rules and tunables of a CRUSH map. */
 
 import { ruleLines } from "../../../crush/format/text-printer.ts";
 import { shadowIdsOf } from "../../../crush/map/classes.ts";
@@ -12,40 +12,42 @@ import {
   type Tunables,
 } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { unknownName } from "../../args/did-you-mean.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { type Column, type TableOptions, tableLines } from "../../output/table.ts";
-import { weightText } from "../osd/osd-tree.ts";
+import { formatUnknownName } from "../../args/did-you-mean.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { formatDecimalWeight } from "../../output/format.ts";
+import { type Column, formatTable, type TableOptions } from "../../output/table.ts";
 
 export interface CrushItem {
   readonly id: number;
   readonly name: string;
   readonly type: string;
-  /** 1 is one. */
+  /** Decimal weight, not 16.16 fixed point. */
   readonly weight: number;
-  /** Of a bucket: how many items it holds. */
+  /** Number of children; set only for buckets. */
   readonly itemCount?: number;
 }
 
-/** All buckets, or what is in one. Shadow trees follow their originals and are left out. */
-export function crushItems(crush: CrushMap, bucketName?: string): CrushItem[] {
+/** Lists all buckets, or the children of one. Shadow buckets are omitted. */
+export function listCrushItems(crush: CrushMap, bucketName?: string): CrushItem[] {
   const shadows = shadowIdsOf(crush);
   const buckets = crush.buckets.filter(
     (bucket): bucket is CrushBucket => bucket !== undefined && !shadows.has(bucket.id),
   );
   if (bucketName === undefined)
-    return buckets.map((bucket) => itemOf(crush, bucket.id, bucket.weight));
+    return buckets.map((bucket) => describeItem(crush, bucket.id, bucket.weight));
   const bucket = buckets.find(({ id }) => crush.itemNames.get(id) === bucketName);
   if (bucket === undefined) {
     const names = buckets.map(({ id }) => nameOf(crush, id));
-    throw new CommandError(EXIT_CODE.refused, unknownName({ kind: "bucket" }, bucketName, names));
+    throw new CommandError(
+      EXIT_CODE.refused,
+      formatUnknownName({ kind: "bucket" }, bucketName, names),
+    );
   }
   const weights = itemWeightsOf(bucket);
-  return bucket.items.map((id, at) => itemOf(crush, id, weights[at] ?? 0));
+  return bucket.items.map((id, at) => describeItem(crush, id, weights[at] ?? 0));
 }
 
-function itemOf(crush: CrushMap, id: number, weight: number): CrushItem {
+function describeItem(crush: CrushMap, id: number, weight: number): CrushItem {
   const bucket = bucketOf(crush, id);
   const type = bucket?.type ?? 0;
   return {
@@ -70,15 +72,15 @@ const ITEM_COLUMNS: readonly Column[] = [
   { title: "ITEMS", ...RIGHT },
 ];
 
-export function itemLines(items: readonly CrushItem[], options: TableOptions = {}): string[] {
+export function formatItems(items: readonly CrushItem[], options: TableOptions = {}): string[] {
   const rows = items.map(({ id, type, name, weight, itemCount }) => [
     String(id),
     type,
     name,
-    weightText(weight),
+    formatDecimalWeight(weight),
     itemCount === undefined ? "" : String(itemCount),
   ]);
-  return tableLines(ITEM_COLUMNS, rows, options);
+  return formatTable(ITEM_COLUMNS, rows, options);
 }
 
 export interface CrushRule {
@@ -87,12 +89,12 @@ export interface CrushRule {
   readonly type: string;
   readonly minSize: number;
   readonly maxSize: number;
-  /** As they stand in the text of a map. */
+  /** Steps in decompiled syntax. */
   readonly steps: readonly string[];
 }
 
-/** All rules, or one. */
-export function crushRules(crush: CrushMap, name?: string): CrushRule[] {
+/** Lists all rules, or only the named one. */
+export function listCrushRules(crush: CrushMap, name?: string): CrushRule[] {
   const rules = crush.rules.flatMap((rule, id) => {
     if (rule === undefined) return [];
     const { type, minSize, maxSize } = rule;
@@ -113,18 +115,18 @@ export function crushRules(crush: CrushMap, name?: string): CrushRule[] {
   const found = rules.filter((rule) => rule.name === name);
   if (found.length > 0) return found;
   const names = rules.map((rule) => rule.name);
-  throw new CommandError(EXIT_CODE.refused, unknownName({ kind: "rule" }, name, names));
+  throw new CommandError(EXIT_CODE.refused, formatUnknownName({ kind: "rule" }, name, names));
 }
 
-export function ruleReportLines(rules: readonly CrushRule[]): string[] {
+export function formatRules(rules: readonly CrushRule[]): string[] {
   return rules.flatMap(({ id, name, type, minSize, maxSize, steps }) => [
     `rule ${name} (${id}): ${type}, for pools of size ${minSize} to ${maxSize}\n`,
     ...steps.map((step) => `    ${step}\n`),
   ]);
 }
 
-/** Names of the profiles that these are of. */
-export function profilesOf(tunables: Tunables): string[] {
+/** Returns the names of the profiles that match these tunables. */
+export function matchingProfiles(tunables: Tunables): string[] {
   return [...TUNABLES_PROFILES].flatMap(([name, profile]) => {
     const isSame = Object.entries(profile).every(
       ([field, value]) => tunables[field as keyof Tunables] === value,

@@ -1,36 +1,41 @@
-/** The part of `kelp crush` that is about the cluster's own map: shows it, edits it, takes it out and puts it back. */
-import { readFileSync, writeFileSync } from "node:fs";
+/** The `kelp crush` subcommands that read or edit the CRUSH map of a running cluster. */
+
 import type { Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { encodeCephOsdMap } from "../../../cluster/map/ceph/ceph-osdmap.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
-import { MESSAGE_LIMITS } from "../../../cluster/net/outgoing.ts";
+import { MESSAGE_LIMITS } from "../../../cluster/net/transport.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { TUNABLES_PROFILES } from "../../../crush/map/tunables.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { fileFailure } from "../../args/map-file.ts";
-import { numberOperand, osdOperand, osdOperands } from "../../args/operand.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { readInput, writeOutput } from "../../args/map-file.ts";
+import { parseNumber, parseOsd, parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
+  addControllerOptions,
+  addForceOptions,
   type ControllerFlags,
-  ordered,
-  takesController,
-  takesForce,
+  runControllerCommand,
 } from "../../connect/controller.ts";
-import { type MapFlags, takesMap, withMap } from "../../connect/latest-map.ts";
-import { formatBytes } from "../../output/amount.ts";
-import { print, screen } from "../../output/output.ts";
-import { fieldLines } from "../../output/table.ts";
-import { writeOut } from "../../output/write-out.ts";
-import { crushItems, crushRules, itemLines, profilesOf, ruleReportLines } from "./crush-items.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { formatBytes } from "../../output/format.ts";
+import { print, terminalOptions, writeOut } from "../../output/output.ts";
+import { formatFields } from "../../output/table.ts";
+import {
+  formatItems,
+  formatRules,
+  listCrushItems,
+  listCrushRules,
+  matchingProfiles,
+} from "./crush-items.ts";
 
-const ITEM = "a bucket or a device, by name";
-const PARENT = "the bucket to hold it, as host1 or host=host1";
-const STANDARD_INPUT = 0;
-/** It goes in one message, with a little beside it. */
-const MAP_SIZE_MAX = MESSAGE_LIMITS.controlSizeMax - (4 << 10);
+const ITEM = "bucket or device name";
+const PARENT = "parent bucket, e.g. host1 or host=host1";
+/**
+ * Maximum size of an imported map. It is sent in one control message, with 4 KiB for other fields.
+ */
+const MAX_MAP_SIZE = MESSAGE_LIMITS.maxControlSize - (4 << 10);
 
 export function registerCrushMap(crush: Command): void {
   registerListing(crush);
@@ -39,247 +44,247 @@ export function registerCrushMap(crush: Command): void {
   registerClasses(crush);
   registerRules(crush);
   registerTunables(crush);
-  registerWhole(crush);
+  registerImportExport(crush);
 }
 
 function registerListing(crush: Command): void {
-  takesMap(subcommand(crush, "ls", "list the cluster's buckets, or what is in one"))
-    .argument("[bucket]", "its name")
+  addQueryOptions(subcommand(crush, "ls", "list all buckets, or the items in one bucket"))
+    .argument("[bucket]", "bucket name")
     .action((name: string | undefined, flags: MapFlags) =>
       withMap(flags, async (map) => {
-        const items = crushItems(map.crush, name);
-        await print(flags, { value: () => items, lines: () => itemLines(items, screen()) });
+        const items = listCrushItems(map.crush, name);
+        await print(flags, {
+          value: () => items,
+          lines: () => formatItems(items, terminalOptions()),
+        });
       }),
     );
 }
 
 function registerBuckets(crush: Command): void {
-  takesForce(subcommand(crush, "add-bucket", "add a bucket to the CRUSH map"))
-    .argument("<name>", "of the bucket")
-    .argument("<type>", "as host or rack")
-    .argument("[parent]", PARENT, parentOperand)
+  addForceOptions(subcommand(crush, "add-bucket", "add a bucket to the CRUSH map"))
+    .argument("<name>", "bucket name")
+    .argument("<type>", "bucket type, e.g. host or rack")
+    .argument("[parent]", PARENT, parseParent)
     .action(
       (name: string, bucketType: string, parent: string | undefined, flags: ControllerFlags) =>
-        ordered(flags, { type: "crushAddBucket", name, bucketType, parent }),
+        runControllerCommand(flags, { type: "crushAddBucket", name, bucketType, parent }),
     );
-  onTwo(crush, "rename", {
-    summary: "give a bucket another name",
-    names: ["bucket", "name"],
-    order: (from, to) => ({ type: "crushRename", from, to }),
+  addBinaryCommand(crush, "rename", {
+    summary: "rename a bucket",
+    operands: { bucket: "current name", name: "new name" },
+    toCommand: (from, to) => ({ type: "crushRename", from, to }),
   });
-  onTwo(crush, "swap", {
-    summary: "let two buckets take each other's places",
-    names: ["first", "second"],
-    order: (first, second) => ({ type: "crushSwap", first, second }),
+  addBinaryCommand(crush, "swap", {
+    summary: "swap the positions of two buckets",
+    operands: { first: "bucket name", second: "bucket name" },
+    toCommand: (first, second) => ({ type: "crushSwap", first, second }),
   });
 }
 
 function registerItems(crush: Command): void {
-  takesForce(subcommand(crush, "add", "add an OSD to the CRUSH map"))
-    .argument("<osd>", "as 3 or osd.3", osdOperand)
-    .argument("<weight>", "usually its size in TiB", numberOperand)
-    .argument("<parent>", PARENT, parentOperand)
-    .option("--class <name>", "its device class, as ssd")
+  addForceOptions(subcommand(crush, "add", "add an OSD to the CRUSH map"))
+    .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
+    .argument("<weight>", "CRUSH weight, usually the size in TiB", parseNumber)
+    .argument("<parent>", PARENT, parseParent)
+    .option("--class <name>", "device class, e.g. ssd")
     .action(
       (
         osd: OsdId,
         weight: number,
         parent: string,
         flags: ControllerFlags & { readonly class?: string },
-      ) => ordered(flags, { type: "crushAdd", osd, weight, parent, deviceClass: flags.class }),
+      ) =>
+        runControllerCommand(flags, {
+          type: "crushAdd",
+          osd,
+          weight,
+          parent,
+          deviceClass: flags.class,
+        }),
     );
-  onTwo(crush, "move", {
-    summary: "move an item with all below it to another bucket",
-    names: ["item", "parent"],
-    order: (item, parent) => ({ type: "crushMove", item, parent: parentOperand(parent) }),
+  addBinaryCommand(crush, "move", {
+    summary: "move an item and its subtree to another bucket",
+    operands: { item: ITEM, parent: PARENT },
+    toCommand: (item, parent) => ({ type: "crushMove", item, parent: parseParent(parent) }),
   });
-  onTwo(crush, "link", {
-    summary: "let an item stand in a further bucket too",
-    names: ["item", "parent"],
-    order: (item, parent) => ({ type: "crushLink", item, parent: parentOperand(parent) }),
+  addBinaryCommand(crush, "link", {
+    summary: "link an item into an additional bucket",
+    operands: { item: ITEM, parent: PARENT },
+    toCommand: (item, parent) => ({ type: "crushLink", item, parent: parseParent(parent) }),
   });
-  onTwo(crush, "unlink", {
-    summary: "take an item out of a bucket",
-    names: ["item", "parent"],
-    order: (item, parent) => ({ type: "crushUnlink", item, parent: parentOperand(parent) }),
+  addBinaryCommand(crush, "unlink", {
+    summary: "unlink an item from a bucket",
+    operands: { item: ITEM, parent: PARENT },
+    toCommand: (item, parent) => ({ type: "crushUnlink", item, parent: parseParent(parent) }),
   });
-  takesForce(subcommand(crush, "remove", "remove an item from the CRUSH map"))
+  addForceOptions(subcommand(crush, "remove", "remove an item from the CRUSH map"))
     .alias("rm")
     .argument("<item>", ITEM)
     .action((item: string, flags: ControllerFlags) =>
-      ordered(flags, { type: "crushRemove", item }),
+      runControllerCommand(flags, { type: "crushRemove", item }),
     );
-  takesForce(
-    subcommand(crush, "reweight", "change the weight of a device, or of all below a bucket"),
+  addForceOptions(
+    subcommand(crush, "reweight", "set the weight of a device or of all devices in a bucket"),
   )
     .argument("<item>", ITEM)
-    .argument("<weight>", "of each device", numberOperand)
+    .argument("<weight>", "new weight of each device", parseNumber)
     .action((item: string, weight: number, flags: ControllerFlags) =>
-      ordered(flags, { type: "crushReweight", item, weight }),
+      runControllerCommand(flags, { type: "crushReweight", item, weight }),
     );
 }
 
-function onTwo(
+function addBinaryCommand(
   crush: Command,
   name: string,
   {
     summary,
-    names: [first, second],
-    order,
+    operands,
+    toCommand,
   }: {
     readonly summary: string;
-    readonly names: readonly [string, string];
-    readonly order: (first: string, second: string) => ControllerCommand;
+    /** The names and descriptions of the two arguments. */
+    readonly operands: Readonly<Record<string, string>>;
+    readonly toCommand: (first: string, second: string) => ControllerCommand;
   },
 ): void {
-  takesForce(subcommand(crush, name, summary))
-    .argument(`<${first}>`)
-    .argument(`<${second}>`)
-    .action((one: string, other: string, flags: ControllerFlags) =>
-      ordered(flags, order(one, other)),
-    );
+  const command = addForceOptions(subcommand(crush, name, summary));
+  for (const [operand, description] of Object.entries(operands))
+    command.argument(`<${operand}>`, description);
+  command.action((one: string, other: string, flags: ControllerFlags) =>
+    runControllerCommand(flags, toCommand(one, other)),
+  );
 }
 
 function registerClasses(crush: Command): void {
-  takesForce(subcommand(crush, "set-device-class", "set the device class of OSDs"))
-    .argument("<class>", "as ssd")
-    .argument("<osds...>", "as 3 or osd.3", osdOperands)
+  addForceOptions(subcommand(crush, "set-device-class", "set the device class of OSDs"))
+    .argument("<class>", "device class, e.g. ssd")
+    .argument("<osds...>", "OSD IDs, e.g. 3 or osd.3", parseOsdList)
     .action((deviceClass: string, osds: readonly OsdId[], flags: ControllerFlags) =>
-      ordered(flags, { type: "crushSetDeviceClass", osds, deviceClass }),
+      runControllerCommand(flags, { type: "crushSetDeviceClass", osds, deviceClass }),
     );
-  takesForce(subcommand(crush, "rm-device-class", "clear the device class of OSDs"))
-    .argument("<osds...>", "as 3 or osd.3", osdOperands)
+  addForceOptions(subcommand(crush, "rm-device-class", "clear the device class of OSDs"))
+    .argument("<osds...>", "OSD IDs, e.g. 3 or osd.3", parseOsdList)
     .action((osds: readonly OsdId[], flags: ControllerFlags) =>
-      ordered(flags, { type: "crushRemoveDeviceClass", osds }),
+      runControllerCommand(flags, { type: "crushRemoveDeviceClass", osds }),
     );
 }
 
 function registerRules(crush: Command): void {
   const rule = crush
     .command("rule")
-    .summary("look at, make and remove rules of the cluster's map")
-    .description("Looks at, makes and removes the rules by which pools are placed.");
-  takesMap(subcommand(rule, "ls", "list rules")).action((flags: MapFlags) =>
+    .summary("list, create and remove CRUSH rules")
+    .description("List, create and remove the CRUSH rules that place pools.");
+  addQueryOptions(subcommand(rule, "ls", "list rules")).action((flags: MapFlags) =>
     withMap(flags, async (map) => {
-      const names = crushRules(map.crush).map(({ name }) => name);
+      const names = listCrushRules(map.crush).map(({ name }) => name);
       await print(flags, { value: () => names, lines: () => names.map((name) => `${name}\n`) });
     }),
   );
-  takesMap(subcommand(rule, "dump", "print what rules do"))
-    .argument("[rule]", "its name")
+  addQueryOptions(subcommand(rule, "dump", "print the steps of all rules, or of one"))
+    .argument("[rule]", "rule name")
     .action((name: string | undefined, flags: MapFlags) =>
       withMap(flags, async (map) => {
-        const rules = crushRules(map.crush, name);
-        await print(flags, { value: () => rules, lines: () => ruleReportLines(rules) });
+        const rules = listCrushRules(map.crush, name);
+        await print(flags, { value: () => rules, lines: () => formatRules(rules) });
       }),
     );
-  const creates = (name: string, ruleType: "replicated" | "erasure", whose: string): void => {
-    takesController(subcommand(rule, name, `make a rule for ${whose}`))
-      .argument("<name>", "of the rule")
-      .argument("<root>", "the bucket below which it chooses, as default")
-      .argument("<type>", "no two copies in one of these, as host")
-      .argument("[class]", "only devices of this class, as ssd")
+  const addCreateCommand = (
+    name: string,
+    ruleType: "replicated" | "erasure",
+    poolKind: string,
+  ): void => {
+    addControllerOptions(subcommand(rule, name, `create a rule for ${poolKind}`))
+      .argument("<name>", "name of the new rule")
+      .argument("<root>", "root bucket, e.g. default")
+      .argument("<type>", "failure domain type, e.g. host")
+      .argument("[class]", "use only devices of this class, e.g. ssd")
       .action(
         (
-          made: string,
+          ruleName: string,
           root: string,
           failureDomain: string,
           deviceClass: string | undefined,
           flags: ControllerFlags,
         ) => {
-          const settings = { name: made, ruleType, root, failureDomain, deviceClass };
-          return ordered(flags, { type: "crushCreateRule", ...settings });
+          const settings = { name: ruleName, ruleType, root, failureDomain, deviceClass };
+          return runControllerCommand(flags, { type: "crushCreateRule", ...settings });
         },
       );
   };
-  creates("create-replicated", "replicated", "replicated pools");
-  creates("create-erasure", "erasure", "erasure-coded pools");
-  takesController(subcommand(rule, "rm", "remove a rule that no pool uses"))
-    .argument("<rule>", "its name")
+  addCreateCommand("create-replicated", "replicated", "replicated pools");
+  addCreateCommand("create-erasure", "erasure", "erasure-coded pools");
+  addControllerOptions(subcommand(rule, "rm", "remove a rule that no pool uses"))
+    .argument("<rule>", "rule name")
     .action((name: string, flags: ControllerFlags) =>
-      ordered(flags, { type: "crushRemoveRule", name }),
+      runControllerCommand(flags, { type: "crushRemoveRule", name }),
     );
 }
 
 function registerTunables(crush: Command): void {
-  takesForce(subcommand(crush, "tunables", "show or set the CRUSH tunables"))
-    .argument("[profile]", [...TUNABLES_PROFILES.keys()].join(", "))
+  addForceOptions(subcommand(crush, "tunables", "show or set the CRUSH tunables"))
+    .argument("[profile]", `profile to apply: ${[...TUNABLES_PROFILES.keys()].join(", ")}`)
     .action((profile: string | undefined, flags: ControllerFlags) => {
-      if (profile !== undefined) return ordered(flags, { type: "crushTunables", profile });
+      if (profile !== undefined)
+        return runControllerCommand(flags, { type: "crushTunables", profile });
       return withMap(flags, async ({ crush: { tunables } }) => {
-        const profiles = profilesOf(tunables);
+        const profiles = matchingProfiles(tunables);
         const fields = Object.entries(tunables).map(([name, value]) => [name, `${value}`] as const);
         const lines = (): string[] =>
-          fieldLines([["profile", profiles.join(", ") || "none"], ...fields]);
+          formatFields([["profile", profiles.join(", ") || "none"], ...fields]);
         await print(flags, { value: () => ({ profiles, ...tunables }), lines });
       });
     });
 }
 
-interface WholeFlags extends MapFlags {
+interface GetMapFlags extends MapFlags {
   readonly outfn?: string;
   readonly text?: true;
 }
 
-function registerWhole(crush: Command): void {
-  takesMap(subcommand(crush, "get-map", "take the cluster's map out, for crushtool or kelp crush"))
-    .option("-o, --outfn <file>", "where it goes, instead of to standard output")
-    .option("--text", "as text, not in its binary form")
-    .action((flags: WholeFlags) =>
+function registerImportExport(crush: Command): void {
+  addQueryOptions(subcommand(crush, "get-map", "export the cluster's CRUSH map"))
+    .option("-o, --outfn <file>", "output file (default: standard output)")
+    .option("--text", "write text instead of binary")
+    .action((flags: GetMapFlags) =>
       withMap(flags, async ({ crush: map }) => {
         const isText = flags.text === true || (flags.outfn === undefined && process.stdout.isTTY);
         if (flags.outfn !== undefined) {
-          writeFile(flags.outfn, isText ? Buffer.from(printText(map)) : encodeBinary(map));
+          writeOutput(flags.outfn, isText ? printText(map) : encodeBinary(map));
         } else if (isText) await writeOut(process.stdout, [printText(map)]);
         else process.stdout.write(encodeBinary(map));
       }),
     );
-  takesForce(subcommand(crush, "set-map", "replace the CRUSH map"))
-    .argument("<map>", "as text or binary; - for standard input")
+  addForceOptions(subcommand(crush, "set-map", "replace the cluster's CRUSH map"))
+    .argument("<map>", "CRUSH map file, text or binary; - for standard input")
     .action((file: string, flags: ControllerFlags) =>
-      ordered(flags, { type: "crushSetMap", map: readFile(file) }),
+      runControllerCommand(flags, { type: "crushSetMap", map: readMapBytes(file) }),
     );
-  takesMap(subcommand(crush, "export", "write the whole cluster map as a file of Ceph's"))
-    .requiredOption("--osdmap <file>", "where it goes; osdmaptool of Ceph 16 reads it")
+  addQueryOptions(subcommand(crush, "export", "export the cluster map in Ceph's OSDMap format"))
+    .requiredOption("--osdmap <file>", "output file, readable by osdmaptool from Ceph 16")
     .action((flags: MapFlags & { readonly osdmap: string }) =>
       withMap(flags, async (map, { cluster }) => {
         const bytes = encodeCephOsdMap(map, { fsid: cluster.id });
-        writeFile(flags.osdmap, bytes);
+        writeOutput(flags.osdmap, bytes);
         const { osdmap: file } = flags;
         const { epoch } = map;
         await print(flags, {
           value: () => ({ epoch, file, bytes: bytes.byteLength }),
-          lines: () => [`epoch ${epoch}: ${bytes.byteLength} bytes in ${file}\n`],
+          lines: () => [`epoch ${epoch}: wrote ${bytes.byteLength} bytes to ${file}\n`],
         });
       }),
     );
 }
 
-/** Ceph names a place by its type too; the name alone says the same. */
-function parentOperand(text: string): string {
+/** Accepts Ceph's `type=name` syntax. Bucket names are unique, so the type is ignored. */
+function parseParent(text: string): string {
   return text.slice(text.indexOf("=") + 1);
 }
 
-function readFile(file: string): Uint8Array {
-  const bytes = readBytes(file);
-  if (bytes.byteLength <= MAP_SIZE_MAX) return bytes;
-  const size = `${formatBytes(bytes.byteLength)}, and ${formatBytes(MAP_SIZE_MAX)} can be sent`;
-  const hint = "the binary form of a map is smaller than its text: kelp crush compile makes it";
-  throw new CommandError(EXIT_CODE.failure, `${file}: it has ${size}; ${hint}`);
-}
-
-function readBytes(file: string): Uint8Array {
-  try {
-    return readFileSync(file === "-" ? STANDARD_INPUT : file);
-  } catch (error) {
-    throw fileFailure(file, error);
-  }
-}
-
-function writeFile(file: string, bytes: Uint8Array): void {
-  try {
-    writeFileSync(file, bytes);
-  } catch (error) {
-    throw fileFailure(file, error);
-  }
+function readMapBytes(file: string): Uint8Array {
+  const bytes = readInput(file);
+  if (bytes.byteLength <= MAX_MAP_SIZE) return bytes;
+  const size = `${formatBytes(bytes.byteLength)}, limit ${formatBytes(MAX_MAP_SIZE)}`;
+  const hint = "convert it to the smaller binary format with kelp crush compile";
+  throw new CommandError(EXIT_CODE.failure, `${file} is too large (${size}); ${hint}`);
 }

@@ -1,71 +1,77 @@
 /**
- * `kelp crush`: maps as files. Options that crushtool has too have its names, and their output is
- * the same.
+ * `kelp crush`: the subcommands that work on map files. Options shared with Ceph's crushtool have
+ * the same names and produce the same output.
  */
-import { readFileSync, writeFileSync } from "node:fs";
+
 import { createInterface } from "node:readline";
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
+import { encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
-import { CrushError } from "../../../crush/map/error.ts";
-import type { CrushMap } from "../../../crush/map/types.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { writeOut } from "../../output/write-out.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { readInput, readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
+import { writeOut } from "../../output/output.ts";
 import { registerCrushMap } from "./crush-map.ts";
-import { deviceWeights } from "./device-weights.ts";
-import { diffLines, movedLines } from "./diff.ts";
-import { type Range, type TestOptions, testReport, weightsLine } from "./test-report.ts";
-import { treeLines } from "./tree.ts";
+import { formatDiff, formatMovement } from "./diff.ts";
+import {
+  deviceWeights,
+  formatTestReport,
+  formatWeights,
+  type Range,
+  type TestOptions,
+} from "./test-report.ts";
+import { formatCrushTree } from "./tree.ts";
 import { VectorServer } from "./vector-server.ts";
 
 const DEFAULT_X: Range = { min: 0, max: 1023 };
-const MAP_FILE = "a map, as text or binary; - for standard input";
+const MAP_FILE = "CRUSH map file, text or binary; - for standard input";
 
 export function registerCrush(program: Command): void {
   const crush = program
     .command("crush")
-    .summary("CRUSH maps: the cluster's own, and those in files")
+    .summary("show, edit and test CRUSH maps")
     .description(
-      "Shows and edits the cluster's CRUSH map. compile, decompile, diff, test and tree work on maps in files, in the " +
-        "forms that Ceph's crushtool reads and writes.",
+      "Show and edit the cluster's CRUSH map. The compile, decompile, diff, test and tree " +
+        "commands work offline, on map files in crushtool's formats.",
     );
   registerCrushMap(crush);
-  registerForms(crush);
+  registerConversions(crush);
   registerTest(crush);
   registerViews(crush);
   crush
     .command("serve-vectors")
-    .summary("answer requests for recorded results")
-    .description("Answers JSON requests, one a line, on standard input, until it ends.")
+    .summary("evaluate test vectors from standard input")
+    .description(
+      "Evaluate CRUSH test vectors: read one JSON request per line from standard " +
+        "input and print one JSON response for each.",
+    )
     .action(serveVectors);
 }
 
-function registerForms(crush: Command): void {
+function registerConversions(crush: Command): void {
   crush
     .command("compile")
-    .summary("make a binary map from a text")
-    .description("Makes a binary map from a text.")
-    .argument("<text>", "the text; - for standard input")
-    .requiredOption("-o, --outfn <file>", "where the map goes")
+    .summary("compile a text map file to binary")
+    .description("Compile a text CRUSH map to the binary format.")
+    .argument("<text>", "text map file; - for standard input")
+    .requiredOption("-o, --outfn <file>", "output file")
     .action((file: string, { outfn }: { outfn: string }) => {
       const text = readInput(file).toString("utf8");
-      writeFile(
+      writeOutput(
         outfn,
-        explained(file, () => encodeBinary(compileText(text))),
+        withFile(file, () => encodeBinary(compileText(text))),
       );
     });
   crush
     .command("decompile")
-    .summary("print a map as text")
-    .description("Prints a map as text.")
+    .summary("decompile a map file to text")
+    .description("Decompile a CRUSH map to text.")
     .argument("<map>", MAP_FILE)
-    .option("-o, --outfn <file>", "where the text goes, instead of to standard output")
+    .option("-o, --outfn <file>", "output file (default: standard output)")
     .action(async (file: string, { outfn }: { outfn?: string }) => {
-      const map = readMap(file);
+      const map = readMapFile(file);
       if (outfn === undefined) await writeOut(process.stdout, [printText(map)]);
-      else writeFile(outfn, Buffer.from(printText(map)));
+      else writeOutput(outfn, printText(map));
     });
 }
 
@@ -91,31 +97,42 @@ interface TestFlags {
 function registerTest(crush: Command): void {
   crush
     .command("test")
-    .summary("map a range of x with a map's rules")
-    .description("Maps a range of x with a map's rules and prints what `crushtool --test` prints.")
+    .summary("run the rules of a map file, like crushtool --test")
+    .description(
+      "Map a range of inputs (x) with the rules of a map file. The output matches " +
+        "`crushtool --test`.",
+    )
     .requiredOption("-i, --infn <map>", MAP_FILE)
-    .addOption(new Option("--test", "as crushtool wants it").hideHelp())
-    .option("--min-x <x>", "first x; only with --max-x (0)", integer)
-    .option("--max-x <x>", "last x; only with --min-x (1023)", integer)
-    .option("--x <x>", "the only x", integer)
-    .option("--min-rule <id>", "first rule; only with --max-rule", integer)
-    .option("--max-rule <id>", "last rule; only with --min-rule", integer)
-    .option("--rule <id>", "the only rule", integer)
-    .option("--ruleset <id>", "only rules of this ruleset", integer)
-    .option("--num-rep <n>", "number of replicas (all that the rule allows)", replicaCount)
-    .option("--pool-id <id>", "map as for this pool", integer)
-    .option("-w, --weight <device weight...>", "let a device take 0 to 1 of its data", numbers)
-    .option("--show-mappings", "print where each x is mapped")
+    .addOption(new Option("--test", "ignored; accepted for crushtool compatibility").hideHelp())
+    .option("--min-x <x>", "first input; requires --max-x (default: 0)", parseInteger)
+    .option("--max-x <x>", "last input; requires --min-x (default: 1023)", parseInteger)
+    .option("--x <x>", "test a single input", parseInteger)
+    .option("--min-rule <id>", "first rule to test; requires --max-rule", parseInteger)
+    .option("--max-rule <id>", "last rule to test; requires --min-rule", parseInteger)
+    .option("--rule <id>", "test a single rule", parseInteger)
+    .option("--ruleset <id>", "test only the rules in this ruleset", parseInteger)
+    .option(
+      "--num-rep <n>",
+      "number of replicas (default: every size that the rule allows)",
+      parseReplicaCount,
+    )
+    .option("--pool-id <id>", "hash inputs with this pool ID", parseInteger)
+    .option(
+      "-w, --weight <device weight...>",
+      "override the reweight of a device (0 to 1)",
+      collectNumbers,
+    )
+    .option("--show-mappings", "print the devices chosen for each input")
     .option("--show-bad-mappings", "print mappings with too few devices")
-    .option("--show-statistics", "count mappings by their size")
-    .option("--show-utilization", "count what each device holds")
-    .option("--show-utilization-all", "and show devices that hold nothing")
+    .option("--show-statistics", "count mappings by result size")
+    .option("--show-utilization", "print the number of replicas on each device")
+    .option("--show-utilization-all", "like --show-utilization, including empty devices")
     .action(async (flags: TestFlags) => {
-      const map = readMap(flags.infn);
-      const weights = deviceWeights(map, pairs(flags.weight ?? []));
+      const map = readMapFile(flags.infn);
+      const weights = deviceWeights(map, toWeightPairs(flags.weight ?? []));
       const options = testOptions(flags);
-      if (options.showUtilizationAll) process.stderr.write(weightsLine(weights));
-      await writeOut(process.stdout, testReport(map, weights, options));
+      if (options.showUtilizationAll) process.stderr.write(formatWeights(weights));
+      await writeOut(process.stdout, formatTestReport(map, weights, options));
     });
 }
 
@@ -128,20 +145,20 @@ function testOptions(flags: TestFlags): TestOptions {
     showUtilizationAll: flags.showUtilizationAll ?? false,
   };
   if (!Object.values(show).includes(true)) {
-    throw new CommandError(EXIT_CODE.usage, "say what to print: give one of the --show- options");
+    throw new CommandError(EXIT_CODE.usage, "nothing to print: pass at least one --show-* option");
   }
   return {
     ...show,
-    x: rangeOf(flags.x, flags.minX, flags.maxX) ?? DEFAULT_X,
-    rules: rangeOf(flags.rule, flags.minRule, flags.maxRule),
+    x: toRange(flags.x, flags.minX, flags.maxX) ?? DEFAULT_X,
+    rules: toRange(flags.rule, flags.minRule, flags.maxRule),
     ruleset: flags.ruleset,
     numRep: flags.numRep === undefined || flags.numRep < 0 ? undefined : flags.numRep,
     poolId: flags.poolId,
   };
 }
 
-/** As in crushtool, a range with one end, or with an end below 0, is as good as none. */
-function rangeOf(only = -1, min = -1, max = -1): Range | undefined {
+/** Like crushtool, ignores a range with a missing or negative bound. */
+function toRange(only = -1, min = -1, max = -1): Range | undefined {
   if (only >= 0) return { min: only, max: only };
   return min >= 0 && max >= 0 ? { min, max } : undefined;
 }
@@ -156,107 +173,65 @@ interface DiffFlags {
 function registerViews(crush: Command): void {
   crush
     .command("tree")
-    .summary("show a map's tree")
-    .description("Shows a map's tree as a table.")
+    .summary("show the hierarchy of a map file")
+    .description("Show the bucket hierarchy of a map file.")
     .argument("<map>", MAP_FILE)
-    .option("--show-shadow", "also the trees of device classes")
+    .option("--show-shadow", "include the shadow trees of device classes")
     .action(async (file: string, { showShadow }: { showShadow?: true }) => {
-      const lines = treeLines(readMap(file), { withShadows: showShadow ?? false });
+      const lines = formatCrushTree(readMapFile(file), { withShadows: showShadow ?? false });
       await writeOut(process.stdout, lines);
     });
   crush
     .command("diff")
-    .summary("say what differs between two maps")
-    .description("Says what differs between two maps. Prints nothing if they are equal.")
+    .summary("compare two map files")
+    .description("Show the differences between two map files. Prints nothing if they are equal.")
     .argument("<before>", MAP_FILE)
     .argument("<after>", MAP_FILE)
-    .option("--moved", "also say how many replicas move, for each rule")
-    .option("--min-x <x>", "first x that is mapped for it", integer, DEFAULT_X.min)
-    .option("--max-x <x>", "last x that is mapped for it", integer, DEFAULT_X.max)
-    .option("--num-rep <n>", "number of replicas that are mapped for it", replicaCount, 3)
+    .option("--moved", "also count the replicas that move under each rule")
+    .option("--min-x <x>", "first input for --moved", parseInteger, DEFAULT_X.min)
+    .option("--max-x <x>", "last input for --moved", parseInteger, DEFAULT_X.max)
+    .option("--num-rep <n>", "number of replicas for --moved", parseReplicaCount, 3)
     .action(async (before: string, after: string, { moved, minX, maxX, numRep }: DiffFlags) => {
-      const [left, right] = [readMap(before), readMap(after)];
-      await writeOut(process.stdout, diffLines(left, right));
+      const [left, right] = [readMapFile(before), readMapFile(after)];
+      await writeOut(process.stdout, formatDiff(left, right));
       if (!moved) return;
       const x = { min: minX, max: maxX };
-      await writeOut(process.stdout, movedLines(left, right, { x, numRep }));
+      await writeOut(process.stdout, formatMovement(left, right, { x, numRep }));
     });
 }
 
 async function serveVectors(): Promise<void> {
   const server = new VectorServer();
   for await (const line of createInterface({ input: process.stdin })) {
-    if (line.trim() !== "") await writeOut(process.stdout, [`${server.answer(line)}\n`]);
+    if (line.trim() !== "") await writeOut(process.stdout, [`${server.handle(line)}\n`]);
   }
 }
 
-function readMap(file: string): CrushMap {
-  const bytes = readInput(file);
-  return explained(file, () =>
-    looksBinary(bytes) ? decodeBinary(bytes) : compileText(bytes.toString("utf8")),
-  );
-}
-
-/** A text never has a zero byte, and a binary map starts with two. */
-function looksBinary(bytes: Buffer): boolean {
-  return bytes.subarray(0, 4).includes(0);
-}
-
-function explained<T>(file: string, body: () => T): T {
-  try {
-    return body();
-  } catch (error) {
-    throw error instanceof CrushError ? fileFailure(file, error) : error;
-  }
-}
-
-const STANDARD_INPUT = 0;
-
-function readInput(file: string): Buffer {
-  return attempted(file, () => readFileSync(file === "-" ? STANDARD_INPUT : file));
-}
-
-function writeFile(file: string, bytes: Uint8Array): void {
-  attempted(file, () => writeFileSync(file, bytes));
-}
-
-function attempted<T>(file: string, body: () => T): T {
-  try {
-    return body();
-  } catch (error) {
-    throw fileFailure(file, error as Error);
-  }
-}
-
-function fileFailure(file: string, cause: Error): CommandError {
-  return new CommandError(EXIT_CODE.failure, `${file}: ${cause.message}`, { cause });
-}
-
-function integer(text: string): number {
+function parseInteger(text: string): number {
   if (/^-?\d+$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text);
-  throw new InvalidArgumentError("A whole number is needed.");
+  throw new InvalidArgumentError("Expected an integer.");
 }
 
-/** Every mapping takes memory for so many. */
-const REPLICA_COUNT_MAX = 4096;
+/** Maximum --num-rep, which bounds the result buffer allocated for each mapping. */
+const MAX_REPLICAS = 4096;
 
-function replicaCount(text: string): number {
-  const count = integer(text);
-  if (count <= REPLICA_COUNT_MAX) return count;
-  throw new InvalidArgumentError(`A number of up to ${REPLICA_COUNT_MAX} is needed.`);
+function parseReplicaCount(text: string): number {
+  const count = parseInteger(text);
+  if (count <= MAX_REPLICAS) return count;
+  throw new InvalidArgumentError(`Expected at most ${MAX_REPLICAS}.`);
 }
 
-/** Commander hands over one number after the other, and what was collected so far. */
-function numbers(text: string, previous: readonly number[] = []): number[] {
+/** Parser for a variadic option. Commander calls it once per value. */
+function collectNumbers(text: string, previous: readonly number[] = []): number[] {
   if (text.trim() !== "" && Number.isFinite(Number(text))) return [...previous, Number(text)];
-  throw new InvalidArgumentError("A number is needed.");
+  throw new InvalidArgumentError("Expected a number.");
 }
 
-function pairs(list: readonly number[]): [device: number, weight: number][] {
+function toWeightPairs(list: readonly number[]): [device: number, weight: number][] {
   if (list.length % 2 !== 0) {
     throw new CommandError(
       EXIT_CODE.usage,
-      "--weight takes a device and its weight, as in --weight 3 0.5",
+      "--weight requires a device and a weight, e.g. --weight 3 0.5",
     );
   }
   const result: [number, number][] = [];

@@ -1,4 +1,7 @@
-/** What differs between two maps, in sentences, and what that does to placement. */
+/**
+ * `kelp crush diff`: describes the differences between two CRUSH maps and the data movement they
+ * cause.
+ */
 
 import { TUNABLE_NAMES } from "../../../crush/format/text.ts";
 import { ruleLines } from "../../../crush/format/text-printer.ts";
@@ -15,14 +18,14 @@ import {
 } from "../../../crush/map/types.ts";
 import { formatWeight } from "../../../crush/map/weight.ts";
 import { compile } from "../../../crush/mapper/compiled.ts";
-import { deviceWeights } from "./device-weights.ts";
 import type { Range } from "./test-report.ts";
+import { deviceWeights } from "./test-report.ts";
 
 /**
- * One difference a line. Items are compared by id. Shadow trees only follow others and are left
- * out.
+ * Returns one line per difference. Items are matched by ID. Shadow trees are derived data and are
+ * skipped.
  */
-export function diffLines(before: CrushMap, after: CrushMap): string[] {
+export function formatDiff(before: CrushMap, after: CrushMap): string[] {
   return [
     ...tunableDifferences(before, after),
     ...nameDifferences("type", before.typeNames, after.typeNames),
@@ -44,7 +47,7 @@ function nameDifferences(
   before: ReadonlyMap<number, string>,
   after: ReadonlyMap<number, string>,
 ): string[] {
-  return idsOf(before, after).flatMap((id) => {
+  return sortedIds(before, after).flatMap((id) => {
     const [left, right] = [before.get(id), after.get(id)];
     if (left === right) return [];
     if (left === undefined) return [`${what} ${id} ${right}: added`];
@@ -55,13 +58,17 @@ function nameDifferences(
 
 function itemDifferences(before: CrushMap, after: CrushMap): string[] {
   const shadows = new Set([...shadowIdsOf(before), ...shadowIdsOf(after)]);
-  return idsOf(before.itemNames, after.itemNames)
+  return sortedIds(before.itemNames, after.itemNames)
     .filter((id) => !shadows.has(id))
     .flatMap((id) => {
       const what = id < 0 ? "bucket" : "device";
       const name = `${what} ${id} ${before.itemNames.get(id) ?? after.itemNames.get(id)}`;
       return [
-        ...nameDifferences(what, only(before.itemNames, id), only(after.itemNames, id)),
+        ...nameDifferences(
+          what,
+          singleEntryMap(before.itemNames, id),
+          singleEntryMap(after.itemNames, id),
+        ),
         ...classDifference(before, after, id).map((line) => `${name}: ${line}`),
         ...bucketDifferences(before, after, id).map((line) => `${name}: ${line}`),
       ];
@@ -85,8 +92,8 @@ function bucketDifferences(before: CrushMap, after: CrushMap, id: number): strin
       lines.push(`type ${typeName(before, left.type)} -> ${typeName(after, right.type)}`);
     }
   }
-  const [leftItems, rightItems] = [itemsOf(left), itemsOf(right)];
-  for (const item of idsOf(leftItems, rightItems)) {
+  const [leftItems, rightItems] = [itemWeights(left), itemWeights(right)];
+  for (const item of sortedIds(leftItems, rightItems)) {
     const name = before.itemNames.get(item) ?? after.itemNames.get(item) ?? item;
     const [from, to] = [leftItems.get(item), rightItems.get(item)];
     if (from === to) continue;
@@ -101,8 +108,8 @@ function typeName(map: CrushMap, type: number): string {
   return map.typeNames.get(type) ?? String(type);
 }
 
-/** Item ids to their weights, of an item that is there several times all of them. */
-function itemsOf(bucket: CrushBucket | undefined): Map<number, string> {
+/** Maps item IDs to formatted weights. An item that appears more than once lists every weight. */
+function itemWeights(bucket: CrushBucket | undefined): Map<number, string> {
   const items = new Map<number, string>();
   if (bucket === undefined) return items;
   for (const [index, weight] of itemWeightsOf(bucket).entries()) {
@@ -114,39 +121,41 @@ function itemsOf(bucket: CrushBucket | undefined): Map<number, string> {
 }
 
 function ruleDifferences(before: CrushMap, after: CrushMap): string[] {
-  return idsOf(new Map(before.rules.entries()), new Map(after.rules.entries())).flatMap((id) => {
-    const [left, right] = [ruleLines(before, id), ruleLines(after, id)];
-    if (left.join() === right.join()) return [];
-    if (left.length === 0) return [`rule ${id} ${after.ruleNames.get(id) ?? ""}: added`];
-    const title = `rule ${id} ${before.ruleNames.get(id) ?? ""}`;
-    if (right.length === 0) return [`${title}: removed`];
-    return [
-      `${title}: changed`,
-      ...left.map((line) => `  - ${line.trim()}`),
-      ...right.map((line) => `  + ${line.trim()}`),
-    ];
-  });
+  return sortedIds(new Map(before.rules.entries()), new Map(after.rules.entries())).flatMap(
+    (id) => {
+      const [left, right] = [ruleLines(before, id), ruleLines(after, id)];
+      if (left.join() === right.join()) return [];
+      if (left.length === 0) return [`rule ${id} ${after.ruleNames.get(id) ?? ""}: added`];
+      const title = `rule ${id} ${before.ruleNames.get(id) ?? ""}`;
+      if (right.length === 0) return [`${title}: removed`];
+      return [
+        `${title}: changed`,
+        ...left.map((line) => `  - ${line.trim()}`),
+        ...right.map((line) => `  + ${line.trim()}`),
+      ];
+    },
+  );
 }
 
 function chooseArgsDifferences(before: CrushMap, after: CrushMap): string[] {
-  return idsOf(before.chooseArgs, after.chooseArgs).flatMap((key) => {
+  return sortedIds(before.chooseArgs, after.chooseArgs).flatMap((key) => {
     const name = key === DEFAULT_CHOOSE_ARGS ? "choose_args (default)" : `choose_args ${key}`;
     const [left, right] = [before.chooseArgs.get(key), after.chooseArgs.get(key)];
     if (left === undefined) return [`${name}: added`];
     if (right === undefined) return [`${name}: removed`];
-    return idsOf(left, right)
+    return sortedIds(left, right)
       .filter((id) => JSON.stringify(left.get(id)) !== JSON.stringify(right.get(id)))
       .map((id) => `${name}: bucket ${before.itemNames.get(id) ?? id} changed`);
   });
 }
 
-function only<T>(table: ReadonlyMap<number, T>, id: number): Map<number, T> {
+function singleEntryMap<T>(table: ReadonlyMap<number, T>, id: number): Map<number, T> {
   const value = table.get(id);
   return new Map(value === undefined ? [] : [[id, value]]);
 }
 
-/** Devices and positive keys first, each side from the one nearest to 0 on. */
-function idsOf(
+/** Returns the keys of both maps: non-negative ascending, then negative descending. */
+function sortedIds(
   before: ReadonlyMap<number, unknown>,
   after: ReadonlyMap<number, unknown>,
 ): number[] {
@@ -161,14 +170,14 @@ export interface MovedOptions {
   readonly numRep: number;
 }
 
-/** For each rule of both maps, how many of the replicas of these x are placed elsewhere. */
-export function* movedLines(
+/** For each rule present in both maps, reports how many replicas move. */
+export function* formatMovement(
   before: CrushMap,
   after: CrushMap,
   { x: range, numRep }: MovedOptions,
 ): Generator<string> {
-  const left = placer(before);
-  const right = placer(after);
+  const left = createMapper(before);
+  const right = createMapper(after);
   for (const [id, rule] of before.rules.entries()) {
     if (rule === undefined || after.rules[id] === undefined) continue;
     const keepsPositions = rule.type === RULE_TYPE.erasure;
@@ -188,7 +197,7 @@ export function* movedLines(
   }
 }
 
-function placer(map: CrushMap): (ruleId: number, x: number, numRep: number) => number[] {
+function createMapper(map: CrushMap): (ruleId: number, x: number, numRep: number) => number[] {
   const compiled = compile(map, chooseArgsFor(map, 0));
   const weights = deviceWeights(map, []);
   return (ruleId, x, numRep) => compiled.doRule(ruleId, x, numRep, weights);

@@ -1,35 +1,36 @@
-/** What `crushtool --test` prints, line by line and byte for byte. */
+/** Reproduces the output of `crushtool --test` byte for byte. */
 
 import { type CrushMap, chooseArgsFor, NONE, OPCODE, type Rule } from "../../../crush/map/types.ts";
+import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { type CompiledMap, compile } from "../../../crush/mapper/compiled.ts";
 import { hash2 } from "../../../crush/mapper/hash.ts";
 
-/** Both ends included. */
+/** An inclusive range. */
 export interface Range {
   readonly min: number;
   readonly max: number;
 }
 
 export interface TestOptions {
-  /** Without it, all of them. */
+  /** Undefined selects all rules. */
   readonly rules: Range | undefined;
-  /** Only rules of this ruleset. */
+  /** Restricts the test to rules in this ruleset. */
   readonly ruleset: number | undefined;
   readonly x: Range;
-  /** Without it, every size from the rule's least to its greatest. */
+  /** Undefined tests every size from the rule's min_size to its max_size. */
   readonly numRep: number | undefined;
-  /** Maps x as the placement seed of this pool would be. */
+  /** If set, each input is hashed with this pool ID, like a placement seed. */
   readonly poolId: number | undefined;
   readonly showMappings: boolean;
   readonly showBadMappings: boolean;
   readonly showStatistics: boolean;
   readonly showUtilization: boolean;
-  /** Also devices that hold nothing, but not if both are asked for. */
+  /** Includes empty devices, unless `showUtilization` is also set. */
   readonly showUtilizationAll: boolean;
 }
 
-/** Every line ends with a line feed. `weights` are those of `deviceWeights`. */
-export function* testReport(
+/** Yields newline-terminated lines. `weights` comes from `deviceWeights`. */
+export function* formatTestReport(
   map: CrushMap,
   weights: Uint32Array,
   options: TestOptions,
@@ -46,8 +47,8 @@ export function* testReport(
   }
 }
 
-/** The line about weights that `--show-utilization-all` puts on stderr. */
-export function weightsLine(weights: Uint32Array): string {
+/** The line that `--show-utilization-all` prints on stderr. */
+export function formatWeights(weights: Uint32Array): string {
   const list = Array.from(weights, (weight) => weight.toString(16)).join(",");
   return `devices weights (hex): [${list}]\n`;
 }
@@ -88,13 +89,13 @@ class RuleTest {
 
   *report(): Generator<string> {
     const { x, numRep } = this.#options;
-    const least = numRep ?? this.#rule.minSize;
-    const greatest = numRep ?? this.#rule.maxSize;
+    const minSize = numRep ?? this.#rule.minSize;
+    const maxSize = numRep ?? this.#rule.maxSize;
     if (showsStatistics(this.#options)) {
-      yield `${this.#title}, x = ${x.min}..${x.max}, numrep = ${least}..${greatest}\n`;
+      yield `${this.#title}, x = ${x.min}..${x.max}, numrep = ${minSize}..${maxSize}\n`;
     }
     if (this.#weights.every((weight) => weight === 0)) return;
-    for (let size = least; size <= greatest; size += 1) yield* this.#reportSize(size);
+    for (let size = minSize; size <= maxSize; size += 1) yield* this.#reportSize(size);
   }
 
   *#reportSize(numRep: number): Generator<string> {
@@ -128,51 +129,51 @@ class RuleTest {
   *#utilization(numRep: number, stored: Uint32Array): Generator<string> {
     const { showUtilization, showUtilizationAll } = this.#options;
     if (!showUtilization && !showUtilizationAll) return;
-    const replicas = Math.min(numRep, replicasMax(this.#map, this.#rule)) * this.#xCount;
+    const replicas = Math.min(numRep, estimateMaxReplicas(this.#map, this.#rule)) * this.#xCount;
     const totalWeight = Math.fround(this.#weights.reduce((sum, weight) => sum + weight, 0));
     for (const [device, count] of stored.entries()) {
-      // The original computes in 32-bit floats, and prints enough digits for it to be seen.
+      // crushtool uses 32-bit floats and prints enough digits for the rounding to show.
       const share = Math.fround((this.#weights[device] ?? 0) / totalWeight);
       const expected = Math.fround(share * Math.fround(replicas));
-      // Asked for both, the original shows only devices that hold something.
+      // With both flags, crushtool omits empty devices.
       if (showUtilization && (count === 0 || expected === 0)) continue;
-      yield `  device ${device}:\t\t stored : ${count}\t expected : ${shortFloat(expected)}\n`;
+      yield `  device ${device}:\t\t stored : ${count}\t expected : ${formatFloat(expected)}\n`;
     }
   }
 }
 
 /**
- * An estimate of the number of replicas that the rule can find: as many as there are buckets of a
- * type that it chooses, or as it chooses of them. Where a type is chosen twice the original counts
- * its buckets twice, and so its shadow buckets.
+ * crushtool's estimate of how many replicas a rule can place: for each bucket type it chooses, the
+ * smaller of the number requested and the number available. Like crushtool, this counts shadow
+ * buckets, and counts a type twice if two steps choose it.
  */
-function replicasMax(map: CrushMap, { steps }: Rule): number {
+function estimateMaxReplicas(map: CrushMap, { steps }: Rule): number {
   const wanted = new Map<number, number>();
   const available = new Map<number, number>();
   for (const { op, arg1, arg2: type } of steps) {
-    if (!CHOICES.has(op) || type === 0) continue;
+    if (!CHOOSE_OPS.has(op) || type === 0) continue;
     const count = map.buckets.filter((bucket) => bucket?.type === type).length;
     wanted.set(type, arg1);
     available.set(type, (available.get(type) ?? 0) + count);
   }
   let most = Math.max(map.buckets.length, map.maxDevices);
   for (const [type, count] of available) {
-    const wish = wanted.get(type) ?? 0;
-    const found = wish > 0 ? Math.min(wish, count) : count;
+    const requested = wanted.get(type) ?? 0;
+    const found = requested > 0 ? Math.min(requested, count) : count;
     if (found > 0) most = Math.min(most, found);
   }
   return most;
 }
 
-const CHOICES: ReadonlySet<number> = new Set([
+const CHOOSE_OPS: ReadonlySet<number> = new Set([
   OPCODE.chooseFirstn,
   OPCODE.chooseIndep,
   OPCODE.chooseleafFirstn,
   OPCODE.chooseleafIndep,
 ]);
 
-/** Six digits without trailing zeros and with ties to even, as `%g` in C. */
-export function shortFloat(value: number): string {
+/** Formats like C's `%g`: six significant digits, ties to even, no trailing zeros. */
+export function formatFloat(value: number): string {
   if (value === 0) return "0";
   const [mantissa = "", exponent = "0"] = sixDigits(value).split("e");
   const power = Number(exponent);
@@ -182,11 +183,30 @@ export function shortFloat(value: number): string {
 }
 
 const EXACT_DIGITS = 100;
-/** The sixth digit is even, and what follows is exactly half of its unit. */
+/** Matches an exact tie whose sixth digit is even, which must round down. */
 const EVEN_TIE = /^(\d\.\d{4}[02468])50*(e.*)$/;
 
-/** JavaScript rounds ties up. */
+/** `toExponential` rounds ties up, so ties to even are handled separately. */
 function sixDigits(value: number): string {
   const [, below = "", power = ""] = EVEN_TIE.exec(value.toExponential(EXACT_DIGITS)) ?? [];
   return below === "" ? value.toExponential(5) : `${below}${power}`;
+}
+
+/**
+ * Returns each device's reweight in 16.16 fixed point: 1 for devices in a bucket and 0 for the
+ * rest, unless overridden. Like crushtool, ignores overrides for unknown devices.
+ */
+export function deviceWeights(
+  map: CrushMap,
+  given: Iterable<readonly [device: number, weight: number]>,
+): Uint32Array {
+  const weights = new Uint32Array(map.maxDevices);
+  for (const bucket of map.buckets) {
+    for (const item of bucket?.items ?? []) if (item >= 0) weights[item] = WEIGHT_ONE;
+  }
+  for (const [device, weight] of given) {
+    const scaled = Math.trunc(Math.fround(weight) * WEIGHT_ONE);
+    if (device in weights) weights[device] = Math.min(Math.max(scaled, 0), WEIGHT_ONE);
+  }
+  return weights;
 }

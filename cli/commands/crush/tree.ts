@@ -1,81 +1,57 @@
-/** A map's tree as a table for a terminal of 80 columns. */
-import { rootsOf, shadowIdsOf } from "../../../crush/map/classes.ts";
+/** `kelp crush tree`: formats the hierarchy of a CRUSH map as an 80-column table. */
+
+import { findRoots, shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
 import { formatWeight } from "../../../crush/map/weight.ts";
+import { type Column, formatTable } from "../../output/table.ts";
+import { truncate } from "../../output/text.ts";
 
 const WIDTH = 80;
 const INDENT = 2;
-/** So that a deep tree leaves room for names. */
-const INDENT_MAX = 24;
+/** Maximum indentation, so that names still fit in deep trees. */
+const MAX_INDENT = 24;
 
-interface Row {
-  readonly id: string;
-  readonly deviceClass: string;
-  readonly weight: string;
-  readonly type: string;
-  readonly name: string;
-}
-
-const TITLE: Row = { id: "ID", deviceClass: "CLASS", weight: "WEIGHT", type: "TYPE", name: "NAME" };
+const COLUMNS: readonly Column[] = [
+  { title: "ID", align: "right" },
+  { title: "CLASS" },
+  { title: "WEIGHT", align: "right" },
+  { title: "TYPE" },
+  { title: "NAME" },
+];
 
 export interface TreeOptions {
-  /** Also the shadow trees of device classes. */
+  /** Include the shadow trees of device classes. */
   readonly withShadows: boolean;
 }
 
-/** Whole lines. A bucket that stands in several others is shown in full once. */
-export function treeLines(map: CrushMap, { withShadows }: TreeOptions): string[] {
+/** A bucket with several parents is expanded only once. */
+export function formatCrushTree(map: CrushMap, { withShadows }: TreeOptions): string[] {
   const shadows = shadowIdsOf(map);
-  const rows = [TITLE];
+  const rows: string[][] = [];
   const shown = new Set<number>();
   const show = (id: number, weight: number, depth: number): void => {
     const bucket = bucketOf(map, id);
     const isRepeated = bucket !== undefined && shown.has(id);
-    const indent = " ".repeat(Math.min(depth * INDENT, INDENT_MAX));
-    rows.push({
-      id: String(id),
-      deviceClass: map.classNames.get(map.itemClasses.get(id) ?? -1) ?? "",
-      weight: formatWeight(weight),
-      type: typeName(map, bucket?.type ?? 0),
-      name: `${indent}${map.itemNames.get(id) ?? ""}${isRepeated ? " (as above)" : ""}`,
-    });
+    const indent = " ".repeat(Math.min(depth * INDENT, MAX_INDENT));
+    rows.push([
+      String(id),
+      map.classNames.get(map.itemClasses.get(id) ?? -1) ?? "",
+      formatWeight(weight),
+      typeName(map, bucket?.type ?? 0),
+      `${indent}${map.itemNames.get(id) ?? ""}${isRepeated ? " (as above)" : ""}`,
+    ]);
     if (bucket === undefined || isRepeated) return;
     shown.add(id);
     const weights = itemWeightsOf(bucket);
     for (const [index, item] of bucket.items.entries()) show(item, weights[index] ?? 0, depth + 1);
   };
-  for (const root of rootsOf(map)) {
+  for (const root of findRoots(map)) {
     if (withShadows || !shadows.has(root.id)) show(root.id, root.weight, 0);
   }
-  return alignedLines(rows);
+  return formatTable(COLUMNS, rows).map((line) => `${truncate(line.trimEnd(), WIDTH)}\n`);
 }
 
 function typeName(map: CrushMap, type: number): string {
   return map.typeNames.get(type) ?? (type === 0 ? "osd" : `type${type}`);
-}
-
-function alignedLines(rows: readonly Row[]): string[] {
-  const width = (column: keyof Row): number =>
-    rows.reduce((most, row) => Math.max(most, row[column].length), 0);
-  const [id, deviceClass, weight, type] = [
-    width("id"),
-    width("deviceClass"),
-    width("weight"),
-    width("type"),
-  ];
-  return rows.map((row) => {
-    const columns = [
-      row.id.padStart(id),
-      row.deviceClass.padEnd(deviceClass),
-      row.weight.padStart(weight),
-      row.type.padEnd(type),
-      row.name,
-    ];
-    return `${cut(columns.join("  ").trimEnd())}\n`;
-  });
-}
-
-function cut(line: string): string {
-  return line.length <= WIDTH ? line : `${line.slice(0, WIDTH - 1)}…`;
 }

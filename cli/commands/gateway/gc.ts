@@ -4,19 +4,18 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { surveyReads } from "../../../gateway/jobs/read-survey.ts";
 import {
   type CollectorOptions,
-  collect,
+  collectGarbage,
   collectUnpinned,
   measureUsage,
 } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { readRecordedPools } from "../../../gateway/store/pools.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import type { OsdAccess } from "../../connect/osd-access.ts";
-import { formatBytes } from "../../output/amount.ts";
+import { formatBytes } from "../../output/format.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { harmless } from "../../output/table.ts";
+import { sanitize } from "../../output/table.ts";
 
 export interface GcFlags extends OutputFlags {
   readonly now?: true;
@@ -24,8 +23,8 @@ export interface GcFlags extends OutputFlags {
 
 /** Returns undefined if the cluster has no gateway pools. */
 export async function openCollector(access: OsdAccess): Promise<CollectorOptions | undefined> {
-  const { tree, map, timeoutMs } = access;
-  const pools = await readRecordedPools(tree);
+  const { zookeeper, map, timeoutMs } = access;
+  const pools = await readRecordedPools(zookeeper);
   if (pools === undefined || !map.pools.has(pools.index)) return undefined;
   const client: CollectorOptions["client"] = {
     operate: (at, steps) => access.client.operate(at, steps, { timeoutMs }),
@@ -55,19 +54,19 @@ export async function runGc(access: OsdAccess, flags: GcFlags): Promise<void> {
     ],
   });
   if (errors.length > 0) {
-    const lines = ["garbage collection failed on some shards:", ...errors.map(harmless)];
+    const lines = ["garbage collection failed on some shards:", ...errors.map(sanitize)];
     throw new CommandError(EXIT_CODE.failure, lines.join("\n  "));
   }
   if (silentGateways.length > 0) {
-    const names = silentGateways.map((name) => `gateway.${harmless(name)}`).join(", ");
+    const names = silentGateways.map((name) => `gateway.${sanitize(name)}`).join(", ");
     const hint = "A gateway that crashed is forgotten after 10 minutes.";
     const message = `kept the grace period: no response from ${names}\n  ${hint}`;
-    throw new CommandError(EXIT_CODE.noAnswer, message);
+    throw new CommandError(EXIT_CODE.noResponse, message);
   }
 }
 
 async function collectWithProgress(
-  { tree }: OsdAccess,
+  { zookeeper }: OsdAccess,
   collector: CollectorOptions,
   flags: GcFlags,
 ) {
@@ -78,22 +77,22 @@ async function collectWithProgress(
   let silentGateways: readonly string[] = [];
   const findPinned = async () => {
     if (silentGateways.length > 0) return undefined;
-    const { pinned, silent } = await surveyReads(tree, collector, randomUUID());
-    silentGateways = silent;
-    return silent.length === 0 ? pinned : undefined;
+    const { pinned, unresponsive } = await surveyReads(zookeeper, collector, randomUUID());
+    silentGateways = unresponsive;
+    return unresponsive.length === 0 ? pinned : undefined;
   };
   try {
-    progress.show({ done: 0, total: 1, what: "scanning bucket indexes" });
+    progress.show({ done: 0, total: 1, label: "scanning bucket indexes" });
     const garbageBytes = await measure();
     const onDeleted = (bytes: number): void => {
       collectedBytes += bytes;
       const total = Math.max(garbageBytes, collectedBytes);
-      const what = `${formatBytes(collectedBytes)} of ${formatBytes(total)}`;
-      progress.show({ done: collectedBytes, total, what });
+      const label = `${formatBytes(collectedBytes)} of ${formatBytes(total)}`;
+      progress.show({ done: collectedBytes, total, label });
     };
     const options = { ...collector, alerts, onDeleted };
     // The regular pass comes first: it turns the uploads of deleted buckets into deferred deletes.
-    await collect(options, new AbortController().signal);
+    await collectGarbage(options, new AbortController().signal);
     if (flags.now === true) await collectUnpinned(options, findPinned);
     const pendingBytes = await measure();
     const errors = [...new Set(alerts.all.flatMap(({ details }) => details))];

@@ -1,35 +1,170 @@
-/** `kelp user`: who may use the S3 API, with which keys, and for how much. */
+/** `kelp user`: manages S3 users, their access keys and their quotas. */
 import { randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
 import type { Command } from "commander";
-import { keyPair } from "../../../gateway/users/key-pair.ts";
-import { newUser, type User, type UserKey, withoutKey } from "../../../gateway/users/user.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { countOperand, sizeOperand } from "../../args/operand.ts";
 import {
+  createKeyPair,
+  newUser,
+  type User,
+  UserError,
+  type UserKey,
+  withoutKey,
+} from "../../../gateway/users/user.ts";
+import { readUserNames } from "../../../gateway/users/user-journal.ts";
+import { UserSeal } from "../../../gateway/users/user-seal.ts";
+import { UserStore } from "../../../gateway/users/user-store.ts";
+import { formatUnknownName } from "../../args/did-you-mean.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseCount, parseSize } from "../../args/parsers.ts";
+import {
+  addConfirmOption,
   CONFIRM_FLAG,
-  type Confirmed,
+  type ConfirmFlags,
   subcommand,
-  takesConfirmation,
 } from "../../args/subcommand.ts";
-import { type MapFlags, takesMap } from "../../connect/latest-map.ts";
-import { print, screen } from "../../output/output.ts";
-import { secretOperand, withUsers } from "./user-access.ts";
-import { keyLines, userLines, userReport, userTable } from "./user-report.ts";
+import { withCluster } from "../../connect/coordinator.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { formatCount, formatQuota, formatTime } from "../../output/format.ts";
+import { print, terminalOptions } from "../../output/output.ts";
+import {
+  type Cell,
+  type Column,
+  formatFields,
+  formatTable,
+  type TableOptions,
+} from "../../output/table.ts";
+
+export interface ReportOptions extends TableOptions {
+  /** Secret keys are omitted unless this is set. */
+  readonly withSecrets?: boolean | undefined;
+}
+
+interface KeyReport extends Omit<UserKey, "secretKey"> {
+  readonly secretKey: string | undefined;
+}
+
+export interface UserReport extends Omit<User, "keys"> {
+  readonly keys: readonly KeyReport[];
+}
+
+export function toUserReport(user: User, { withSecrets = false }: ReportOptions = {}): UserReport {
+  const keys = user.keys.map(({ secretKey, ...key }) => ({
+    ...key,
+    secretKey: withSecrets ? secretKey.reveal() : undefined,
+  }));
+  return { ...user, keys };
+}
+
+export function formatUser(user: User, options: ReportOptions = {}): string[] {
+  const { keys } = toUserReport(user, options);
+  const keyFields = keys.flatMap(({ accessKey, secretKey, createdMs }): [string, Cell][] => [
+    ["access key", `${accessKey}, created ${formatTime(createdMs)}`],
+    ...(secretKey === undefined ? [] : [["secret key", secretKey] satisfies [string, Cell]]),
+  ]);
+  return formatFields(
+    [
+      ["user", user.name],
+      ["id", user.id],
+      ["display name", user.displayName],
+      ["e-mail", orDash(user.email)],
+      ["tenant", orDash(user.tenant)],
+      ["state", stateCell(user)],
+      ["quota", formatUserQuota(user)],
+      ["buckets", `at most ${formatCount(user.bucketsMax)}`],
+      ["created", formatTime(user.createdMs)],
+      ...keyFields,
+    ],
+    options,
+  );
+}
+
+export function formatKey({ accessKey, secretKey }: UserKey, options: TableOptions = {}): string[] {
+  const fields = [
+    ["access key", accessKey],
+    ["secret key", secretKey.reveal()],
+  ] as const;
+  return formatFields(fields, options);
+}
+
+const COLUMNS: readonly Column[] = [
+  { title: "NAME" },
+  { title: "KEYS", align: "right" },
+  { title: "STATE" },
+  { title: "QUOTA" },
+  { title: "E-MAIL" },
+  { title: "DISPLAY NAME" },
+];
+
+export function formatUsers(users: readonly User[], options: TableOptions = {}): string[] {
+  const rows = users.map((user) => [
+    user.name,
+    String(user.keys.length),
+    stateCell(user),
+    formatUserQuota(user),
+    orDash(user.email),
+    user.displayName,
+  ]);
+  return formatTable(COLUMNS, rows, options);
+}
+
+function stateCell({ isSuspended, isAdmin }: User): Cell {
+  if (isSuspended) return { text: "suspended", style: "warning" };
+  return isAdmin ? "admin" : "active";
+}
+
+function formatUserQuota({ quota: { bytesMax = 0, objectsMax = 0 } }: User): string {
+  return formatQuota({ quotaBytes: bytesMax, quotaObjects: objectsMax });
+}
+
+function orDash(text: string): string {
+  return text === "" ? "-" : text;
+}
+
+/**
+ * Runs `body` with the user store and converts UserError to CommandError. `name` is the user that
+ * must exist, if any; it is used for suggestions.
+ */
+async function withUsers(
+  flags: MapFlags,
+  name: string | undefined,
+  body: (users: UserStore) => Promise<void>,
+): Promise<void> {
+  await withCluster(flags, async ({ client, key }) => {
+    try {
+      await body(new UserStore({ client, seal: new UserSeal(key), randomBytes }));
+    } catch (error) {
+      if (!(error instanceof UserError)) throw error;
+      if (error.code !== "NOT_FOUND" || name === undefined)
+        throw toCommandError(error, error.message);
+      const names = await readUserNames({ client });
+      throw toCommandError(error, formatUnknownName({ kind: "user" }, name, names));
+    }
+  });
+}
+
+function toCommandError(cause: UserError, message: string): CommandError {
+  const exitCode = cause.code === "INVALID" ? EXIT_CODE.usage : EXIT_CODE.refused;
+  return new CommandError(exitCode, message, { cause });
+}
+
+/** "-" reads the secret from standard input, because other local users can see command lines. */
+export function readSecret(text: string): string {
+  return text === "-" ? readFileSync(0, "utf8").trim() : text;
+}
 
 export function registerUser(program: Command): void {
   const user = program
     .command("user")
-    .summary("make, change and look at users of the S3 API")
-    .description("Makes, changes and shows who may use the S3 API, with which keys.");
+    .summary("manage S3 users, keys and quotas")
+    .description("Manage S3 users, their access keys and their quotas.");
   registerCreate(user);
   registerViews(user);
   registerKeys(user);
   registerChanges(user);
 }
 
-function onUser(user: Command, name: string, summary: string): Command {
-  return takesMap(subcommand(user, name, summary)).argument("<user>", "its name or id");
+function addUserCommand(user: Command, name: string, summary: string): Command {
+  return addQueryOptions(subcommand(user, name, summary)).argument("<user>", "user name or ID");
 }
 
 interface KeyFlags extends MapFlags {
@@ -37,16 +172,19 @@ interface KeyFlags extends MapFlags {
   readonly secretKey?: string;
 }
 
-function takesKey(command: Command): Command {
+function addKeyOptions(command: Command): Command {
   return command
-    .option("--access-key <key>", "one that clients have already (made up)")
-    .option("--secret-key <key>", "its other part; - reads it from standard input (made up)");
+    .option("--access-key <key>", "access key ID (default: generated)")
+    .option(
+      "--secret-key <key>",
+      "secret key; - reads it from standard input (default: generated)",
+    );
 }
 
-function keyOf({ accessKey, secretKey: given }: KeyFlags): UserKey {
-  // Not while the words are parsed: whoever only checks them would wait for somebody to type.
-  const secretKey = given && secretOperand(given);
-  return keyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
+function createKey({ accessKey, secretKey: given }: KeyFlags): UserKey {
+  // Read stdin here and not in an option parser, so that parsing arguments never blocks.
+  const secretKey = given && readSecret(given);
+  return createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
 }
 
 interface CreateFlags extends KeyFlags {
@@ -59,38 +197,42 @@ interface CreateFlags extends KeyFlags {
 }
 
 function registerCreate(user: Command): void {
-  takesKey(takesMap(subcommand(user, "create", "make a user with a key, and print both its parts")))
-    .argument("<name>", "letters, digits and _.@+=,-")
-    .option("--id <id>", "what S3 shows as an owner, if not the name")
-    .option("--reuse-id", "allow the id of a removed user, and inherit its buckets")
-    .option("--display-name <text>", "as S3 shows it (the name)")
-    .option("--email <address>", "others can give it access by this")
-    .option("--tenant <name>", "its buckets have names of their own")
-    .option("--admin", "it may use the admin API")
+  addKeyOptions(
+    addQueryOptions(
+      subcommand(user, "create", "create a user and print its access and secret key"),
+    ),
+  )
+    .argument("<name>", "user name: letters, digits and _.@+=,-")
+    .option("--id <id>", "canonical user ID shown as the S3 owner (default: the name)")
+    .option("--reuse-id", "reuse the ID of a removed user and inherit its buckets")
+    .option("--display-name <text>", "display name (default: the name)")
+    .option("--email <address>", "email address, usable in ACL grants")
+    .option("--tenant <name>", "tenant; each tenant has its own bucket namespace")
+    .option("--admin", "allow access to the admin API")
     .action(async (name: string, flags: CreateFlags) => {
       const { id, displayName, email, tenant, admin: isAdmin } = flags;
-      const key = keyOf(flags);
+      const key = createKey(flags);
       const given = { name, id, displayName, email, tenant, isAdmin };
-      const made = newUser({ ...given, createdMs: key.createdMs, keys: [key] });
+      const created = newUser({ ...given, createdMs: key.createdMs, keys: [key] });
       await withUsers(flags, undefined, async (users) => {
-        await printKey(flags, await users.create(made, flags), key);
+        await printKey(flags, await users.create(created, flags), key);
       });
     });
 }
 
-/** Whoever makes a key wants to give it to somebody: both its parts are printed. */
+/** Prints a newly created key, including its secret. */
 async function printKey(flags: MapFlags, user: User, key: UserKey): Promise<void> {
   const { accessKey } = key;
   const secretKey = key.secretKey.reveal();
   await print(flags, {
-    value: () => ({ ...userReport(user), accessKey, secretKey }),
-    lines: () => keyLines(key, screen()),
+    value: () => ({ ...toUserReport(user), accessKey, secretKey }),
+    lines: () => formatKey(key, terminalOptions()),
   });
 }
 
 function registerViews(user: Command): void {
-  takesMap(subcommand(user, "ls", "list users"))
-    .option("--detail", "with their state and quotas")
+  addQueryOptions(subcommand(user, "ls", "list users"))
+    .option("--detail", "include state and quotas")
     .action((flags: MapFlags & { readonly detail?: true }) =>
       withUsers(flags, undefined, async (store) => {
         const users = await store.list(({ message }) => {
@@ -99,20 +241,21 @@ function registerViews(user: Command): void {
         const names = users.map(({ name }) => name);
         const isLong = flags.detail === true;
         await print(flags, {
-          value: () => (isLong ? users.map((one) => userReport(one)) : names),
-          lines: () => (isLong ? userTable(users, screen()) : names.map((name) => `${name}\n`)),
+          value: () => (isLong ? users.map((current) => toUserReport(current)) : names),
+          lines: () =>
+            isLong ? formatUsers(users, terminalOptions()) : names.map((name) => `${name}\n`),
         });
       }),
     );
-  onUser(user, "info", "print what is known about a user")
-    .option("--secrets", "with its secret keys")
+  addUserCommand(user, "info", "show a user's details")
+    .option("--secrets", "include secret keys")
     .action((name: string, flags: MapFlags & { readonly secrets?: true }) =>
       withUsers(flags, name, async (users) => {
         const found = await users.get(name);
         const withSecrets = flags.secrets;
         await print(flags, {
-          value: () => userReport(found, { withSecrets }),
-          lines: () => userLines(found, { ...screen(), withSecrets }),
+          value: () => toUserReport(found, { withSecrets }),
+          lines: () => formatUser(found, { ...terminalOptions(), withSecrets }),
         });
       }),
     );
@@ -121,24 +264,28 @@ function registerViews(user: Command): void {
 function registerKeys(user: Command): void {
   const key = user
     .command("key")
-    .summary("give a user further keys, and take them back")
-    .description("Gives a user further keys, and takes them back.");
-  takesKey(onUser(key, "add", "give a user a further key, and print both its parts")).action(
-    (name: string, flags: KeyFlags) =>
-      withUsers(flags, name, async (users) => {
-        const added = keyOf(flags);
-        const has = await users.update(name, (one) => ({ ...one, keys: [...one.keys, added] }));
-        await printKey(flags, has, added);
-      }),
+    .summary("add or remove access keys")
+    .description("Add or remove a user's access keys.");
+  addKeyOptions(
+    addUserCommand(key, "add", "add an access key and print it with its secret key"),
+  ).action((name: string, flags: KeyFlags) =>
+    withUsers(flags, name, async (users) => {
+      const added = createKey(flags);
+      const updated = await users.update(name, (current) => ({
+        ...current,
+        keys: [...current.keys, added],
+      }));
+      await printKey(flags, updated, added);
+    }),
   );
-  onUser(key, "rm", "take a key back: from now on it opens nothing")
-    .argument("<access-key>", "as kelp user info shows it")
+  addUserCommand(key, "rm", "revoke an access key")
+    .argument("<access-key>", "access key ID, as shown by kelp user info")
     .action((name: string, accessKey: string, flags: MapFlags) =>
-      changed(flags, name, (one) => {
-        const left = withoutKey(one, accessKey);
-        if (left !== undefined) return left;
-        const has = one.keys.map((each) => each.accessKey).join(", ") || "none";
-        const message = `${one.name} has no access key ${accessKey}; it has ${has}`;
+      updateUser(flags, name, (current) => {
+        const updated = withoutKey(current, accessKey);
+        if (updated !== undefined) return updated;
+        const keys = current.keys.map((each) => each.accessKey).join(", ") || "none";
+        const message = `${current.name} has no access key ${accessKey}; keys: ${keys}`;
         throw new CommandError(EXIT_CODE.refused, message);
       }),
     );
@@ -157,66 +304,70 @@ interface QuotaFlags extends MapFlags {
 }
 
 function registerChanges(user: Command): void {
-  onUser(user, "suspend", "let none of a user's keys count").action(
+  addUserCommand(user, "suspend", "suspend a user, disabling all its keys").action(
     (name: string, flags: MapFlags) =>
-      changed(flags, name, (one) => ({ ...one, isSuspended: true })),
+      updateUser(flags, name, (current) => ({ ...current, isSuspended: true })),
   );
-  onUser(user, "resume", "let a suspended user's keys count again").action(
+  addUserCommand(user, "resume", "re-enable a suspended user").action(
     (name: string, flags: MapFlags) =>
-      changed(flags, name, (one) => ({ ...one, isSuspended: false })),
+      updateUser(flags, name, (current) => ({ ...current, isSuspended: false })),
   );
-  onUser(user, "modify", "change what is known about a user")
-    .option("--display-name <text>", "as S3 shows it")
-    .option("--email <address>", 'others can give it access by this; "" for none')
-    .option("--admin", "it may use the admin API")
-    .option("--no-admin", "it may not")
-    .option("--max-buckets <n>", "how many it may have", countOperand)
+  addUserCommand(user, "modify", "change a user's attributes")
+    .option("--display-name <text>", "display name")
+    .option("--email <address>", 'email address, usable in ACL grants; "" removes it')
+    .option("--admin", "allow access to the admin API")
+    .option("--no-admin", "deny access to the admin API")
+    .option("--max-buckets <n>", "maximum number of buckets", parseCount)
     .action((name: string, flags: ModifyFlags) =>
-      changed(flags, name, (one) => ({
-        ...one,
-        displayName: flags.displayName ?? one.displayName,
-        email: flags.email ?? one.email,
-        isAdmin: flags.admin ?? one.isAdmin,
-        bucketsMax: flags.maxBuckets ?? one.bucketsMax,
+      updateUser(flags, name, (current) => ({
+        ...current,
+        displayName: flags.displayName ?? current.displayName,
+        email: flags.email ?? current.email,
+        isAdmin: flags.admin ?? current.isAdmin,
+        bucketsMax: flags.maxBuckets ?? current.bucketsMax,
       })),
     );
-  onUser(user, "quota", "limit what all buckets of a user may hold together")
-    .option("--bytes <size>", "as 10GiB; 0 for no limit", sizeOperand)
-    .option("--objects <n>", "0 for no limit", countOperand)
+  addUserCommand(user, "quota", "set the quota for all of a user's buckets combined")
+    .option("--bytes <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
+    .option("--objects <n>", "maximum number of objects; 0 for no limit", parseCount)
     .action((name: string, { bytes, objects, ...flags }: QuotaFlags) => {
       if (bytes === undefined && objects === undefined) {
-        throw new CommandError(EXIT_CODE.usage, "say how much: --bytes 10GiB or --objects 1000");
+        throw new CommandError(EXIT_CODE.usage, "specify a limit with --bytes or --objects");
       }
-      return changed(flags, name, ({ quota, ...one }) => {
+      return updateUser(flags, name, ({ quota, ...current }) => {
         const bytesMax = bytes ?? quota.bytesMax;
         const objectsMax = objects ?? quota.objectsMax;
         return {
-          ...one,
+          ...current,
           quota: { ...(bytesMax ? { bytesMax } : {}), ...(objectsMax ? { objectsMax } : {}) },
         };
       });
     });
-  takesConfirmation(onUser(user, "rm", "remove a user and all its keys")).action(remove);
+  addConfirmOption(addUserCommand(user, "rm", "remove a user and all its keys")).action(remove);
 }
 
-/** Prints what has become of the user. */
-async function changed(flags: MapFlags, name: string, edit: (user: User) => User): Promise<void> {
+/** Applies `edit` and prints the updated user. */
+async function updateUser(
+  flags: MapFlags,
+  name: string,
+  edit: (user: User) => User,
+): Promise<void> {
   await withUsers(flags, name, async (users) => {
     const user = await users.update(name, edit);
     await print(flags, {
-      value: () => userReport(user),
-      lines: () => userLines(user, screen()),
+      value: () => toUserReport(user),
+      lines: () => formatUser(user, terminalOptions()),
     });
   });
 }
 
-async function remove(name: string, flags: MapFlags & Confirmed): Promise<void> {
+async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<void> {
   await withUsers(flags, name, async (users) => {
     const user = await users.get(name);
     if (flags.yesIReallyMeanIt !== true) {
       const message =
-        `this removes ${user.name} and its keys for good, and leaves its buckets to nobody; ` +
-        `kelp user suspend can be undone; add ${CONFIRM_FLAG} if that is meant`;
+        `this permanently removes ${user.name} and its keys and orphans its buckets; add ` +
+        `${CONFIRM_FLAG} to proceed, or use kelp user suspend instead`;
       throw new CommandError(EXIT_CODE.refused, message);
     }
     await users.remove(name);

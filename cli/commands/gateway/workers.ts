@@ -1,46 +1,45 @@
 /**
- * Several processes that serve one port, for more than one core. The first process only starts the others and hands connections to
- * them; one that ends by itself is started again.
+ * `kelp gateway run --workers`: several processes share one port, using node:cluster. The primary
+ * process only distributes connections and restarts workers that exit.
  */
 import cluster, { type Worker } from "node:cluster";
 import type { Foreground } from "../../connect/foreground.ts";
 
-const AGAIN_MS = 1_000;
+const RESTART_DELAY_MS = 1_000;
 
-interface Ready {
+interface ReadyMessage {
   readonly line: string;
 }
 
-const END = "end";
+const SHUTDOWN_MESSAGE = "end";
 
-/** Whether this is one of those that serve. */
 export function isWorker(): boolean {
   return cluster.isWorker;
 }
 
-/** In a worker: tells the first process that it serves, and ends when that one says so. */
+/** Called in a worker. Reports readiness to the primary process and shuts down on its request. */
 export function reportReady(line: string, { shutdown, fail }: Foreground): void {
   process.on("message", (message) => {
-    if (message !== END) return;
-    // A signal from the terminal may have come here, too: closing twice is closing once.
+    if (message !== SHUTDOWN_MESSAGE) return;
+    // The worker may also have received Ctrl-C directly; close() is idempotent.
     shutdown.close().then(() => process.exit(0), fail);
   });
-  process.send?.({ line } satisfies Ready);
+  process.send?.({ line } satisfies ReadyMessage);
 }
 
-/** In the first process. Resolves with what they say when all serve. */
+/** Called in the primary process. Resolves with the workers' ready lines once all are listening. */
 export async function startWorkers(
   count: number,
   { log, shutdown, fail }: Foreground,
 ): Promise<readonly string[]> {
   const running = new Set<Worker>();
-  let isEnding = false;
+  let isStopping = false;
   const start = (): Promise<string> =>
     new Promise((resolve) => {
       const worker = cluster.fork();
       running.add(worker);
       let isReady = false;
-      worker.on("message", ({ line }: Ready) => {
+      worker.on("message", ({ line }: ReadyMessage) => {
         isReady = true;
         resolve(line);
       });
@@ -51,25 +50,25 @@ export async function startWorkers(
       });
       worker.on("exit", (code, signal) => {
         running.delete(worker);
-        if (isEnding) return;
-        const how = signal ?? `exit code ${code}`;
-        if (!isReady) fail(new Error(`a worker ended before it served: ${how}`));
-        log.error(`a worker ended and is started again: ${how}`);
+        if (isStopping) return;
+        const reason = signal ?? `exit code ${code}`;
+        if (!isReady) fail(new Error(`a worker exited during startup: ${reason}`));
+        log.error(`a worker exited (${reason}); restarting it`);
         setTimeout(() => {
-          if (!isEnding) void start();
-        }, AGAIN_MS);
+          if (!isStopping) void start();
+        }, RESTART_DELAY_MS);
       });
     });
   shutdown.register({
     name: "workers",
     phase: "stop accepting",
     close: async () => {
-      isEnding = true;
-      const ended = [...running].map(
+      isStopping = true;
+      const exits = [...running].map(
         (worker) => new Promise((resolve) => worker.once("exit", resolve)),
       );
-      for (const worker of running) worker.send(END);
-      await Promise.all(ended);
+      for (const worker of running) worker.send(SHUTDOWN_MESSAGE);
+      await Promise.all(exits);
     },
   });
   return await Promise.all(Array.from({ length: count }, start));

@@ -1,69 +1,224 @@
-/** `kelp balancer`: whether the PGs of OSDs are evened out, and how even they are. A setting of the controller decides. */
+/** `kelp balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
 import type { Command } from "commander";
-import { listCentral, setCentral } from "../../../cluster/coordination/central-config.ts";
+import { addTargets } from "../../../cluster/balancer/targets.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
+import {
+  listCentralConfig,
+  setCentralConfig,
+} from "../../../cluster/coordination/central-config.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import type { PlacementStage } from "../../../cluster/map/placement.ts";
+import {
+  analyzeRule,
+  type RuleBlock,
+  type RuleConstraints,
+} from "../../../cluster/map/rule-constraints.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { withTree } from "../../connect/coordinator.ts";
-import { type MapFlags, takesMap, withMap } from "../../connect/latest-map.ts";
-import { print, screen } from "../../output/output.ts";
-import { fieldLines } from "../../output/table.ts";
-import { CONFIG_TABLES } from "../cluster/config-tables.ts";
-import { coveredBy, effectiveSettings } from "../cluster/effective.ts";
-import { poolSpreads, spreadLines } from "./pg-spread.ts";
+import { withCluster } from "../../connect/coordinator.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { print, terminalOptions } from "../../output/output.ts";
+import { type Column, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
+import { CONFIG_TABLES, findOverrides, resolveSettings } from "../cluster/settings.ts";
+
+export interface Distribution {
+  /**
+   * Largest excess over an OSD's target PG count. `below` is the largest shortfall, and `deviation`
+   * is the standard deviation; all are in PGs.
+   */
+  readonly above: number;
+  readonly below: number;
+  readonly deviation: number;
+}
+
+export interface PoolDistribution {
+  readonly pool: PoolId;
+  readonly name: string;
+  readonly pgNum: number;
+  /** Number of OSDs eligible for the pool's PGs. */
+  readonly osdCount: number;
+  readonly upmapCount: number;
+  /** Distribution before upmaps. Undefined if the balancer does not support the pool's rule. */
+  readonly crush?: Distribution;
+  readonly upmapped?: Distribution;
+}
+
+/** Measures how evenly each pool's PGs are distributed over its OSDs, before and after upmaps. */
+export function measureDistributions(map: OsdMap): PoolDistribution[] {
+  const ids = [...map.pools.keys()].sort((left, right) => left - right);
+  return ids.flatMap((id) => measurePool(map, id) ?? []);
+}
+
+function measurePool(map: OsdMap, id: PoolId): PoolDistribution | undefined {
+  const info = map.pools.get(id);
+  const settings = map.poolSettings.get(id);
+  if (info === undefined || settings === undefined) return undefined;
+  const placement = placementOf(map);
+  const ruleId = placement.ruleIdOf(id);
+  const reweights = placement.map.osds.map(({ exists, up, weight }) => (exists && up ? weight : 0));
+  const { size } = settings;
+  const constraints =
+    ruleId === undefined ? undefined : analyzeRule(map.crush, ruleId, { size, reweights });
+  const upmapCount = (map.pgUpmap.get(id)?.size ?? 0) + (map.pgUpmapItems.get(id)?.size ?? 0);
+  const base = { pool: id, name: settings.name, pgNum: info.pgNum, upmapCount };
+  if (constraints === undefined) return { ...base, osdCount: 0 };
+  const isEligible = reweights.map((_, osd) => hasWeight(constraints, osd));
+  return {
+    ...base,
+    osdCount: isEligible.filter(Boolean).length,
+    crush: measureStage(map, id, { shape: constraints, isEligible, stage: "raw" }),
+    upmapped: measureStage(map, id, { shape: constraints, isEligible, stage: "upmap" }),
+  };
+}
+
+function hasWeight({ blocks }: RuleConstraints, osd: number): boolean {
+  return blocks.some(({ weights }) => (weights[osd] ?? 0) > 0);
+}
+
+interface StageOptions {
+  readonly shape: RuleConstraints;
+  /** Indexed by OSD ID. PGs on a down OSD are excluded and do not raise the other OSDs' targets. */
+  readonly isEligible: readonly boolean[];
+  readonly stage: PlacementStage;
+}
+
+/** Computes targets the way the balancer does: from the replicas on eligible OSDs only. */
+function measureStage(
+  map: OsdMap,
+  id: PoolId,
+  { shape: constraints, isEligible, stage }: StageOptions,
+): Distribution {
+  const { osds, size, primaries } = placementOf(map).mapPool(id, stage);
+  const counts = new Float64Array(isEligible.length);
+  const positions = new Map<RuleBlock, number>();
+  for (const [slot, osd] of osds.entries()) {
+    const block = constraints.blockAt[slot % size];
+    if (block === undefined || isEligible[osd] !== true) continue;
+    counts[osd] = (counts[osd] ?? 0) + 1;
+    positions.set(block, (positions.get(block) ?? 0) + 1);
+  }
+  const targets = new Float64Array(isEligible.length);
+  for (const [block, count] of positions) {
+    addTargets(targets, block, { pgCount: primaries.length, positions: count });
+  }
+  return compareToTargets(targets, counts, isEligible);
+}
+
+function compareToTargets(
+  targets: Float64Array,
+  counts: Float64Array,
+  isEligible: readonly boolean[],
+): Distribution {
+  let [above, below, squares, osds] = [0, 0, 0, 0];
+  for (const [osd, eligible] of isEligible.entries()) {
+    if (!eligible) continue;
+    const excess = (counts[osd] ?? 0) - (targets[osd] ?? 0);
+    above = Math.max(above, excess);
+    below = Math.max(below, -excess);
+    squares += excess * excess;
+    osds += 1;
+  }
+  return { above, below, deviation: osds === 0 ? 0 : Math.sqrt(squares / osds) };
+}
+
+const RIGHT = { align: "right" } as const;
+const COLUMNS: readonly Column[] = [
+  { title: "POOL" },
+  { title: "PGS", ...RIGHT },
+  { title: "OSDS", ...RIGHT },
+  { title: "UPMAPS", ...RIGHT },
+  { title: "BY CRUSH", ...RIGHT },
+  { title: "STDDEV", ...RIGHT },
+  { title: "WITH UPMAPS", ...RIGHT },
+  { title: "STDDEV", ...RIGHT },
+];
+
+export function formatDistributions(
+  distributions: readonly PoolDistribution[],
+  options: TableOptions = {},
+): string[] {
+  const rows = distributions.map(({ name, pgNum, osdCount, upmapCount, crush, upmapped }) => [
+    name,
+    String(pgNum),
+    String(osdCount),
+    String(upmapCount),
+    ...distributionCells(crush),
+    ...distributionCells(upmapped),
+  ]);
+  return formatTable(COLUMNS, rows, options);
+}
+
+function distributionCells(distribution: Distribution | undefined): [string, string] {
+  if (distribution === undefined) return ["?", "?"];
+  const { above, below, deviation } = distribution;
+  return [`${signed("-", below)}..${signed("+", above)}`, deviation.toFixed(2)];
+}
+
+/** Omits the sign for zero. */
+function signed(sign: string, count: number): string {
+  const text = count.toFixed(1);
+  return text === "0.0" ? text : `${sign}${text}`;
+}
 
 const KIND = "controller";
 const SETTING = "balancer";
-const SHOWN = [SETTING, "balancer-interval", "max-misplaced-ratio"];
+const SHOWN_SETTINGS = [SETTING, "balancer-interval", "max-misplaced-ratio"];
 
 export function registerBalancer(program: Command): void {
   const balancer = program
     .command("balancer")
-    .summary("even out the PGs of OSDs, or leave them")
-    .description("Evens out how many PGs each OSD has, by upmaps, or leaves them.");
-  const switched = (state: "on" | "off", summary: string): Command =>
-    takesMap(subcommand(balancer, state, summary)).action((flags: MapFlags) => turn(state, flags));
-  switched("on", "even out the PGs from now on");
-  switched("off", "leave the PGs as they are; upmaps stay");
-  takesMap(
-    subcommand(balancer, "status", "show whether it is on, and how even the PGs of each pool are"),
+    .summary("control the PG balancer")
+    .description("Control the balancer, which evens out the number of PGs per OSD using upmaps.");
+  const addToggle = (state: "on" | "off", summary: string): Command =>
+    addQueryOptions(subcommand(balancer, state, summary)).action((flags: MapFlags) =>
+      setBalancer(state, flags),
+    );
+  addToggle("on", "enable the balancer");
+  addToggle("off", "disable the balancer; existing upmaps are kept");
+  addQueryOptions(
+    subcommand(balancer, "status", "show the balancer state and each pool's PG distribution"),
   )
     .addHelpText(
       "after",
-      "\nBy CRUSH, and with upmaps: by how many PGs the OSDs at both\nends are off their share.",
+      "\nBY CRUSH and WITH UPMAPS show how far the emptiest and the fullest OSD are from\n" +
+        "their target PG count, before and after upmaps are applied.",
     )
     .action((flags: MapFlags) =>
       withMap(flags, async (map, { client }) => {
-        const entries = await listCentral(client);
-        const all = effectiveSettings(CONFIG_TABLES.controller, entries, KIND);
-        const settings = all.filter(({ name }) => SHOWN.includes(name));
-        const stops = ["norebalance", "nobackfill"].filter((name) =>
+        const entries = await listCentralConfig(client);
+        const all = resolveSettings(CONFIG_TABLES.controller, entries, KIND);
+        const settings = all.filter(({ name }) => SHOWN_SETTINGS.includes(name));
+        const pausingFlags = ["norebalance", "nobackfill"].filter((name) =>
           [...map.flags].some((flag) => flag === name),
         );
-        const pools = poolSpreads(map);
+        const pools = measureDistributions(map);
         await print(flags, {
-          value: () => ({ settings, flags: stops, pools }),
+          value: () => ({ settings, flags: pausingFlags, pools }),
           lines: () => [
-            ...fieldLines([
+            ...formatFields([
               ...settings.map(({ name, value, source }) => [name, `${value} (${source})`] as const),
-              ...stops.map((name) => ["flag", `${name} is set: nothing is moved`] as const),
+              ...pausingFlags.map(
+                (name) => ["flag", `${name} is set: balancing is paused`] as const,
+              ),
             ]),
             "\n",
-            ...spreadLines(pools, screen()),
+            ...formatDistributions(pools, terminalOptions()),
           ],
         });
       }),
     );
 }
 
-async function turn(state: "on" | "off", flags: MapFlags): Promise<void> {
-  await withTree(flags, async ({ client }) => {
+async function setBalancer(state: "on" | "off", flags: MapFlags): Promise<void> {
+  await withCluster(flags, async ({ client }) => {
     const entry = { who: KIND, name: SETTING, text: state };
-    await setCentral(client, CONFIG_TABLES, entry);
-    const covered = coveredBy(await listCentral(client), entry);
+    await setCentralConfig(client, CONFIG_TABLES, entry);
+    const overrides = findOverrides(await listCentralConfig(client), entry);
     await print(flags, {
-      value: () => ({ balancer: state, covered }),
+      value: () => ({ balancer: state, covered: overrides }),
       lines: () => [
         `the balancer is ${state}\n`,
-        ...covered.map((one) => `but ${one.who} is told ${one.text}, which counts there\n`),
+        ...overrides.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
       ],
     });
   });

@@ -1,25 +1,60 @@
-/** `kelp epochs`: who changed what in the map, and when. */
+/** `kelp epochs`: shows the history of the cluster map. */
 import type { Command } from "commander";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
 import { readEpochNode, readHistory, readUndo } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { persistently } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { countOperand, positiveOperand } from "../../args/operand.ts";
+import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseCount, parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { withTree } from "../../connect/coordinator.ts";
-import { type MapFlags, takesMap } from "../../connect/latest-map.ts";
-import { print, screen } from "../../output/output.ts";
-import { epochJson, epochLines } from "./epoch-lines.ts";
-import { epochReport, epochReportLines } from "./epoch-report.ts";
+import { withCluster } from "../../connect/coordinator.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { formatTime } from "../../output/format.ts";
+import { print, terminalOptions } from "../../output/output.ts";
+import { type Column, formatTable, type TableOptions } from "../../output/table.ts";
+import { buildEpochReport, formatEpochReport } from "./epoch-report.ts";
+
+const COLUMNS: readonly Column[] = [
+  { title: "EPOCH", align: "right" },
+  { title: "TIME (UTC)" },
+  { title: "AUTHOR" },
+  { title: "CHANGE" },
+];
+
+/** Formats one row per cause. An epoch without a recorded cause is attributed to the controller. */
+export function formatEpochs(
+  records: readonly EpochRecord[],
+  options: TableOptions = {},
+): string[] {
+  const rows = records.flatMap(({ epoch, wallMs, controller, causes }) => {
+    const shown = causes.length > 0 ? causes : [{ author: controller, what: "-" }];
+    return shown.map(({ author, what }, at) =>
+      at === 0 ? [String(epoch), formatTime(wallMs), author, what] : ["", "", author, what],
+    );
+  });
+  return formatTable(COLUMNS, rows, options);
+}
+
+export interface EpochJson {
+  readonly epoch: number;
+  readonly wallMs: number;
+  readonly controller: string;
+  readonly causes: EpochRecord["causes"];
+  readonly rowCount: number;
+  readonly digest: bigint;
+}
+
+export function toEpochJson(record: EpochRecord): EpochJson {
+  const { epoch, wallMs, controller, causes, rows, digest } = record;
+  return { epoch, wallMs, controller, causes, rowCount: rows.length, digest };
+}
 
 const EPOCHS_SHOWN = 20;
-const MARKS = `
-A row begins with + if it is new, - if it went away, ~ if it became another, and
-= if it is so now and what it was before is not kept.`;
+const MARKERS_HELP = `
+Each entry is marked + (added), - (removed), ~ (changed) or = (current value;
+the previous value is not retained).`;
 
 interface ListFlags extends MapFlags {
   readonly lines?: number;
@@ -27,66 +62,64 @@ interface ListFlags extends MapFlags {
 }
 
 export function registerEpochs(program: Command): void {
-  const epochs = takesMap(
-    subcommand(program, "epochs", "list who changed what in the map, and when"),
-  )
+  const epochs = addQueryOptions(subcommand(program, "epochs", "list changes to the cluster map"))
     .enablePositionalOptions()
-    .option("-n, --lines <n>", `so many epochs (${EPOCHS_SHOWN})`, positiveOperand)
-    .option("--from <epoch>", "from this one on, instead of the last", countOperand)
+    .option("-n, --lines <n>", `number of epochs to list (default: ${EPOCHS_SHOWN})`, parsePositive)
+    .option("--from <epoch>", "start at this epoch instead of listing the latest", parseCount)
     .action(list);
-  takesMap(subcommand(epochs, "show", "show row by row what an epoch changed"))
-    .argument("<epoch>", "its number", countOperand)
-    .option("--all", "also where there are very many rows")
-    .addHelpText("after", MARKS)
+  addQueryOptions(subcommand(epochs, "show", "show the map entries that an epoch changed"))
+    .argument("<epoch>", "epoch number", parseCount)
+    .option("--all", "do not abbreviate long lists of entries")
+    .addHelpText("after", MARKERS_HELP)
     .action(show);
 }
 
 async function list(flags: ListFlags): Promise<void> {
   const { lines: count = EPOCHS_SHOWN, from } = flags;
-  await withTree(flags, async ({ client }) => {
+  await withCluster(flags, async ({ client }) => {
     const newest = await newestEpoch(client);
     const first = Math.max(1, from ?? newest - count + 1);
     const records: EpochRecord[] = [];
-    // What was asked for may be older than what is kept.
+    // The oldest retained epoch may be later than `first`, so count records instead of epochs.
     for await (const record of readHistory(client, { from: epoch(first), to: newest })) {
       records.push(record);
       if (records.length >= count) break;
     }
     await print(flags, {
-      value: () => records.map(epochJson),
-      lines: () => epochLines(records, screen()),
+      value: () => records.map(toEpochJson),
+      lines: () => formatEpochs(records, terminalOptions()),
     });
   });
 }
 
 async function show(number: number, flags: MapFlags & { readonly all?: true }): Promise<void> {
-  await withTree(flags, async ({ client }) => {
-    const of = epoch(number);
+  await withCluster(flags, async ({ client }) => {
+    const target = epoch(number);
     const newest = await newestEpoch(client);
-    const record = await recordOf(client, of);
-    if (record === undefined) throw unknownEpoch(number, newest);
-    const report = epochReport(record, await readUndo(client, of));
-    const options = { ...screen(), all: flags.all === true };
-    await print(flags, { value: () => report, lines: () => epochReportLines(report, options) });
+    const record = await readEpoch(client, target);
+    if (record === undefined) throw unknownEpochError(number, newest);
+    const report = buildEpochReport(record, await readUndo(client, target));
+    const options = { ...terminalOptions(), all: flags.all === true };
+    await print(flags, { value: () => report, lines: () => formatEpochReport(report, options) });
   });
 }
 
 async function newestEpoch(client: ZooKeeperClient): Promise<Epoch> {
-  return await persistently(client, async () => {
+  return await withRetries(client, async () => {
     await client.sync(PATHS.mapEpoch);
     return (await readEpochNode(client)).epoch;
   });
 }
 
-async function recordOf(client: ZooKeeperClient, of: Epoch): Promise<EpochRecord | undefined> {
-  for await (const record of readHistory(client, { from: of, to: of })) return record;
+async function readEpoch(client: ZooKeeperClient, target: Epoch): Promise<EpochRecord | undefined> {
+  for await (const record of readHistory(client, { from: target, to: target })) return record;
   return undefined;
 }
 
-function unknownEpoch(number: number, newest: Epoch): CommandError {
+function unknownEpochError(number: number, newest: Epoch): CommandError {
   const why =
     number > newest
-      ? `the newest is ${newest}`
-      : "its history is not kept any more; kelp epochs --from 1 begins with the oldest that is";
-  return new CommandError(EXIT_CODE.refused, `there is no epoch ${number} to show: ${why}`);
+      ? `the latest is ${newest}`
+      : "it was trimmed; kelp epochs --from 1 lists the oldest retained epochs";
+  return new CommandError(EXIT_CODE.refused, `cannot show epoch ${number}: ${why}`);
 }

@@ -1,24 +1,92 @@
-/** `kelp map`: the cluster map, for programs. */
+/** `kelp map`: prints the cluster map as JSON, with PG IDs as strings and weights as decimals. */
 import type { Command } from "commander";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { formatPgId } from "../../../cluster/map/pg-id.ts";
+import { type PgTable, pgEntries } from "../../../cluster/map/pg-table.ts";
+import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
+import type { CrushMap } from "../../../crush/map/types.ts";
+import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { type MapFlags, takesMap, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { print, printJson } from "../../output/output.ts";
-import { mapJson } from "./map-json.ts";
+import { listCrushRules } from "../crush/crush-items.ts";
+import { osdIds } from "../osd/osd-state.ts";
+import { listPools } from "../pool/pool-list.ts";
+
+export function toMapJson(map: OsdMap): object {
+  return {
+    epoch: map.epoch,
+    digest: map.digest.toString(16).padStart(16, "0"),
+    flags: [...map.flags],
+    ratios: map.ratios,
+    osds: osdIds(map).map((id) => {
+      const reweight = map.reweights.get(id);
+      return {
+        osd: id,
+        ...map.osds.get(id),
+        reweight: (reweight?.weight ?? 0) / WEIGHT_ONE,
+        primaryAffinity: (reweight?.primaryAffinity ?? 0) / WEIGHT_ONE,
+      };
+    }),
+    poolIdMax: map.poolIdMax,
+    pools: listPools(map),
+    pgUpmap: pgTableToJson(map.pgUpmap, "osds"),
+    pgUpmapItems: pgTableToJson(map.pgUpmapItems, "items"),
+    pgTemp: pgTableToJson(map.pgTemp, "osds"),
+    primaryTemp: pgTableToJson(map.primaryTemp, "osd"),
+    creating: pgTableToJson(map.creating, "epoch"),
+    blocklist: [...map.blocklist].map(([address, untilMs]) => ({ address, untilMs })),
+    crush: toCrushJson(map.crush),
+  };
+}
+
+function pgTableToJson<V>(table: PgTable<V>, name: string): object[] {
+  return [...pgEntries(table)].map(([pg, value]) => ({ pg: formatPgId(pg), [name]: value }));
+}
+
+function toCrushJson(crush: CrushMap): object {
+  const { maxDevices, tunables, typeNames, classNames, itemClasses, itemNames } = crush;
+  return {
+    maxDevices,
+    tunables,
+    types: [...typeNames].map(([id, name]) => ({ id, name })),
+    classes: [...classNames].map(([id, name]) => ({ id, name })),
+    devices: [...itemNames]
+      .filter(([id]) => id >= 0)
+      .map(([id, name]) => ({ id, name, class: classNames.get(itemClasses.get(id) ?? -1) })),
+    buckets: crush.buckets.flatMap((bucket) => {
+      if (bucket === undefined) return [];
+      const { id, type, alg, hash, weight, items } = bucket;
+      const weights = itemWeightsOf(bucket);
+      return {
+        id,
+        name: itemNames.get(id),
+        type: typeNames.get(type),
+        alg,
+        hash,
+        weight: weight / WEIGHT_ONE,
+        items: items.map((item, at) => ({ id: item, weight: (weights[at] ?? 0) / WEIGHT_ONE })),
+      };
+    }),
+    rules: listCrushRules(crush),
+  };
+}
 
 export function registerMap(program: Command): void {
   const map = program
     .command("map")
-    .summary("print the cluster map, for programs")
-    .description("Prints the cluster map, for programs.");
-  takesMap(subcommand(map, "epoch", "print the newest epoch")).action((flags: MapFlags) =>
+    .summary("print the cluster map or its epoch")
+    .description("Print the cluster map or its epoch, for use in scripts.");
+  addQueryOptions(subcommand(map, "epoch", "print the current epoch")).action((flags: MapFlags) =>
     withMap(flags, async ({ epoch, digest }) => {
       const value = (): object => ({ epoch, digest: digest.toString(16).padStart(16, "0") });
       await print(flags, { value, lines: () => [`${epoch}\n`] });
     }),
   );
-  takesMap(subcommand(map, "dump", "print all of the map as JSON")).action((flags: MapFlags) =>
-    withMap(flags, async (whole) => {
-      await printJson(mapJson(whole));
-    }),
+  addQueryOptions(subcommand(map, "dump", "print the full cluster map as JSON")).action(
+    (flags: MapFlags) =>
+      withMap(flags, async (osdMap) => {
+        await printJson(toMapJson(osdMap));
+      }),
   );
 }

@@ -1,111 +1,162 @@
-/** `kelp quorum`: the members of an ensemble, as they see themselves. */
+/** `kelp quorum status`: probes each member of an ensemble and checks for a leader and a quorum. */
+
 import type { Command } from "commander";
-import { askWord } from "../../../cluster/coordination/four-letter-word.ts";
-import { formatAddress, parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
-import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import type { ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { asWrongUsage, CommandError } from "../../args/failure.ts";
-import { writeOut } from "../../output/write-out.ts";
-import { type ServerFlags, serverOf, takesServer } from "../znode/connection.ts";
-import { type AskedMember, readReport } from "./member-report.ts";
-import { quorumProblem, quorumTable } from "./quorum-report.ts";
+import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
+import {
+  describeQuorumLoss,
+  joinNames,
+  type ProbedMember,
+  probeMember,
+} from "../../connect/monitor-probe.ts";
+import { addServerOptions, resolveServer, type ServerFlags } from "../../connect/zookeeper.ts";
+import { writeOut } from "../../output/output.ts";
+import { type Column, formatTable } from "../../output/table.ts";
+import { truncate } from "../../output/text.ts";
 
-const ANSWER_MS_MAX = 2_000;
+const PROBE_TIMEOUT_MS = 2_000;
 const WILDCARDS = new Set(["0.0.0.0", "::"]);
+
+const WIDTH = 80;
+const COLUMNS: readonly Column[] = [
+  { title: "MEMBER" },
+  { title: "MODE" },
+  { title: "ZXID" },
+  { title: "CONN", align: "right" },
+  { title: "NODES", align: "right" },
+  { title: "LATENCY", align: "right" },
+  { title: "VERSION" },
+];
 
 interface Flags extends ServerFlags {
   readonly config?: string;
   readonly json?: true;
 }
 
-type Addressed = Pick<AskedMember, "name" | "address">;
+type MemberAddress = Pick<ProbedMember, "name" | "address">;
 
 export function registerQuorum(program: Command): void {
   const quorum = program
     .command("quorum")
-    .summary("look at the members of an ensemble")
-    .description("Looks at the members of an ensemble, of Kelp's monitors or of ZooKeeper.");
-  takesServer(quorum.command("status", { isDefault: true }))
-    .summary("who leads, who follows, who is down")
+    .summary("show the state of the monitor quorum")
+    .description("Show the state of an ensemble of Kelp monitors or ZooKeeper servers.");
+  addServerOptions(quorum.command("status", { isDefault: true }))
+    .summary("show the role of each member")
     .description(
-      "Asks all members at once, on their client ports, with the four-letter word srvr. Exits with 0 if a leader " +
-        "and a majority answer, else with 1 and what to do.",
+      "Query every member's client port with the srvr four-letter command. Exits with 0 " +
+        "if a leader and a majority respond, and with 1 otherwise.",
     )
-    .option("-c, --config <file>", "a zoo.cfg that names the members")
-    .option("--json", "print one JSON value")
+    .option("-c, --config <file>", "read the members from this zoo.cfg")
+    .option("--json", "print the result as JSON")
     .action(status);
 }
 
 async function status(flags: Flags): Promise<void> {
-  const members = await Promise.all((await membersOf(flags)).map(ask));
-  const problem = quorumProblem(members);
-  const output = flags.json === true ? [jsonOf(members, problem)] : quorumTable(members);
+  const members = await Promise.all(
+    (await resolveMembers(flags)).map((member) => probeMember(member, PROBE_TIMEOUT_MS)),
+  );
+  const problem = findQuorumProblem(members);
+  const output = flags.json === true ? [formatJson(members, problem)] : formatMembers(members);
   await writeOut(process.stdout, output);
   if (problem !== undefined) throw new CommandError(EXIT_CODE.failure, problem);
 }
 
-async function membersOf({ config, ...flags }: Flags): Promise<Addressed[]> {
+async function resolveMembers({ config, ...flags }: Flags): Promise<MemberAddress[]> {
   if (config === undefined) {
-    // A path behind the list is of no interest to the members.
-    const [list = ""] = serverOf(flags).server.split("/");
-    return list.split(",").map(addressed);
+    // Drop the chroot suffix.
+    const [list = ""] = resolveServer(flags).server.split("/");
+    return list.split(",").map(parseMember);
   }
   if (flags.server !== undefined || flags.dir !== undefined) {
-    throw new CommandError(EXIT_CODE.usage, "write --config, --server or --dir, not two of them");
+    throw new CommandError(EXIT_CODE.usage, "--config cannot be used with --server or --dir");
   }
-  return membersOfConfig(await readZooCfg(config), config);
+  return membersFromConfig(await readZooCfg(config), config);
 }
 
-function addressed(text: string): Addressed {
+function parseMember(text: string): MemberAddress {
   const address = text.trim();
   try {
     parseAddress(address);
   } catch (error) {
-    throw asWrongUsage(error);
+    throw toUsageError(error);
   }
   return { name: address, address };
 }
 
-/** A line without a client port stands for the port that the file gives, which all members then share. */
-export function membersOfConfig(cfg: ZooCfg, path: string): Addressed[] {
-  const own = cfg.client;
+/** A server line without a client port uses the file's clientPort. */
+export function membersFromConfig(cfg: ZooCfg, path: string): MemberAddress[] {
+  const defaultClient = cfg.client;
   if (cfg.servers.length === 0) {
-    if (own === undefined) throw unnamed(path);
-    const host = WILDCARDS.has(own.host) ? "127.0.0.1" : own.host;
-    return [addressed(formatAddress(host, own.port))];
+    if (defaultClient === undefined) throw ambiguousConfigError(path);
+    const host = WILDCARDS.has(defaultClient.host) ? "127.0.0.1" : defaultClient.host;
+    return [parseMember(formatAddress(host, defaultClient.port))];
   }
   const members = cfg.servers.map(({ id, addresses, client }) => {
-    const port = client?.port ?? own?.port;
+    const port = client?.port ?? defaultClient?.port;
     const peerHost = addresses[0]?.host;
-    if (port === undefined || peerHost === undefined) throw unnamed(path);
+    if (port === undefined || peerHost === undefined) throw ambiguousConfigError(path);
     const host = client === undefined || WILDCARDS.has(client.host) ? peerHost : client.host;
     return { name: `mon.${id}`, address: formatAddress(host, port) };
   });
-  if (new Set(members.map(({ address }) => address)).size < members.length) throw unnamed(path);
+  if (new Set(members.map(({ address }) => address)).size < members.length)
+    throw ambiguousConfigError(path);
   return members;
 }
 
-function unnamed(path: string): CommandError {
+function ambiguousConfigError(path: string): CommandError {
   return new CommandError(
     EXIT_CODE.usage,
-    `${path} does not tell the members' client ports apart; name them with --server host:port,host:port, ` +
-      "or write ;port at the end of the server lines",
+    `${path} does not give each member a distinct client address; list them with ` +
+      "--server host:port,host:port, or append ;port to each server line",
   );
 }
 
-async function ask(member: Addressed): Promise<AskedMember> {
-  const answer = await askWord(member.address, "srvr", {
-    network: tcpNetwork,
-    clock: realClock,
-    timeoutMs: ANSWER_MS_MAX,
-  });
-  const report = "text" in answer ? readReport(answer.text) : answer.problem;
-  return typeof report === "string" ? { ...member, problem: report } : { ...member, report };
-}
-
-function jsonOf(members: readonly AskedMember[], problem: string | undefined): string {
+function formatJson(members: readonly ProbedMember[], problem: string | undefined): string {
   const leader = members.find(({ report }) => report?.mode === "leader")?.name;
   return `${JSON.stringify({ isHealthy: problem === undefined, problem, leader, members }, null, 2)}\n`;
+}
+
+/** Formats one line per member. A member without a report shows its problem across all columns. */
+export function formatMembers(members: readonly ProbedMember[]): string[] {
+  const nameWidth = Math.max("MEMBER".length, ...members.map(({ name }) => name.length));
+  return formatTable(COLUMNS, members.map(memberRow)).map((line, index) => {
+    const problem = members[index - 1]?.problem;
+    const text =
+      problem === undefined ? line.trimEnd() : `${line.trimEnd().padEnd(nameWidth)}  ${problem}`;
+    return `${truncate(text, WIDTH)}\n`;
+  });
+}
+
+function memberRow({ name, report }: ProbedMember): string[] {
+  if (report === undefined) return [name];
+  const { mode, zxid, connections, nodes, latencyMs, version } = report;
+  const latency = `${Math.round(latencyMs.average * 10) / 10}/${latencyMs.max}`;
+  return [name, mode, zxid, `${connections}`, `${nodes}`, latency, version];
+}
+
+/** Returns the problem and its remedy, or undefined if a leader and a majority respond. */
+export function findQuorumProblem(members: readonly ProbedMember[]): string | undefined {
+  const inMode = (mode: string | undefined) =>
+    members.filter(({ report }) => report?.mode === mode);
+  const standalone = inMode("standalone");
+  if (members.length === 1 && standalone.length === 1) return undefined;
+  if (standalone.length > 0) {
+    return `${joinNames(standalone)} is in standalone mode; check the server lines in its zoo.cfg`;
+  }
+  const leaders = inMode("leader");
+  if (leaders.length > 1) {
+    return (
+      `multiple leaders: ${joinNames(leaders)}; they belong to different ensembles, ` +
+      "or leadership has just changed and you should retry"
+    );
+  }
+  const quorumLoss = describeQuorumLoss(members);
+  if (quorumLoss !== undefined || leaders.length === 1) return quorumLoss;
+  if (members.length === 1) {
+    return "this member is not the leader; list all members with --server or --config";
+  }
+  const failed = inMode(undefined);
+  return `no leader responded; check the logs of ${joinNames(failed.length > 0 ? failed : members)}`;
 }

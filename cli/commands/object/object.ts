@@ -1,81 +1,155 @@
-/** `kelp object`: puts objects into pools, gets them out, and explains where they are. */
+/** `kelp object`: reads and writes raw objects in a pool, like Ceph's `rados` tool. */
 import type { Command } from "commander";
-import { present } from "../../../cluster/base/assert.ts";
-import type { ListCursor, ListedObject } from "../../../cluster/client/list-page.ts";
-import { locate } from "../../../cluster/client/locate.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
+import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
+import type { ListCursor, ListedObject, ListedPage } from "../../../cluster/client/list-page.ts";
 import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
+import { locate } from "../../../cluster/client/routing.ts";
 import { readObject, writeObject } from "../../../cluster/client/whole-object.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
+import { type ObjectStep, OPERATION_FAILURES } from "../../../cluster/message/osd-op.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { type MapFlags, takesMap, withMap } from "../../connect/latest-map.ts";
-import { type OsdFlags, takesOsds } from "../../connect/osd-access.ts";
-import { formatBytes } from "../../output/amount.ts";
-import { print, printJson, screen } from "../../output/output.ts";
-import { pageOut } from "../../output/pager.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
+import { formatBytes } from "../../output/format.ts";
+import { pageOut, print, printJson, terminalOptions, writeOutAsync } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { fieldLines, tableLines } from "../../output/table.ts";
-import { writeOutSlowly } from "../../output/write-out.ts";
-import { poolNamed } from "../pool/pool-list.ts";
-import { locationLines, locationReport } from "./location-lines.ts";
-import { type ObjectClient, withObjects } from "./object-client.ts";
-import { withSource } from "./object-source.ts";
-import { fileTarget, type ObjectTarget, screenTarget, streamTarget } from "./object-target.ts";
+import { formatFields, formatTable } from "../../output/table.ts";
+import { requirePool } from "../pool/pool-list.ts";
+import { buildLocationReport, formatLocation } from "./locate.ts";
+import {
+  fileTarget,
+  type ObjectTarget,
+  streamTarget,
+  terminalTarget,
+  withSource,
+} from "./object-io.ts";
 
-const NAME = "the object's name";
-const POOL = "its pool's name";
+export type CompletedOperation = Extract<OperationResult, { readonly type: "done" }>;
 
-const CHANGED = "it was changed while it was read; get it again";
-const WRITTEN_BY_OTHERS = "somebody else wrote it at the same time";
+type ObjectAccess = Pick<ClusterClient, "operate" | "list">;
+
+/** Performs operations on the objects of one pool, with the command's timeout. */
+export class ObjectClient {
+  readonly pool: PoolId;
+  readonly #client: ObjectAccess;
+  readonly #poolName: string;
+  readonly #timeoutMs: number;
+
+  constructor(
+    client: ObjectAccess,
+    pool: { readonly pool: PoolId; readonly name: string },
+    timeoutMs: number,
+  ) {
+    this.#client = client;
+    this.pool = pool.pool;
+    this.#poolName = pool.name;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  readonly operate: ClusterClient["operate"] = (at, steps, options) =>
+    this.#client.operate(at, steps, { timeoutMs: this.#timeoutMs, ...options });
+
+  list(cursor: ListCursor | undefined): Promise<ListedPage<ListCursor>> {
+    const options = { timeoutMs: this.#timeoutMs, ...(cursor && { cursor }) };
+    return this.#client.list(this.pool, options);
+  }
+
+  async execute(object: string, steps: readonly ObjectStep[]): Promise<CompletedOperation> {
+    return this.requireSuccess(object, await this.operate({ pool: this.pool, object }, steps));
+  }
+
+  /**
+   * Throws CommandError if the operation failed. `mismatch` is the message for a version conflict.
+   */
+  requireSuccess(object: string, result: OperationResult, mismatch?: string): CompletedOperation {
+    if (result.type === "done") return result;
+    const { code, detail } = result.failure;
+    if (code === "MISMATCH" && mismatch !== undefined) {
+      throw new CommandError(EXIT_CODE.refused, `${this.#poolName}/${object}: ${mismatch}`);
+    }
+    const summary = OPERATION_FAILURES[code];
+    const more = detail === "" || detail === summary ? "" : `: ${detail}`;
+    throw new CommandError(EXIT_CODE.refused, `${this.#poolName}/${object}: ${summary}${more}`);
+  }
+}
+
+async function withObjects<T>(
+  flags: OsdFlags,
+  poolName: string,
+  body: (objects: ObjectClient) => Promise<T>,
+): Promise<T> {
+  return await withOsds(flags, async ({ client, map, timeoutMs }) => {
+    const pool = requirePool(map, poolName);
+    return await body(new ObjectClient(client, pool, timeoutMs));
+  });
+}
+
+const NAME = "object name";
+const POOL = "pool name";
+
+const READ_CONFLICT = "the object was modified during the read; try again";
+const WRITE_CONFLICT = "the object was modified concurrently by another client";
 
 export function registerObject(program: Command): void {
   const object = program
     .command("object")
-    .summary("put, get, list and remove objects of a pool")
-    .description("Puts objects into a pool, gets them out, and explains where they are.");
+    .summary("put, get, list and locate raw objects in a pool")
+    .description(
+      "Put, get, list, remove and locate raw objects in a pool. For S3 objects, use an S3 client.",
+    );
   registerTransfers(object);
-  registerLooks(object);
-  onObject(object, "rm", "remove an object").action((pool: string, name: string, flags: OsdFlags) =>
-    withObjects(flags, pool, async (objects) => {
-      await objects.carryOut(name, [{ type: "remove" }]);
-      await print(flags, {
-        value: () => ({ pool, object: name, removed: true }),
-        lines: () => [],
-      });
-    }),
+  registerQueries(object);
+  addObjectCommand(object, "rm", "remove an object").action(
+    (pool: string, name: string, flags: OsdFlags) =>
+      withObjects(flags, pool, async (objects) => {
+        await objects.execute(name, [{ type: "remove" }]);
+        await print(flags, {
+          value: () => ({ pool, object: name, removed: true }),
+          lines: () => [],
+        });
+      }),
   );
 }
 
-function onObject(object: Command, name: string, summary: string): Command {
-  return takesOsds(subcommand(object, name, summary))
+function addObjectCommand(object: Command, name: string, summary: string): Command {
+  return addOsdOptions(subcommand(object, name, summary))
     .argument("<pool>", POOL)
     .argument("<name>", NAME);
 }
 
 function registerTransfers(object: Command): void {
-  onObject(object, "put", "write a file, or standard input, as an object")
-    .argument("<file>", "- for standard input")
+  addObjectCommand(object, "put", "write a file or standard input to an object")
+    .argument("<file>", "input file; - for standard input")
     .addHelpText(
       "after",
-      "\nReplaces the object's data. Up to 16 MiB are written at once; readers of a\nlarger object see a part of it until all is written.",
+      "\nReplaces the object's data. Objects up to 16 MiB are written atomically. Readers\n" +
+        "of a larger object can see partial data until the write completes.",
     )
     .action(put);
-  onObject(object, "get", "read an object into a file, or print it")
-    .argument("[file]", "- for standard output, which it is anyway")
+  addObjectCommand(object, "get", "read an object to a file or standard output")
+    .argument("[file]", "output file (default: standard output)")
     .action(get);
 }
 
 async function put(pool: string, name: string, path: string, flags: OsdFlags): Promise<void> {
-  await withSource(path, ({ size, pieces }) =>
+  await withSource(path, ({ size, chunks }) =>
     withObjects(flags, pool, async (objects) => {
       const at = { pool: objects.pool, object: name };
       let written = 0;
-      const write = (show: Show): Promise<OperationResult> =>
-        writeObject(objects, at, pieces, (bytes) => {
+      const write = (show: ProgressCallback): Promise<OperationResult> =>
+        writeObject(objects, at, chunks, (bytes) => {
           written = bytes;
           show(written, size);
         });
       try {
-        const { version } = objects.done(name, await showing("put", write), WRITTEN_BY_OTHERS);
+        const { version } = objects.requireSuccess(
+          name,
+          await withProgress("put", write),
+          WRITE_CONFLICT,
+        );
         await print(flags, {
           value: () => ({ pool, object: name, size, version: version && formatVersion(version) }),
           lines: () => [],
@@ -83,7 +157,7 @@ async function put(pool: string, name: string, path: string, flags: OsdFlags): P
       } catch (error) {
         if (written > 0 && written < size) {
           const part = `${formatBytes(written)} of ${formatBytes(size)}`;
-          process.stderr.write(`kelp: only ${part} were written; put it again\n`);
+          process.stderr.write(`kelp: only ${part} were written; retry the upload\n`);
         }
         throw error;
       }
@@ -100,20 +174,24 @@ async function get(
   await withObjects(flags, pool, async (objects) => {
     const isRaw = path === undefined || path === "-";
     if (flags.json === true && isRaw) {
-      await printJson({ pool, object: name, ...(await dataOf(objects, name)) });
+      await printJson({ pool, object: name, ...(await readBase64(objects, name)) });
       return;
     }
-    const target = targetOf(path);
+    const target = chooseTarget(path);
     let size = 0;
     try {
       const at = { pool: objects.pool, object: name };
-      const read = (show: Show) =>
-        readObject(objects, at, async (piece) => {
-          await target.take(piece);
-          size = piece.size;
-          show(piece.offset + piece.data.byteLength, size);
+      const read = (show: ProgressCallback) =>
+        readObject(objects, at, async (chunk) => {
+          await target.write(chunk);
+          size = chunk.size;
+          show(chunk.offset + chunk.data.byteLength, size);
         });
-      objects.done(name, await (isRaw ? read(() => {}) : showing("get", read)), CHANGED);
+      objects.requireSuccess(
+        name,
+        await (isRaw ? read(() => {}) : withProgress("get", read)),
+        READ_CONFLICT,
+      );
     } finally {
       await target.close();
     }
@@ -121,60 +199,63 @@ async function get(
   });
 }
 
-/** In base64: JSON has no bytes. */
-async function dataOf(
+/** Reads the whole object as base64, for --json. */
+async function readBase64(
   objects: ObjectClient,
   name: string,
 ): Promise<{ readonly size: number; readonly data: string }> {
-  const pieces: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   const at = { pool: objects.pool, object: name };
-  const read = await readObject(objects, at, ({ data }) => void pieces.push(data));
-  objects.done(name, read, CHANGED);
-  const all = Buffer.concat(pieces);
+  const read = await readObject(objects, at, ({ data }) => void chunks.push(data));
+  objects.requireSuccess(name, read, READ_CONFLICT);
+  const all = Buffer.concat(chunks);
   return { size: all.byteLength, data: all.toString("base64") };
 }
 
-function targetOf(path: string | undefined): ObjectTarget {
+function chooseTarget(path: string | undefined): ObjectTarget {
   const { stdout } = process;
-  if (path === undefined && stdout.isTTY === true) return screenTarget(stdout);
+  if (path === undefined && stdout.isTTY === true) return terminalTarget(stdout);
   return path === undefined || path === "-" ? streamTarget(stdout) : fileTarget(path);
 }
 
-type Show = (done: number, total: number) => void;
+type ProgressCallback = (done: number, total: number) => void;
 
-/** Only for who looks: in a log it would say nothing that the end does not. */
-async function showing<T>(title: string, body: (show: Show) => Promise<T>): Promise<T> {
+/** Runs `body` with a progress bar if stderr is a terminal. */
+async function withProgress<T>(
+  title: string,
+  body: (show: ProgressCallback) => Promise<T>,
+): Promise<T> {
   if (process.stderr.isTTY !== true) return await body(() => {});
   const progress = new Progress(title, process.stderr);
   try {
     return await body((done, total) => {
-      progress.show({ done, total, what: `${formatBytes(done)} of ${formatBytes(total)}` });
+      progress.show({ done, total, label: `${formatBytes(done)} of ${formatBytes(total)}` });
     });
   } finally {
     progress.clear();
   }
 }
 
-function registerLooks(object: Command): void {
-  takesOsds(subcommand(object, "ls", "list a pool's objects, in no certain order"))
+function registerQueries(object: Command): void {
+  addOsdOptions(subcommand(object, "ls", "list the objects in a pool, unsorted"))
     .argument("<pool>", POOL)
     .action((pool: string, flags: OsdFlags) =>
       withObjects(flags, pool, async (objects) => {
-        if (flags.json === true) await writeOutSlowly(process.stdout, jsonListing(objects));
-        else await pageOut(listing(objects));
+        if (flags.json === true) await writeOutAsync(process.stdout, formatJsonListing(objects));
+        else await pageOut(formatListing(objects));
       }),
     );
-  onObject(object, "stat", "print an object's size and version").action(
+  addObjectCommand(object, "stat", "print an object's size and version").action(
     (pool: string, name: string, flags: OsdFlags) =>
       withObjects(flags, pool, async (objects) => {
-        const [stat] = (await objects.carryOut(name, [{ type: "stat" }])).results;
-        if (stat?.type !== "stat") throw new Error("a stat has no result of its kind");
+        const [stat] = (await objects.execute(name, [{ type: "stat" }])).results;
+        if (stat?.type !== "stat") throw new Error("expected the result of a stat step");
         const { size } = stat;
         const version = formatVersion(stat.version);
         await print(flags, {
           value: () => ({ pool, object: name, size, version }),
           lines: () =>
-            fieldLines([
+            formatFields([
               ["object", `${pool}/${name}`],
               ["size", `${formatBytes(size)} (${size} bytes)`],
               ["version", version],
@@ -182,36 +263,39 @@ function registerLooks(object: Command): void {
         });
       }),
   );
-  takesMap(subcommand(object, "locate", "explain on which OSDs an object is, and why"))
+  addQueryOptions(subcommand(object, "locate", "explain how an object maps to its OSDs"))
     .argument("<pool>", POOL)
     .argument("<name>", `${NAME}; it need not exist`)
     .action((pool: string, name: string, flags: MapFlags) =>
       withMap(flags, async (map) => {
-        const { pool: id, pgNum } = poolNamed(map, pool);
-        const location = present(locate(map, id, name), "the place of an object in a known pool");
-        const report = locationReport(map, location);
+        const { pool: id, pgNum } = requirePool(map, pool);
+        const location = assertDefined(
+          locate(map, id, name),
+          "the location of an object in an existing pool",
+        );
+        const report = buildLocationReport(map, location);
         await print(flags, {
           value: () => report,
-          lines: () => locationLines(report, pgNum, screen()),
+          lines: () => formatLocation(report, pgNum, terminalOptions()),
         });
       }),
     );
 }
 
-const COLUMNS = [{ title: "SIZE", align: "right", widthMin: 8 }, { title: "NAME" }] as const;
+const COLUMNS = [{ title: "SIZE", align: "right", minWidth: 8 }, { title: "NAME" }] as const;
 
-async function* listing(objects: ObjectClient): AsyncGenerator<string> {
+async function* formatListing(objects: ObjectClient): AsyncGenerator<string> {
   let isFirst = true;
-  for await (const page of pages(objects)) {
+  for await (const page of listPages(objects)) {
     const rows = page.map(({ name, size }) => [formatBytes(size), name]);
-    yield tableLines(COLUMNS, rows, { ...screen(), withoutTitles: !isFirst }).join("");
+    yield formatTable(COLUMNS, rows, { ...terminalOptions(), omitHeader: !isFirst }).join("");
     isFirst = false;
   }
 }
 
-async function* jsonListing(objects: ObjectClient): AsyncGenerator<string> {
+async function* formatJsonListing(objects: ObjectClient): AsyncGenerator<string> {
   let separator = "[";
-  for await (const page of pages(objects)) {
+  for await (const page of listPages(objects)) {
     if (page.length === 0) continue;
     yield separator + page.map((object) => JSON.stringify(object)).join(",");
     separator = ",";
@@ -219,7 +303,7 @@ async function* jsonListing(objects: ObjectClient): AsyncGenerator<string> {
   yield separator === "[" ? "[]\n" : "]\n";
 }
 
-async function* pages(objects: ObjectClient): AsyncGenerator<readonly ListedObject[]> {
+async function* listPages(objects: ObjectClient): AsyncGenerator<readonly ListedObject[]> {
   let cursor: ListCursor | undefined;
   do {
     const page = await objects.list(cursor);

@@ -1,4 +1,8 @@
-/** `kelp osd stop`, `kill`, `start` and `add`: what the agent of a host does with the OSDs there. */
+/**
+ * `kelp osd stop`, `kill`, `start` and `add`. They are executed by the agent of the OSD's host, the
+ * process supervisor inside `kelp up`.
+ */
+
 import type { Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
@@ -6,81 +10,88 @@ import {
   type RegisteredDaemon,
   RegistrationWatch,
 } from "../../../cluster/coordination/registration.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { osdOperand } from "../../args/operand.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { type Tree, withTree } from "../../connect/coordinator.ts";
-import { type MapFlags, newestMap, takesMap } from "../../connect/latest-map.ts";
-import { orderAgent } from "../../local-cluster/agent-client.ts";
+import { type ClusterSession, withCluster } from "../../connect/coordinator.ts";
+import { addQueryOptions, type MapFlags, readLatestMap } from "../../connect/latest-map.ts";
+import { runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { print } from "../../output/output.ts";
-import { unknownOsd } from "./osd-state.ts";
+import { unknownOsdError } from "./osd-state.ts";
 
-/** An OSD that starts reads what it has, and catches up. */
-export const AGENT_MS_MAX = 60_000;
+/** Timeout of agent requests. A starting OSD needs time to load its store and catch up on maps. */
+export const AGENT_TIMEOUT_MS = 60_000;
 
-type Order = "stopOsd" | "killOsd" | "startOsd";
+const PROCESS_HELP = `
+Works on OSDs started by kelp up. A stopped or killed OSD stays down until
+kelp osd start. Prints one line per OSD, also with --json.`;
+
+type ProcessCommand = "stopOsd" | "killOsd" | "startOsd";
 type Agents = ReadonlyMap<string, RegisteredDaemon>;
 
 export function registerOsdAgent(osd: Command): void {
-  const onOne = (name: string, summary: string, type: Order): void => {
-    takesMap(subcommand(osd, name, summary))
-      .argument("<osd>", "an OSD, as 3 or osd.3", osdOperand)
-      .action((id: OsdId, flags: MapFlags) =>
-        withTree(flags, async (tree) => {
-          const agent = agentOf(await hostOf(tree.client, id), await readAgents(tree.client));
-          await order(flags, tree, agent, { type, osd: id });
+  const addCommand = (name: string, summary: string, type: ProcessCommand): void => {
+    addQueryOptions(subcommand(osd, name, summary))
+      .argument("<osds...>", "OSD IDs, e.g. 3 or osd.3", parseOsdList)
+      .addHelpText("after", PROCESS_HELP)
+      .action((ids: readonly OsdId[], flags: MapFlags) =>
+        withCluster(flags, async (session) => {
+          const map = await readLatestMap(session.client);
+          const agents = await readAgents(session.client);
+          // Resolve every ID first, so that a mistyped one changes nothing.
+          const targets = new Map(ids.map((id) => [id, findAgent(hostOf(map, id), agents)]));
+          for (const [id, agent] of targets)
+            await runAndPrint(flags, session, agent, { type, osd: id });
         }),
       );
   };
-  const stays = "it stays down until it is started";
-  onOne("stop", `let an OSD say goodbye and close, as for maintenance; ${stays}`, "stopOsd");
-  onOne("kill", `end an OSD's process at once, as a crash does; ${stays}`, "killOsd");
-  onOne("start", "start an OSD that was stopped or killed", "startOsd");
-  takesMap(subcommand(osd, "add", "make a further OSD, where kelp up or another agent runs"))
-    .option(
-      "--host <name>",
-      "on this host; one of kelp up can be new (the one with the fewest OSDs)",
-    )
+  addCommand("stop", "shut down OSD processes gracefully", "stopOsd");
+  addCommand("kill", "kill OSD processes, simulating a crash", "killOsd");
+  addCommand("start", "restart OSDs that were stopped or killed", "startOsd");
+  addQueryOptions(subcommand(osd, "add", "add a new OSD to the local cluster (kelp up)"))
+    .option("--host <name>", "CRUSH host, new or existing (default: the host with the fewest OSDs)")
     .action((flags: MapFlags & { readonly host?: string }) =>
-      withTree(flags, async (tree) => {
+      withCluster(flags, async (session) => {
         const { host } = flags;
-        const agent = agentOf(host, await readAgents(tree.client));
-        await order(flags, tree, agent, { type: "addOsd", host });
+        const agent = findAgent(host, await readAgents(session.client));
+        await runAndPrint(flags, session, agent, { type: "addOsd", host });
       }),
     );
 }
 
-async function order(
+async function runAndPrint(
   flags: MapFlags,
-  { key }: Tree,
+  { key }: ClusterSession,
   { uuid, address }: RegisteredDaemon,
   message: AgentMessage,
 ): Promise<void> {
-  const { text, osd } = await orderAgent({ key, uuid, address }, message, AGENT_MS_MAX);
+  const { text, osd } = await runAgentCommand({ key, uuid, address }, message, AGENT_TIMEOUT_MS);
   await print(flags, { value: () => ({ osd, text }), lines: () => [`${text}\n`] });
 }
 
-async function hostOf(client: ZooKeeperClient, osd: OsdId): Promise<string> {
-  const info = (await newestMap(client)).osds.get(osd);
+function hostOf(map: OsdMap, osd: OsdId): string {
+  const info = map.osds.get(osd);
   if (info !== undefined) return info.host;
-  throw unknownOsd(osd);
+  throw unknownOsdError(osd);
 }
 
-/** Where there is one agent alone it decides itself about hosts that nobody has heard of. */
-function agentOf(host: string | undefined, agents: Agents): RegisteredDaemon {
+/** Finds the agent for a host. A sole agent also handles hosts that it has not registered. */
+function findAgent(host: string | undefined, agents: Agents): RegisteredDaemon {
   const all = [...agents.values()];
-  const isOne = new Set(all.map(({ uuid }) => uuid)).size === 1;
-  const found = agents.get(host ?? "") ?? (isOne ? all[0] : undefined);
+  const isSoleAgent = new Set(all.map(({ uuid }) => uuid)).size === 1;
+  const found = agents.get(host ?? "") ?? (isSoleAgent ? all[0] : undefined);
   if (found !== undefined) return found;
-  const where = host === undefined ? "say on which --host" : `no agent runs on ${host}`;
-  const hint = "kelp up has one; elsewhere start and end the process kelp osd run yourself";
+  const where =
+    host === undefined ? "cannot choose a host; specify --host" : `no agent is running on ${host}`;
+  const hint =
+    "This command needs kelp up. In other clusters, start and stop kelp osd run yourself.";
   throw new CommandError(EXIT_CODE.refused, `${where}\n  ${hint}`);
 }
 
-/** By host. */
+/** Returns the registered agents, keyed by host. */
 export async function readAgents(client: ZooKeeperClient): Promise<Agents> {
   let watch: RegistrationWatch | undefined;
   await new Promise<void>((resolve, reject) => {

@@ -1,4 +1,4 @@
-/** `kelp osd mkfs` and `fsck`: an OSD's directory, while the OSD does not run. */
+/** `kelp osd mkfs` and `fsck`: offline operations on an OSD's data directory. */
 import type { Command } from "commander";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import type { LevelStore } from "../../../cluster/kv/level-store.ts";
@@ -16,65 +16,65 @@ import {
   openLevelObjectStore,
   openLevelStores,
 } from "../../../osd/store/level-object-store.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { osdOperand } from "../../args/operand.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseOsd } from "../../args/parsers.ts";
 import {
-  type Asking,
+  addControllerOptions,
   type ControllerFlags,
-  takesController,
+  type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
-import { formatBytes, formatCount } from "../../output/amount.ts";
-import { type OutputFlags, print, printJson } from "../../output/output.ts";
+import { formatBytes, formatQuantity } from "../../output/format.ts";
+import { type OutputFlags, print, printJson, writeOut } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { harmless } from "../../output/table.ts";
-import { writeOut } from "../../output/write-out.ts";
+import { sanitize } from "../../output/table.ts";
 
-/** Between two looks at how far a check is: objects can be small and many. */
-const SHOW_MS = 100;
+/** Minimum interval between progress updates. */
+const PROGRESS_INTERVAL_MS = 100;
 
-interface MakeFlags extends ControllerFlags {
+interface MkfsFlags extends ControllerFlags {
   readonly dir: string;
   readonly osd?: OsdId;
 }
 
-interface CheckFlags extends OutputFlags {
+interface FsckFlags extends OutputFlags {
   readonly dir: string;
   readonly repair?: boolean;
 }
 
 export function registerOsdDirectory(osd: Command): void {
-  const directory = "an empty directory, or one that is not there yet";
-  takesController(osd.command("mkfs").requiredOption("--dir <path>", directory))
-    .summary("make an OSD's directory, under a certain id if need be")
+  const directory = "data directory; must be empty or not exist";
+  addControllerOptions(osd.command("mkfs").requiredOption("--dir <path>", directory))
+    .summary("initialize an OSD data directory")
     .description(
-      "Makes the directory of an OSD. An OSD that runs with an empty one does that by itself; this is for who wants to know " +
-        "the id before, or has destroyed an OSD and gives its id to another disk.",
+      "Initialize an OSD data directory. kelp osd run does this automatically for an " +
+        "empty directory; use mkfs to learn the ID in advance, or to give a destroyed OSD's " +
+        "ID to a new disk.",
     )
-    .option("--osd <osd>", "the id of an OSD that was destroyed, or a free one", osdOperand)
-    .action(make);
+    .option("--osd <osd>", "OSD ID to use: a destroyed OSD's or an unused one", parseOsd)
+    .action(runMkfs);
   osd
     .command("fsck")
-    .summary("check what an OSD has on its disk")
+    .summary("check a stopped OSD's store for corruption")
     .description(
-      "Reads everything that an OSD has on its disk, and says what is damaged. The OSD must not run. Without --repair nothing is changed.",
+      "Read an OSD's entire store and report corruption. The OSD must be stopped. " +
+        "Nothing is modified without --repair.",
     )
-    .requiredOption("--dir <path>", "where its data is")
-    .option("--repair", "remove what belongs to no object, unless something damaged may name it")
-    .option("--json", "print a line of JSON for each finding, and one for the whole")
-    .action(check);
+    .requiredOption("--dir <path>", "OSD data directory")
+    .option("--repair", "delete orphaned data, unless a corrupt record may reference it")
+    .option("--json", "print one JSON line per finding, then a summary line")
+    .action(runFsck);
 }
 
-async function make(flags: MakeFlags): Promise<void> {
+async function runMkfs(flags: MkfsFlags): Promise<void> {
   const { dir } = flags;
-  await withController({ ...flags, dir: undefined }, async (asking) => {
+  await withController({ ...flags, dir: undefined }, async (controller) => {
     const isEmpty = (await readIdentity(dir)) === undefined;
-    const identity = await claimDirectory(dir, asking.tree.cluster.id);
-    if (identity.osd !== undefined) refuseOther(identity, flags);
-    const osd = identity.osd ?? (await joined(asking, identity, { ...flags, isEmpty }));
-    const what = identity.osd === undefined ? "is made" : "is there already";
-    const host = (await asking.map()).osds.get(osd)?.host;
+    const identity = await claimDirectory(dir, controller.session.cluster.id);
+    if (identity.osd !== undefined) checkOsdId(identity, flags);
+    const osd = identity.osd ?? (await createOsd(controller, identity, { ...flags, isEmpty }));
+    const what = identity.osd === undefined ? "created" : "already exists";
+    const host = (await controller.map()).osds.get(osd)?.host;
     const run = `kelp osd run --dir ${dir}${host ? ` --host ${host}` : ""} --listen ADDRESS:PORT`;
     await print(flags, {
       value: () => ({ osd, uuid: identity.uuid, dir }),
@@ -83,71 +83,74 @@ async function make(flags: MakeFlags): Promise<void> {
   });
 }
 
-function refuseOther({ osd }: DataIdentity, { dir, osd: wanted }: MakeFlags): void {
+function checkOsdId({ osd }: DataIdentity, { dir, osd: wanted }: MkfsFlags): void {
   if (wanted === undefined || wanted === osd) return;
-  const what = `${dir} is the directory of osd.${osd}; name an empty one for osd.${wanted}`;
-  throw new CommandError(EXIT_CODE.refused, what);
+  const message = `${dir} belongs to osd.${osd}; use an empty directory for osd.${wanted}`;
+  throw new CommandError(EXIT_CODE.refused, message);
 }
 
-async function joined(
-  asking: Asking,
+async function createOsd(
+  controller: ControllerSession,
   identity: DataIdentity,
-  { dir, osd, isEmpty }: MakeFlags & { readonly isEmpty: boolean },
+  { dir, osd, isEmpty }: MkfsFlags & { readonly isEmpty: boolean },
 ): Promise<OsdId> {
   try {
-    const { json = "{}" } = await asking.order({ type: "osdNew", uuid: identity.uuid, osd });
+    const { json = "{}" } = await controller.execute({ type: "osdNew", uuid: identity.uuid, osd });
     const id = osdId(JSON.parse(json).osd);
     const store = await openLevelObjectStore({ directory: storeDirectory(dir) });
     await store.close();
     await recordOsd(dir, identity, id);
     return id;
   } catch (error) {
-    // What was refused leaves the directory as it was; after anything else the next attempt goes on from here.
+    // Roll back only if the controller rejected the request. After other errors the identity is
+    // kept, so that a retry reuses the same UUID.
     const isRefused = error instanceof CommandError && error.exitCode === EXIT_CODE.refused;
     if (isRefused && isEmpty) await removeIdentity(dir);
     throw error;
   }
 }
 
-async function check({ dir, json, repair: repairs = false }: CheckFlags): Promise<void> {
+async function runFsck({ dir, json, repair: repairs = false }: FsckFlags): Promise<void> {
   const osd = (await readIdentity(dir))?.osd;
-  if (osd === undefined) throw new CommandError(EXIT_CODE.failure, `no OSD has its data in ${dir}`);
+  if (osd === undefined)
+    throw new CommandError(EXIT_CODE.failure, `${dir} is not an OSD data directory`);
   const stores = await openLevelStores(storeDirectory(dir));
   const progress = new Progress(`osd.${osd}`, process.stderr);
   try {
-    const total = await sizeOf([stores.meta, stores.extents]);
+    const total = await approximateSize([stores.meta, stores.blobs.database]);
     let seen: FsckProgress = { objects: 0, bytes: 0 };
     let shownMs = Number.NEGATIVE_INFINITY;
     const onProgress = (now: FsckProgress): void => {
       seen = now;
-      // In a log it would say nothing that the end does not.
-      if (process.stderr.isTTY !== true || performance.now() - shownMs < SHOW_MS) return;
+      if (process.stderr.isTTY !== true || performance.now() - shownMs < PROGRESS_INTERVAL_MS)
+        return;
       shownMs = performance.now();
-      const what = `${formatCount(now.objects)} objects, ${formatBytes(now.bytes)}`;
-      progress.show({ done: Math.min(now.bytes, total), total, what });
+      const label = `${formatQuantity(now.objects, "object")}, ${formatBytes(now.bytes)}`;
+      progress.show({ done: Math.min(now.bytes, total), total, label });
     };
     let count = 0;
     for await (const finding of fsck({ ...stores, repairs, onProgress })) {
       if (!finding.isRepaired) count += 1;
       progress.clear();
       if (json === true) await printJson(finding);
-      else await writeOut(process.stdout, [`${harmless(finding.text)}\n`]);
+      else await writeOut(process.stdout, [`${sanitize(finding.text)}\n`]);
     }
     progress.clear();
     if (json === true) await printJson({ osd, ...seen, findings: count });
-    const whole = `osd.${osd}: ${formatCount(seen.objects)} objects, ${formatBytes(seen.bytes)}`;
-    if (count > 0) throw new CommandError(EXIT_CODE.failure, `${whole}; ${REMEDY}`);
-    if (json !== true) await writeOut(process.stdout, [`${whole}; all is well\n`]);
+    const summary = `osd.${osd}: ${formatQuantity(seen.objects, "object")}, ${formatBytes(seen.bytes)}`;
+    if (count > 0) throw new CommandError(EXIT_CODE.failure, `${summary}; ${CORRUPTION_ADVICE}`);
+    if (json !== true) await writeOut(process.stdout, [`${summary}; no errors found\n`]);
   } finally {
     progress.clear();
     await closeLevelStores(stores);
   }
 }
 
-const REMEDY =
-  "what is listed above is damaged. A running OSD repairs objects from its peers; if the store itself is damaged, replace it";
+const CORRUPTION_ADVICE =
+  "found the corruption listed above. A running OSD repairs objects from its " +
+  "replicas; if the store itself is corrupt, replace the OSD";
 
-async function sizeOf(stores: readonly LevelStore[]): Promise<number> {
+async function approximateSize(stores: readonly LevelStore[]): Promise<number> {
   const all = [new Uint8Array(0), new Uint8Array(16).fill(0xff)] as const;
   const sizes = await Promise.all(stores.map((store) => store.approximateSize(...all)));
   return sizes.reduce((sum, size) => sum + size, 0);

@@ -1,101 +1,137 @@
 /**
- * `kelp osd rm`: takes an OSD away for good, with all that is left of it. Each step can be repeated, so whoever was interrupted says
- * the same again. What is deleted was safe to destroy before: its data is elsewhere, in as many copies as it should be.
+ * `kelp osd rm`: permanently removes an OSD. Every step is idempotent, so an interrupted run can be
+ * repeated. Nothing is deleted until the controller reports that the OSD is safe to destroy.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { osdOperand } from "../../args/operand.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import { isOsd } from "../../../cluster/map/placement.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseOsd } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
-  type Asking,
+  addControllerOptions,
   type ControllerFlags,
-  takesController,
+  type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
-import { type AgentPlace, askAgent, orderAgent } from "../../local-cluster/agent-client.ts";
-import { formatDuration, formatNumberOf } from "../../output/amount.ts";
+import {
+  type AgentEndpoint,
+  requestAgent,
+  runAgentCommand,
+} from "../../local-cluster/agent-client.ts";
+import { formatDuration, formatQuantity } from "../../output/format.ts";
 import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { pgKinds } from "../status/pg-bar.ts";
-import { AGENT_MS_MAX, readAgents } from "./osd-agent.ts";
-import { pgsWithoutRoom } from "./osd-room.ts";
-import { unknownOsd } from "./osd-state.ts";
+import { countPgKinds } from "../status/pg-bar.ts";
+import { AGENT_TIMEOUT_MS, readAgents } from "./osd-agent.ts";
+import { unknownOsdError } from "./osd-state.ts";
 
-const LOOK_MS = 1_000;
+/**
+ * Counts the PGs that would lose a replica if the OSD were marked out, because CRUSH finds no
+ * replacement. This happens, for example, when there are only as many hosts as replicas.
+ */
+export function countUndersizedWithout(map: OsdMap, osd: OsdId): number {
+  const weights = map.reweights.get(osd);
+  if (weights === undefined) return 0;
+  const reweights = new Map(map.reweights).set(osd, { ...weights, weight: 0 });
+  const [withOsd, withoutOsd] = [placementOf(map), placementOf({ ...map, reweights })];
+  let count = 0;
+  for (const [pool, { pgNum }] of map.pools) {
+    for (let seed = 0; seed < pgNum; seed++) {
+      const [before, after] = [withOsd, withoutOsd].map(
+        (placement) => placement.pgToUp({ pool, seed }).osds.filter(isOsd).length,
+      );
+      if ((after ?? 0) < (before ?? 0)) count += 1;
+    }
+  }
+  return count;
+}
+
+const POLL_INTERVAL_MS = 1_000;
 
 interface Flags extends ControllerFlags {
   readonly drain?: true;
 }
 
 export function registerOsdRemove(osd: Command): void {
-  takesController(subcommand(osd, "rm", "take an OSD away for good, when its data is elsewhere"))
-    .argument("<osd>", "an OSD, as 3 or osd.3", osdOperand)
-    .option("--drain", "mark it out, and wait until its data is elsewhere")
+  addControllerOptions(subcommand(osd, "rm", "permanently remove an OSD that is safe to destroy"))
+    .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
+    .option("--drain", "first mark the OSD out and wait for its data to migrate")
     .addHelpText(
       "after",
-      "\nWhere kelp up runs, this ends its process and deletes its directory, too.",
+      "\nUnder kelp up, this also kills the OSD process and deletes its data directory.",
     )
     .action((id: OsdId, flags: Flags) =>
-      withController(flags, async (asking) => {
-        const text = await remove(asking, id, flags);
+      withController(flags, async (controller) => {
+        const text = await remove(controller, id, flags);
         await print(flags, { value: () => ({ osd: id, text }), lines: () => [`${text}\n`] });
       }),
     );
 }
 
-async function remove(asking: Asking, osd: OsdId, { drain }: Flags): Promise<string> {
-  const { client, key } = asking.tree;
-  const map = await asking.map();
+async function remove(
+  controller: ControllerSession,
+  osd: OsdId,
+  { drain }: Flags,
+): Promise<string> {
+  const { client, key } = controller.session;
+  const map = await controller.map();
   const info = map.osds.get(osd);
   const agents = await readAgents(client);
-  // One that the map has forgotten already may have left its directory, with the agent that is the only one.
+  // If an earlier run already purged the OSD, its host is unknown. Use the first agent, which may
+  // still have the OSD's data directory.
   const agent = info === undefined ? [...agents.values()][0] : agents.get(info.host);
-  const place = agent === undefined ? undefined : { key, uuid: agent.uuid, address: agent.address };
+  const endpoint =
+    agent === undefined ? undefined : { key, uuid: agent.uuid, address: agent.address };
   if (info !== undefined) {
-    if (drain === true) await emptied(asking, osd, pgsWithoutRoom(map, osd));
-    const danger = await dangerOf(asking, osd);
-    if (danger !== undefined) {
-      const hint = `kelp osd rm ${osd} --drain moves its data elsewhere before`;
-      throw new CommandError(EXIT_CODE.refused, `${danger}\n  ${hint}`);
+    if (drain === true) await drainOsd(controller, osd, countUndersizedWithout(map, osd));
+    const reason = await whyUnsafeToDestroy(controller, osd);
+    if (reason !== undefined) {
+      const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
+      throw new CommandError(EXIT_CODE.refused, `${reason}\n  ${hint}`);
     }
-    await forget(asking, osd, info, place);
+    await killAndPurge(controller, osd, info, endpoint);
   }
   const removal = { type: "removeOsd", osd } as const;
   if (info === undefined) {
-    const answer = place && (await askAgent(place, removal, AGENT_MS_MAX));
-    if (answer?.type === "agentDone") return answer.text;
-    throw unknownOsd(osd);
+    const response = endpoint && (await requestAgent(endpoint, removal, AGENT_TIMEOUT_MS));
+    if (response?.type === "agentDone") return response.text;
+    throw unknownOsdError(osd);
   }
-  if (place !== undefined) return (await orderAgent(place, removal, AGENT_MS_MAX)).text;
-  return `osd.${osd} is forgotten; its directory is still there on ${info.host}, for you to delete`;
+  if (endpoint !== undefined)
+    return (await runAgentCommand(endpoint, removal, AGENT_TIMEOUT_MS)).text;
+  return `purged osd.${osd}; delete its data directory on ${info.host} manually`;
 }
 
-async function forget(
-  asking: Asking,
+async function killAndPurge(
+  controller: ControllerSession,
   osd: OsdId,
   { up, host }: OsdInfo,
-  agent: AgentPlace | undefined,
+  agent: AgentEndpoint | undefined,
 ): Promise<void> {
-  if (agent !== undefined) await orderAgent(agent, { type: "killOsd", osd }, AGENT_MS_MAX);
+  if (agent !== undefined) await runAgentCommand(agent, { type: "killOsd", osd }, AGENT_TIMEOUT_MS);
   else if (up) {
-    const hint = `end its process there, and say this again`;
+    const hint = "stop its process and run this command again";
     throw new CommandError(
       EXIT_CODE.refused,
-      `osd.${osd} runs on ${host}, where no agent is: ${hint}`,
+      `osd.${osd} is running on ${host}, which has no agent; ${hint}`,
     );
   }
-  await asking.order({ type: "osdDown", osds: [osd] });
-  await asking.order({ type: "osdPurge", osd, confirm: true });
+  await controller.execute({ type: "osdDown", osds: [osd] });
+  await controller.execute({ type: "osdPurge", osd, confirm: true });
 }
 
-/** Undefined if nothing depends on it. */
-async function dangerOf(asking: Asking, osd: OsdId): Promise<string | undefined> {
+/** Returns the reason that the OSD is not safe to destroy, or undefined if it is. */
+async function whyUnsafeToDestroy(
+  controller: ControllerSession,
+  osd: OsdId,
+): Promise<string | undefined> {
   try {
-    await asking.order({ type: "osdSafeToDestroy", osds: [osd] });
+    await controller.execute({ type: "osdSafeToDestroy", osds: [osd] });
     return undefined;
   } catch (error) {
     if (error instanceof CommandError && error.exitCode === EXIT_CODE.refused) return error.message;
@@ -103,35 +139,39 @@ async function dangerOf(asking: Asking, osd: OsdId): Promise<string | undefined>
   }
 }
 
-/** Marks it out, and resolves when all its data is elsewhere. */
-async function emptied(asking: Asking, osd: OsdId, roomlessCount: number): Promise<void> {
-  if (roomlessCount > 0) {
-    const what = `without osd.${osd} there is no place for a copy of ${formatNumberOf(roomlessCount, "PG")}`;
-    const hint = "add an OSD before, on a host of its own if need be: kelp osd add --host NAME";
+/** Marks the OSD out and waits until it is safe to destroy. */
+async function drainOsd(
+  controller: ControllerSession,
+  osd: OsdId,
+  undersizedCount: number,
+): Promise<void> {
+  if (undersizedCount > 0) {
+    const what = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
+    const hint = "Add an OSD first, on a new host if necessary: kelp osd add --host NAME";
     throw new CommandError(EXIT_CODE.refused, `${what}\n  ${hint}`);
   }
-  await asking.order({ type: "osdOut", osds: [osd] });
+  await controller.execute({ type: "osdOut", osds: [osd] });
   const { stderr } = process;
-  stderr.write(`osd.${osd} is out, and its data moves; kelp osd in ${osd} takes that back\n`);
+  stderr.write(`marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}\n`);
   const progress = new Progress(`osd.${osd}`, stderr);
   let total = 0;
-  while ((await dangerOf(asking, osd)) !== undefined) {
-    const map = await asking.map();
-    if (!map.osds.has(osd) || map.shares.get(osd)?.weight !== 0) {
+  while ((await whyUnsafeToDestroy(controller, osd)) !== undefined) {
+    const map = await controller.map();
+    if (!map.osds.has(osd) || map.reweights.get(osd)?.weight !== 0) {
       progress.clear();
       throw new CommandError(
         EXIT_CODE.refused,
-        `osd.${osd} was marked in, or removed, by somebody else; nothing more is done`,
+        `osd.${osd} was marked in or removed by another command; drain cancelled`,
       );
     }
-    const { status } = await asking.ask({ type: "askStatus" }, "status");
-    const left = status.pgCount - pgKinds(status.pgStates).clean;
-    total = Math.max(total, left);
-    const ends = status.progress.flatMap(({ unit, etaMs }) => (unit === "copies" ? [etaMs] : []));
-    const end = ends[0] === undefined ? "" : `, ${formatDuration(ends[0])} left`;
-    const what = `${formatNumberOf(left, "PG")} to go${end}`;
-    if (total > 0) progress.show({ done: total - left, total, what });
-    await delay(LOOK_MS);
+    const { status } = await controller.request({ type: "queryStatus" }, "status");
+    const uncleanCount = status.pgCount - countPgKinds(status.pgStates).clean;
+    total = Math.max(total, uncleanCount);
+    const etasMs = status.progress.flatMap(({ unit, etaMs }) => (unit === "copies" ? [etaMs] : []));
+    const eta = etasMs[0] === undefined ? "" : `, ${formatDuration(etasMs[0])} left`;
+    const label = `${formatQuantity(uncleanCount, "PG")} to go${eta}`;
+    if (total > 0) progress.show({ done: total - uncleanCount, total, label });
+    await delay(POLL_INTERVAL_MS);
   }
   progress.clear();
 }

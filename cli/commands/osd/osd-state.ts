@@ -1,18 +1,17 @@
-/** In what state the map has an OSD, in the words by which lists are narrowed down. */
+/** OSD status names and the state filters of `kelp osd ls` and `kelp osd tree`. */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import type { Style } from "../../output/color.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import type { Style } from "../../output/text.ts";
 
 export const OSD_FILTERS = ["up", "down", "in", "out", "destroyed"] as const;
 export type OsdFilter = (typeof OSD_FILTERS)[number];
 
 export type OsdStatus = "up" | "down" | "new" | "destroyed";
 
-/** One that was never up is new rather than down: nobody waits for it. */
-export function statusOf({ up, destroyed, isNew }: OsdInfo): OsdStatus {
+/** An OSD that has never been up is reported as new, not down. */
+export function osdStatus({ up, destroyed, isNew }: OsdInfo): OsdStatus {
   if (up) return "up";
   if (destroyed) return "destroyed";
   return isNew ? "new" : "down";
@@ -25,11 +24,11 @@ export const STATUS_STYLE: Readonly<Record<OsdStatus, Style>> = {
   destroyed: "bad",
 };
 
-/** Whether it is in all of these states. */
-export function isInStates(map: OsdMap, id: OsdId, filters: readonly OsdFilter[]): boolean {
+/** Returns true if the OSD matches every filter. */
+export function matchesFilters(map: OsdMap, id: OsdId, filters: readonly OsdFilter[]): boolean {
   const info = map.osds.get(id);
   if (info === undefined) return false;
-  const isIn = (map.shares.get(id)?.weight ?? 0) > 0;
+  const isIn = (map.reweights.get(id)?.weight ?? 0) > 0;
   const states: Readonly<Record<OsdFilter, boolean>> = {
     up: info.up,
     down: !info.up,
@@ -44,7 +43,7 @@ export function osdIds({ osds }: OsdMap): OsdId[] {
   return [...osds.keys()].sort((left, right) => left - right);
 }
 
-export function unknownOsd(osd: OsdId): CommandError {
-  const hint = `there is no osd.${osd}; kelp osd ls lists those that there are`;
+export function unknownOsdError(osd: OsdId): CommandError {
+  const hint = `osd.${osd} does not exist; see kelp osd ls`;
   return new CommandError(EXIT_CODE.refused, hint);
 }

@@ -1,25 +1,27 @@
-/** `osd tree`: the CRUSH hierarchy with what the map knows of each OSD, and the OSDs that stand nowhere in it. */
+/** `kelp osd tree`: the CRUSH hierarchy with the status of each OSD. */
+
 import { osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { rootsOf, shadowIdsOf } from "../../../crush/map/classes.ts";
+import { findRoots, shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
+import { formatDecimalWeight } from "../../output/format.ts";
 import type { Cell, Column } from "../../output/table.ts";
 import {
-  isInStates,
+  matchesFilters,
   type OsdFilter,
   type OsdStatus,
   osdIds,
+  osdStatus,
   STATUS_STYLE,
-  statusOf,
 } from "./osd-state.ts";
 
 const INDENT = 2;
-/** So that a deep tree leaves room for names. */
-const INDENT_MAX = 16;
+/** Maximum indentation, so that names still fit in deep trees. */
+const MAX_INDENT = 16;
 
-/** host2 before host10. */
+/** Sorts host2 before host10. */
 const NATURAL = new Intl.Collator("en", { numeric: true });
 
 export interface TreeNode {
@@ -27,30 +29,30 @@ export interface TreeNode {
   readonly name: string;
   readonly type: string;
   readonly depth: number;
-  /** As its parent weighs it; 1 is one. */
+  /** Decimal weight of the item in its parent bucket. */
   readonly crushWeight: number;
   readonly deviceClass?: string;
-  /** Of a device that the map has an OSD for. */
+  /** Set for devices that exist as OSDs. */
   readonly status?: OsdStatus;
   readonly reweight?: number;
   readonly primaryAffinity?: number;
-  /** Of a bucket. */
+  /** Set for buckets. */
   readonly children?: readonly number[];
 }
 
 export interface OsdTree {
-  /** Each bucket before what it holds. */
+  /** In depth-first pre-order. */
   readonly nodes: readonly TreeNode[];
-  /** OSDs that have no place in the CRUSH map. */
+  /** OSDs that are not in the CRUSH hierarchy. */
   readonly stray: readonly TreeNode[];
 }
 
-/** With filters only OSDs that are in all of these states, and the buckets above them. */
-export function osdTree(map: OsdMap, filters: readonly OsdFilter[] = []): OsdTree {
+/** With filters, includes only the matching OSDs and their ancestors. */
+export function buildOsdTree(map: OsdMap, filters: readonly OsdFilter[] = []): OsdTree {
   const walk = new TreeWalk(map, filters);
   const { crush } = map;
   const shadows = shadowIdsOf(crush);
-  for (const root of rootsOf(crush).toReversed()) {
+  for (const root of findRoots(crush).toReversed()) {
     if (!shadows.has(root.id)) walk.visit(root.id, root.weight, 0);
   }
   return { nodes: walk.nodes, stray: walk.strays() };
@@ -67,7 +69,7 @@ class TreeWalk {
     this.#filters = filters;
   }
 
-  /** Whether anything of it is shown. */
+  /** Returns true if any part of the subtree is shown. */
   visit(id: number, weight: number, depth: number): boolean {
     const { crush } = this.#map;
     const bucket = bucketOf(crush, id);
@@ -75,14 +77,14 @@ class TreeWalk {
     const at = this.nodes.length;
     const type = crush.typeNames.get(bucket.type) ?? `type${bucket.type}`;
     const weights = itemWeightsOf(bucket);
-    // In the map they stand in the order in which they came.
-    const held = bucket.items
+    // Buckets store items in insertion order; sort them by name.
+    const items = bucket.items
       .map((item, index) => ({ item, weight: weights[index] ?? 0, name: nameOf(crush, item) }))
       .sort((left, right) => NATURAL.compare(left.name, right.name));
-    const children = held.map(({ item }) => item);
-    this.nodes.push({ ...common(crush, id, weight), type, depth, children });
+    const children = items.map(({ item }) => item);
+    this.nodes.push({ ...baseNode(crush, id, weight), type, depth, children });
     let isAnyShown = false;
-    for (const each of held) {
+    for (const each of items) {
       if (this.visit(each.item, each.weight, depth + 1)) isAnyShown = true;
     }
     if (isAnyShown || this.#filters.length === 0) return true;
@@ -92,38 +94,39 @@ class TreeWalk {
 
   strays(): TreeNode[] {
     return osdIds(this.#map).flatMap((id) => {
-      const isShown = !this.#seen.has(id) && isInStates(this.#map, id, this.#filters);
+      const isShown = !this.#seen.has(id) && matchesFilters(this.#map, id, this.#filters);
       return isShown ? [this.#device(id, 0, 0)] : [];
     });
   }
 
   #visitDevice(id: number, weight: number, depth: number): boolean {
     this.#seen.add(id);
-    if (this.#filters.length > 0 && !isInStates(this.#map, osdId(id), this.#filters)) return false;
+    if (this.#filters.length > 0 && !matchesFilters(this.#map, osdId(id), this.#filters))
+      return false;
     this.nodes.push(this.#device(id, weight, depth));
     return true;
   }
 
   #device(id: number, weight: number, depth: number): TreeNode {
-    const { crush, osds, shares } = this.#map;
+    const { crush, osds, reweights } = this.#map;
     const info = osds.get(osdId(id));
-    const share = shares.get(osdId(id));
+    const weights = reweights.get(osdId(id));
     const deviceClass = crush.classNames.get(crush.itemClasses.get(id) ?? -1);
     return {
-      ...common(crush, id, weight),
+      ...baseNode(crush, id, weight),
       type: crush.typeNames.get(0) ?? "osd",
       depth,
       ...(deviceClass !== undefined && { deviceClass }),
-      ...(info !== undefined && { status: statusOf(info) }),
-      ...(share !== undefined && {
-        reweight: share.weight / WEIGHT_ONE,
-        primaryAffinity: share.primaryAffinity / WEIGHT_ONE,
+      ...(info !== undefined && { status: osdStatus(info) }),
+      ...(weights !== undefined && {
+        reweight: weights.weight / WEIGHT_ONE,
+        primaryAffinity: weights.primaryAffinity / WEIGHT_ONE,
       }),
     };
   }
 }
 
-function common(
+function baseNode(
   crush: CrushMap,
   id: number,
   weight: number,
@@ -146,27 +149,27 @@ export const TREE_COLUMNS: readonly Column[] = [
 ];
 
 export function treeRows({ nodes, stray }: OsdTree): Cell[][] {
-  return [...nodes, ...stray].map(rowOf);
+  return [...nodes, ...stray].map(formatRow);
 }
 
-function rowOf(node: TreeNode): Cell[] {
+function formatRow(node: TreeNode): Cell[] {
   const { id, name, type, depth, crushWeight, deviceClass = "", status, children } = node;
-  const indent = " ".repeat(Math.min(depth * INDENT, INDENT_MAX));
+  const indent = " ".repeat(Math.min(depth * INDENT, MAX_INDENT));
   const label = children === undefined ? name : `${type} ${name}`;
-  const row: Cell[] = [String(id), deviceClass, weightText(crushWeight), `${indent}${label}`];
+  const row: Cell[] = [
+    String(id),
+    deviceClass,
+    formatDecimalWeight(crushWeight),
+    `${indent}${label}`,
+  ];
   if (children !== undefined) return row;
   if (status === undefined) return [...row, { text: "no OSD", style: "warning" }];
   return [
     ...row,
     { text: status, style: STATUS_STYLE[status] },
     node.reweight === 0
-      ? { text: weightText(0), style: "warning" }
-      : weightText(node.reweight ?? 0),
-    weightText(node.primaryAffinity ?? 0),
+      ? { text: formatDecimalWeight(0), style: "warning" }
+      : formatDecimalWeight(node.reweight ?? 0),
+    formatDecimalWeight(node.primaryAffinity ?? 0),
   ];
-}
-
-/** Five digits, as Ceph shows weights. */
-export function weightText(weight: number): string {
-  return weight.toFixed(5);
 }

@@ -1,172 +1,197 @@
-/** `kelp osd`: looks at OSDs, marks them, and takes them through their lives. */
+/** `kelp osd`: runs, inspects and manages OSDs. */
 import { randomUUID } from "node:crypto";
 import { Argument, type Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
-import { numberOperand, osdOperand, osdOperands } from "../../args/operand.ts";
-import { type Confirmed, subcommand, takesConfirmation } from "../../args/subcommand.ts";
+import { parseNumber, parseOsd, parseOsdList } from "../../args/parsers.ts";
+import { addConfirmOption, type ConfirmFlags, subcommand } from "../../args/subcommand.ts";
 import {
+  addControllerOptions,
+  addForceOptions,
   type ControllerFlags,
-  ordered,
-  takesController,
-  takesForce,
+  runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import { type MapFlags, takesMap, withMap } from "../../connect/latest-map.ts";
-import { print, screen } from "../../output/output.ts";
-import { fieldLines, tableLines } from "../../output/table.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { print, terminalOptions } from "../../output/output.ts";
+import { formatFields, formatTable } from "../../output/table.ts";
 import { registerOsdAgent } from "./osd-agent.ts";
-import { osdDfLines } from "./osd-df.ts";
+import { formatOsdDf } from "./osd-df.ts";
 import { registerOsdDirectory } from "./osd-directory.ts";
+import { buildOsdReport, formatOsdReport } from "./osd-info.ts";
 import { registerOsdRemove } from "./osd-remove.ts";
-import { osdReport, osdReportLines } from "./osd-report.ts";
 import { registerOsdRun } from "./osd-run.ts";
-import { isInStates, OSD_FILTERS, type OsdFilter, osdIds, unknownOsd } from "./osd-state.ts";
-import { osdTree, TREE_COLUMNS, treeRows } from "./osd-tree.ts";
+import {
+  matchesFilters,
+  OSD_FILTERS,
+  type OsdFilter,
+  osdIds,
+  unknownOsdError,
+} from "./osd-state.ts";
+import { buildOsdTree, TREE_COLUMNS, treeRows } from "./osd-tree.ts";
 
-const OSD = "an OSD, as 3 or osd.3";
-const OSDS = "OSDs, as 3 or osd.3";
+const OSD = "OSD ID, e.g. 3 or osd.3";
+const OSDS = "OSD IDs, e.g. 3 or osd.3";
 
 export function registerOsd(program: Command): void {
   const osd = program
     .command("osd")
-    .summary("run OSDs, look at them, mark them, replace them")
-    .description("Runs OSDs, looks at them, marks them, and takes them through their lives.");
+    .summary("run, inspect, add and remove OSDs")
+    .description("Run, inspect, add and remove object storage daemons (OSDs).");
   registerOsdRun(osd, () => program.version() ?? "");
   registerOsdDirectory(osd);
   registerOsdAgent(osd);
   registerOsdRemove(osd);
   registerListings(osd);
-  registerMarks(osd);
-  registerLife(osd);
+  registerStateAndWeightCommands(osd);
+  registerLifecycle(osd);
   registerRatios(osd);
 }
 
 function filterArgument(): Argument {
-  return new Argument("[states...]", "only OSDs that are all of this").choices(OSD_FILTERS);
+  return new Argument("[states...]", "show only OSDs in all of these states").choices(OSD_FILTERS);
 }
 
 function registerListings(osd: Command): void {
-  takesMap(subcommand(osd, "tree", "draw the CRUSH hierarchy with the OSDs in it"))
+  addQueryOptions(subcommand(osd, "tree", "show the CRUSH hierarchy with OSD status"))
     .addArgument(filterArgument())
     .action((states: readonly OsdFilter[], flags: MapFlags) =>
       withMap(flags, async (map) => {
-        const tree = osdTree(map, states);
-        const lines = (): string[] => tableLines(TREE_COLUMNS, treeRows(tree), screen());
+        const tree = buildOsdTree(map, states);
+        const lines = (): string[] => formatTable(TREE_COLUMNS, treeRows(tree), terminalOptions());
         await print(flags, { value: () => tree, lines });
       }),
     );
-  takesMap(subcommand(osd, "ls", "list the ids of OSDs"))
+  addQueryOptions(subcommand(osd, "ls", "list OSD IDs"))
     .addArgument(filterArgument())
     .action((states: readonly OsdFilter[], flags: MapFlags) =>
       withMap(flags, async (map) => {
-        const ids = osdIds(map).filter((id) => isInStates(map, id, states));
+        const ids = osdIds(map).filter((id) => matchesFilters(map, id, states));
         await print(flags, { value: () => ids, lines: () => ids.map((id) => `${id}\n`) });
       }),
     );
-  takesMap(subcommand(osd, "info", "print what the map knows of an OSD"))
-    .argument("<osd>", OSD, osdOperand)
+  addQueryOptions(subcommand(osd, "info", "show an OSD's entry in the cluster map"))
+    .argument("<osd>", OSD, parseOsd)
     .action((id: OsdId, flags: MapFlags) =>
       withMap(flags, async (map) => {
-        const report = osdReport(map, id);
-        if (report === undefined) throw unknownOsd(id);
-        await print(flags, { value: () => report, lines: () => osdReportLines(report, screen()) });
+        const report = buildOsdReport(map, id);
+        if (report === undefined) throw unknownOsdError(id);
+        await print(flags, {
+          value: () => report,
+          lines: () => formatOsdReport(report, terminalOptions()),
+        });
       }),
     );
-  takesController(subcommand(osd, "df", "show how full OSDs are")).action(
+  addControllerOptions(subcommand(osd, "df", "show disk usage per OSD")).action(
     (flags: ControllerFlags) =>
-      withController(flags, async (asking) => {
-        const { df } = await asking.ask({ type: "askOsdDf" }, "osdDf");
-        await print(flags, { value: () => df, lines: () => osdDfLines(df, screen()) });
+      withController(flags, async (controller) => {
+        const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
+        await print(flags, { value: () => df, lines: () => formatOsdDf(df, terminalOptions()) });
       }),
   );
 }
 
-function registerMarks(osd: Command): void {
-  const onSeveral = (
+function registerStateAndWeightCommands(osd: Command): void {
+  const addListCommand = (
     name: string,
     summary: string,
-    order: (osds: readonly OsdId[]) => ControllerCommand,
+    toCommand: (osds: readonly OsdId[]) => ControllerCommand,
   ): Command =>
-    takesController(subcommand(osd, name, summary))
-      .argument("<osds...>", OSDS, osdOperands)
-      .action((osds: readonly OsdId[], flags: ControllerFlags) => ordered(flags, order(osds)));
-  onSeveral("in", "let OSDs take data", (osds) => ({ type: "osdIn", osds }));
-  onSeveral("out", "move the data of OSDs elsewhere", (osds) => ({ type: "osdOut", osds }));
-  onSeveral("down", "mark OSDs down; one that runs comes back by itself", (osds) => ({
+    addControllerOptions(subcommand(osd, name, summary))
+      .argument("<osds...>", OSDS, parseOsdList)
+      .action((osds: readonly OsdId[], flags: ControllerFlags) =>
+        runControllerCommand(flags, toCommand(osds)),
+      );
+  addListCommand("in", "mark OSDs in, so that they receive data", (osds) => ({
+    type: "osdIn",
+    osds,
+  }));
+  addListCommand("out", "mark OSDs out, migrating their data away", (osds) => ({
+    type: "osdOut",
+    osds,
+  }));
+  addListCommand("down", "mark OSDs down; a running OSD rejoins automatically", (osds) => ({
     type: "osdDown",
     osds,
   }));
-  onSeveral("ok-to-stop", "say whether all data would still be served without OSDs", (osds) => ({
+  addListCommand("ok-to-stop", "check that stopping OSDs keeps all PGs available", (osds) => ({
     type: "osdOkToStop",
     osds,
   }));
-  onSeveral("safe-to-destroy", "say whether no data would be lost with OSDs", (osds) => ({
-    type: "osdSafeToDestroy",
-    osds,
-  }));
-  const onShare = (
+  addListCommand(
+    "safe-to-destroy",
+    "check that destroying OSDs does not reduce durability",
+    (osds) => ({
+      type: "osdSafeToDestroy",
+      osds,
+    }),
+  );
+  const addWeightCommand = (
     name: string,
     { summary, what }: { readonly summary: string; readonly what: string },
-    order: (osd: OsdId, share: number) => ControllerCommand,
-    addFlags = takesController,
+    toCommand: (osd: OsdId, value: number) => ControllerCommand,
+    addFlags = addControllerOptions,
   ): Command =>
     addFlags(subcommand(osd, name, summary))
-      .argument("<osd>", OSD, osdOperand)
-      .argument("<number>", what, numberOperand)
-      .action((id: OsdId, share: number, flags: ControllerFlags) =>
-        ordered(flags, order(id, share)),
+      .argument("<osd>", OSD, parseOsd)
+      .argument("<number>", what, parseNumber)
+      .action((id: OsdId, value: number, flags: ControllerFlags) =>
+        runControllerCommand(flags, toCommand(id, value)),
       );
-  onShare(
+  addWeightCommand(
     "reweight",
-    { summary: "let an OSD take a part of its data", what: "from 0 to 1" },
+    { summary: "set an OSD's reweight factor", what: "value from 0 to 1" },
     (id, weight) => ({ type: "osdReweight", osd: id, weight }),
   );
-  onShare(
+  addWeightCommand(
     "primary-affinity",
-    { summary: "let an OSD lead a part of its PGs", what: "from 0 to 1" },
+    { summary: "set how likely an OSD is to be chosen as primary", what: "value from 0 to 1" },
     (id, affinity) => ({ type: "osdPrimaryAffinity", osd: id, affinity }),
   );
-  onShare(
+  addWeightCommand(
     "crush-reweight",
-    { summary: "change an OSD's weight in the CRUSH map", what: "usually its size in TiB" },
+    { summary: "set an OSD's CRUSH weight", what: "CRUSH weight, usually the size in TiB" },
     (id, weight) => ({ type: "crushReweight", item: `osd.${id}`, weight }),
-    takesForce,
+    addForceOptions,
   );
 }
 
-function registerLife(osd: Command): void {
-  takesController(subcommand(osd, "new", "make an id for the store with a uuid"))
-    .argument("[uuid]", "of the store; a new one if not given")
-    .option("--id <osd>", "this id and no other", osdOperand)
+function registerLifecycle(osd: Command): void {
+  addControllerOptions(subcommand(osd, "new", "allocate an OSD ID for a store UUID"))
+    .argument("[uuid]", "store UUID (default: generated)")
+    .option("--id <osd>", "allocate this OSD ID", parseOsd)
     .action((uuid: string | undefined, flags: ControllerFlags & { readonly id?: OsdId }) =>
-      ordered(flags, { type: "osdNew", uuid: uuid ?? randomUUID(), osd: flags.id }),
+      runControllerCommand(flags, { type: "osdNew", uuid: uuid ?? randomUUID(), osd: flags.id }),
     );
-  const ending = (
+  const addDestructiveCommand = (
     name: string,
     summary: string,
-    order: (osd: OsdId, confirm: boolean) => ControllerCommand,
+    toCommand: (osd: OsdId, confirm: boolean) => ControllerCommand,
   ): Command =>
-    takesConfirmation(takesController(subcommand(osd, name, summary)))
-      .argument("<osd>", OSD, osdOperand)
-      .action((id: OsdId, flags: ControllerFlags & Confirmed) =>
-        ordered(flags, order(id, flags.yesIReallyMeanIt === true)),
+    addConfirmOption(addControllerOptions(subcommand(osd, name, summary)))
+      .argument("<osd>", OSD, parseOsd)
+      .action((id: OsdId, flags: ControllerFlags & ConfirmFlags) =>
+        runControllerCommand(flags, toCommand(id, flags.yesIReallyMeanIt === true)),
       );
-  ending(
+  addDestructiveCommand(
     "destroy",
-    "give an OSD up, and keep its id and place for another disk",
+    "destroy an OSD, keeping its ID and CRUSH location",
     (id, confirm) => ({
       type: "osdDestroy",
       osd: id,
       confirm,
     }),
   );
-  ending("purge", "forget an OSD, its id and its place", (id, confirm) => ({
-    type: "osdPurge",
-    osd: id,
-    confirm,
-  }));
-  ending("lost", "give up what an OSD had that is down for good", (id, confirm) => ({
+  addDestructiveCommand(
+    "purge",
+    "remove an OSD from the cluster map and the CRUSH map",
+    (id, confirm) => ({
+      type: "osdPurge",
+      osd: id,
+      confirm,
+    }),
+  );
+  addDestructiveCommand("lost", "declare a down OSD's data permanently lost", (id, confirm) => ({
     type: "osdLost",
     osd: id,
     confirm,
@@ -180,24 +205,24 @@ interface RatioFlags extends ControllerFlags {
 }
 
 function registerRatios(osd: Command): void {
-  takesController(
-    subcommand(osd, "set-ratios", "set from which share of its disk on an OSD counts as full"),
+  addControllerOptions(
+    subcommand(osd, "set-ratios", "show or set the nearfull, backfillfull and full ratios"),
   )
-    .option("--nearfull <ratio>", "warn from here on", numberOperand)
-    .option("--backfillfull <ratio>", "move no data onto it from here on", numberOperand)
-    .option("--full <ratio>", "refuse writes from here on", numberOperand)
-    .addHelpText("after", "\nWithout any of them, prints those that are in force.")
+    .option("--nearfull <ratio>", "disk usage at which a health warning is raised", parseNumber)
+    .option("--backfillfull <ratio>", "disk usage at which backfill to an OSD stops", parseNumber)
+    .option("--full <ratio>", "disk usage at which writes are rejected", parseNumber)
+    .addHelpText("after", "\nWith no ratio option, prints the current ratios.")
     .action(async (flags: RatioFlags) => {
       const { nearfull, backfillfull, full } = flags;
       if ([nearfull, backfillfull, full].some((ratio) => ratio !== undefined)) {
-        await ordered(flags, { type: "ratiosSet", nearfull, backfillfull, full });
+        await runControllerCommand(flags, { type: "ratiosSet", nearfull, backfillfull, full });
         return;
       }
       await withMap(flags, async ({ ratios }) => {
         const fields = Object.entries(ratios).map(
           ([name, ratio]) => [name, String(ratio)] as const,
         );
-        await print(flags, { value: () => ratios, lines: () => fieldLines(fields) });
+        await print(flags, { value: () => ratios, lines: () => formatFields(fields) });
       });
     });
 }

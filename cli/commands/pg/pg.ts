@@ -1,61 +1,60 @@
-/** `kelp pg`: where PGs are and why there, and how they are. */
+/** `kelp pg`: inspects, scrubs and repairs placement groups. */
 import { type Command, Option } from "commander";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import {
-  PG_PAGE_MAX,
-  PG_TROUBLES,
+  MAX_PG_PAGE_SIZE,
   type PgFilter,
   type PgRow,
-  type PgTrouble,
+  STUCK_STATES,
+  type StuckState,
 } from "../../../cluster/message/query.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { osdOperand, pgOperand } from "../../args/operand.ts";
-import { parseDuration } from "../../args/option.ts";
-import { type Confirmed, subcommand, takesConfirmation } from "../../args/subcommand.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseDuration, parseOsd, parsePg } from "../../args/parsers.ts";
+import { addConfirmOption, type ConfirmFlags, subcommand } from "../../args/subcommand.ts";
 import {
-  type Asking,
+  addControllerOptions,
   type ControllerFlags,
-  ordered,
-  takesController,
+  type ControllerSession,
+  runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import { type MapFlags, takesMap, withMap } from "../../connect/latest-map.ts";
-import { print, screen } from "../../output/output.ts";
-import { pageOut } from "../../output/pager.ts";
-import { writeOutSlowly } from "../../output/write-out.ts";
-import { type PgChoice, pgFilter } from "./pg-filter.ts";
-import { findObject, mappingLines, pgMapping } from "./pg-mapping.ts";
-import { pgJson, pgLines } from "./pg-table.ts";
-import { registerPgWork } from "./pg-work.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { pageOut, print, terminalOptions, writeOutAsync } from "../../output/output.ts";
+import { buildPgFilter, formatPgs, type PgFilterFlags, toPgJson } from "./pg-list.ts";
+import { buildPgMapping, findObject, formatPgMapping } from "./pg-mapping.ts";
+import { registerPgPrimaryCommands } from "./pg-primary.ts";
 
-const PG = "as 1.2f";
+const PG = "PG ID, e.g. 1.2f";
 
 export function registerPg(program: Command): void {
   const pg = program
     .command("pg")
-    .summary("look at PGs: where they are and how; scrub and repair them")
-    .description(
-      "Shows where PGs are and why there, and how they are; compares and repairs their copies.",
-    );
+    .summary("inspect, scrub and repair placement groups")
+    .description("Inspect, scrub and repair placement groups (PGs).");
   registerMap(pg);
   registerListings(pg);
-  registerPgWork(pg);
+  registerPgPrimaryCommands(pg);
   registerRecreate(pg);
-  takesController(subcommand(pg, "clear-temp", "take a PG's temporary acting set away"))
-    .argument("<pg>", PG, pgOperand)
-    .addHelpText("after", "\nFor repair. Its primary asks for another one where it needs it.")
-    .action((id: PgId, flags: ControllerFlags) => ordered(flags, { type: "pgTempClear", pg: id }));
+  addControllerOptions(subcommand(pg, "clear-temp", "remove a PG's pg_temp entry"))
+    .argument("<pg>", PG, parsePg)
+    .addHelpText("after", "\nThe primary requests a new pg_temp entry if it still needs one.")
+    .action((id: PgId, flags: ControllerFlags) =>
+      runControllerCommand(flags, { type: "pgTempClear", pg: id }),
+    );
 }
 
-interface RecreateFlags extends ControllerFlags, Confirmed {}
+interface RecreateFlags extends ControllerFlags, ConfirmFlags {}
 
 function registerRecreate(pg: Command): void {
-  const summary = "begin a PG anew, empty, when all OSDs that had it are gone for good";
-  takesConfirmation(takesController(subcommand(pg, "recreate", summary)))
-    .argument("<pg>", PG, pgOperand)
+  const summary = "recreate a PG as empty after all its OSDs are lost";
+  addConfirmOption(addControllerOptions(subcommand(pg, "recreate", summary)))
+    .argument("<pg>", PG, parsePg)
     .action((id: PgId, flags: RecreateFlags) =>
-      ordered(flags, { type: "pgRecreate", pg: id, confirm: flags.yesIReallyMeanIt === true }),
+      runControllerCommand(flags, {
+        type: "pgRecreate",
+        pg: id,
+        confirm: flags.yesIReallyMeanIt === true,
+      }),
     );
 }
 
@@ -67,19 +66,19 @@ interface MapPgFlags extends MapFlags {
 }
 
 function registerMap(pg: Command): void {
-  takesMap(subcommand(pg, "map", "explain on which OSDs a PG or an object is, by the map alone"))
-    .argument("[pg]", PG, pgOperand)
-    .option("--pool <name>", "with --object: its pool")
-    .option("--object <name>", "instead of a PG: where the object would be")
-    .option("--key <text>", "places the object instead of its name")
-    .option("--namespace <name>", "of the object")
+  addQueryOptions(subcommand(pg, "map", "show how a PG or an object maps to OSDs"))
+    .argument("[pg]", PG, parsePg)
+    .option("--pool <name>", "pool of --object")
+    .option("--object <name>", "map this object instead of a PG")
+    .option("--key <text>", "locator key, hashed instead of the object name")
+    .option("--namespace <name>", "namespace of --object")
     .action((id: PgId | undefined, flags: MapPgFlags) => {
       const { pool, object, key, namespace } = flags;
       if (
         (id === undefined) === (object === undefined) ||
         (object !== undefined && pool === undefined)
       ) {
-        throw new CommandError(EXIT_CODE.usage, "name a PG, or --pool POOL --object NAME");
+        throw new CommandError(EXIT_CODE.usage, "specify either a PG, or --pool and --object");
       }
       return withMap(flags, async (map) => {
         const found =
@@ -91,43 +90,49 @@ function registerMap(pg: Command): void {
                 ...(namespace !== undefined && { namespace }),
               })
             : { pg: id };
-        const mapping = pgMapping(map, found.pg, found);
-        const lines = (): string[] => mappingLines(mapping, screen());
+        const mapping = buildPgMapping(map, found.pg, found);
+        const lines = (): string[] => formatPgMapping(mapping, terminalOptions());
         await print(flags, { value: () => mapping, lines });
       });
     });
 }
 
-interface ListFlags extends ControllerFlags, PgChoice {}
+interface ListFlags extends ControllerFlags, PgFilterFlags {}
 
 function registerListings(pg: Command): void {
-  takesController(subcommand(pg, "ls", "list PGs, all or those that are chosen"))
-    .option("--pool <name>", "of this pool")
-    .option("--osd <osd>", "on this OSD", osdOperand)
-    .option("--state <states...>", "in all of these, as active+degraded")
-    .addOption(new Option("--stuck <trouble>", "in this trouble").choices(PG_TROUBLES))
-    .option("--for <duration>", "with --stuck: for so long, as 5m", parseDuration)
+  addControllerOptions(subcommand(pg, "ls", "list PGs"))
+    .option("--pool <name>", "only PGs in this pool")
+    .option("--osd <osd>", "only PGs on this OSD", parseOsd)
+    .option("--state <states...>", "only PGs in all of these states, e.g. active+degraded")
+    .addOption(
+      new Option("--stuck <condition>", "only PGs stuck in this condition").choices(STUCK_STATES),
+    )
+    .option("--for <duration>", "with --stuck: minimum time stuck, e.g. 5m", parseDuration)
     .action((flags: ListFlags) =>
-      withController(flags, async (asking) => {
-        const filter = await pgFilter(flags, () => asking.map());
-        await streamOut(listing(asking, filter, flags), flags);
+      withController(flags, async (controller) => {
+        const filter = await buildPgFilter(flags, () => controller.map());
+        await streamOut(formatListing(controller, filter, flags), flags);
       }),
     );
-  takesController(subcommand(pg, "dump", "print all that is known of PGs")).action(
-    (flags: ControllerFlags) =>
-      withController(flags, (asking) =>
-        streamOut(flags.json === true ? dump(asking) : listing(asking, EVERYTHING, flags), flags),
+  addControllerOptions(
+    subcommand(pg, "dump", "list all PGs; with --json, add pool and OSD statistics"),
+  ).action((flags: ControllerFlags) =>
+    withController(flags, (controller) =>
+      streamOut(
+        flags.json === true ? dump(controller) : formatListing(controller, ALL_PGS, flags),
+        flags,
       ),
+    ),
   );
 }
 
-/** A pager is for people. */
-async function streamOut(pieces: AsyncIterable<string>, { json }: ListFlags): Promise<void> {
-  if (json === true) await writeOutSlowly(process.stdout, pieces);
-  else await pageOut(pieces);
+/** JSON output bypasses the pager. */
+async function streamOut(chunks: AsyncIterable<string>, { json }: ListFlags): Promise<void> {
+  if (json === true) await writeOutAsync(process.stdout, chunks);
+  else await pageOut(chunks);
 }
 
-const EVERYTHING: PgFilter = {
+const ALL_PGS: PgFilter = {
   pool: undefined,
   osd: undefined,
   states: 0,
@@ -135,49 +140,51 @@ const EVERYTHING: PgFilter = {
   stuck: undefined,
 };
 
-/** No more than a page of it is ever in memory, also of a JSON document. */
-async function* listing(
-  asking: Asking,
+/** Streams the listing page by page, so memory use is bounded even for JSON. */
+async function* formatListing(
+  controller: ControllerSession,
   filter: PgFilter,
-  { json, stuck }: { readonly json?: true; readonly stuck?: PgTrouble },
+  { json, stuck }: { readonly json?: true; readonly stuck?: StuckState },
 ): AsyncGenerator<string> {
   if (json === true) {
-    yield* jsonRows(asking, filter);
+    yield* jsonRows(controller, filter);
     yield "\n";
     return;
   }
   let isFirst = true;
-  for await (const rows of pages(asking, filter)) {
-    const options = { ...screen(), trouble: stuck, withoutTitles: !isFirst };
-    yield pgLines(rows, options).join("");
+  for await (const rows of listPages(controller, filter)) {
+    yield formatPgs(rows, { ...terminalOptions(), stuck, omitHeader: !isFirst }).join("");
     isFirst = false;
   }
 }
 
-async function* dump(asking: Asking): AsyncGenerator<string> {
-  const { status } = await asking.ask({ type: "askStatus" }, "status");
-  const { df } = await asking.ask({ type: "askOsdDf" }, "osdDf");
-  const { rows } = await asking.ask({ type: "askPoolDf" }, "poolDf");
+async function* dump(controller: ControllerSession): AsyncGenerator<string> {
+  const { status } = await controller.request({ type: "queryStatus" }, "status");
+  const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
+  const { rows } = await controller.request({ type: "queryPoolDf" }, "poolDf");
   yield `{"epoch":${status.epoch},"pools":${JSON.stringify(rows)},"osds":${JSON.stringify(df)},"pgs":`;
-  yield* jsonRows(asking, EVERYTHING);
+  yield* jsonRows(controller, ALL_PGS);
   yield "}\n";
 }
 
-async function* jsonRows(asking: Asking, filter: PgFilter): AsyncGenerator<string> {
+async function* jsonRows(controller: ControllerSession, filter: PgFilter): AsyncGenerator<string> {
   let separator = "[";
-  for await (const rows of pages(asking, filter)) {
+  for await (const rows of listPages(controller, filter)) {
     if (rows.length === 0) continue;
-    yield separator + rows.map((row) => JSON.stringify(pgJson(row))).join(",");
+    yield separator + rows.map((row) => JSON.stringify(toPgJson(row))).join(",");
     separator = ",";
   }
   yield separator === "[" ? "[]" : "]";
 }
 
-async function* pages(asking: Asking, filter: PgFilter): AsyncGenerator<readonly PgRow[]> {
+async function* listPages(
+  controller: ControllerSession,
+  filter: PgFilter,
+): AsyncGenerator<readonly PgRow[]> {
   let after: PgId | undefined;
   do {
-    const question = { type: "askPgs", filter, after, limit: PG_PAGE_MAX } as const;
-    const { rows, next } = await asking.ask(question, "pgs");
+    const request = { type: "queryPgs", filter, after, limit: MAX_PG_PAGE_SIZE } as const;
+    const { rows, next } = await controller.request(request, "pgs");
     yield rows;
     after = next;
   } while (after !== undefined);

@@ -4,16 +4,20 @@ import { isClusterError } from "../../../cluster/base/error.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
 import { measureUsage } from "../../../gateway/store/collector.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { type ControllerFlags, takesController, withController } from "../../connect/controller.ts";
+import {
+  addControllerOptions,
+  type ControllerFlags,
+  withController,
+} from "../../connect/controller.ts";
 import { type OsdAccess, withOsds } from "../../connect/osd-access.ts";
-import { formatBytes, formatShare } from "../../output/amount.ts";
-import { print, screen } from "../../output/output.ts";
-import { type TableOptions, tableLines } from "../../output/table.ts";
+import { formatBytes, formatPercent } from "../../output/format.ts";
+import { print, terminalOptions } from "../../output/output.ts";
+import { formatTable, type TableOptions } from "../../output/table.ts";
 import { openCollector } from "../gateway/gc.ts";
-import { ownBytes } from "../osd/osd-df.ts";
-import { poolDfLines } from "./pool-df.ts";
+import { storeUsage } from "../osd/osd-df.ts";
+import { formatPoolDf } from "./pool-df.ts";
 
-/** Short, because most of the report is still useful while an index PG is down. */
+/** Timeout for reading bucket indexes. Short, because the rest of the report does not need them. */
 const INDEX_TIMEOUT_MS = 5_000;
 
 export interface SpaceReport {
@@ -28,17 +32,17 @@ export interface SpaceReport {
 }
 
 export function registerDf(program: Command): void {
-  takesController(subcommand(program, "df", "show stored, used and reclaimable space")).action(
+  addControllerOptions(subcommand(program, "df", "show stored, used and reclaimable space")).action(
     showSpace,
   );
 }
 
 async function showSpace(flags: ControllerFlags): Promise<void> {
-  const [{ status }, { df }, { rows: pools }] = await withController(flags, (asking) =>
+  const [{ status }, { df }, { rows: pools }] = await withController(flags, (controller) =>
     Promise.all([
-      asking.ask({ type: "askStatus" }, "status"),
-      asking.ask({ type: "askOsdDf" }, "osdDf"),
-      asking.ask({ type: "askPoolDf" }, "poolDf"),
+      controller.request({ type: "queryStatus" }, "status"),
+      controller.request({ type: "queryOsdDf" }, "osdDf"),
+      controller.request({ type: "queryPoolDf" }, "poolDf"),
     ]),
   );
   const osdFlags = { timeout: INDEX_TIMEOUT_MS, ...flags };
@@ -46,11 +50,14 @@ async function showSpace(flags: ControllerFlags): Promise<void> {
     totalBytes: status.totalBytes,
     usedBytes: status.usedBytes,
     ...(await withOsds(osdFlags, (access) => measureStored(access, pools))),
-    rawUsedBytes: df.rows.reduce((sum, row) => sum + ownBytes(row), 0),
+    rawUsedBytes: df.rows.reduce((sum, row) => sum + storeUsage(row), 0),
     pendingCompactionBytes: df.rows.reduce((sum, row) => sum + (row.garbageBytes ?? 0), 0),
     pools,
   };
-  await print(flags, { value: () => report, lines: () => spaceLines(report, screen()) });
+  await print(flags, {
+    value: () => report,
+    lines: () => formatSpaceReport(report, terminalOptions()),
+  });
 }
 
 /** S3 data is summed from the indexes: pool statistics include garbage and omit inline objects. */
@@ -70,9 +77,9 @@ async function measureStored(access: OsdAccess, pools: readonly PoolDfRow[]) {
   }
 }
 
-export function spaceLines(report: SpaceReport, options: TableOptions = {}): string[] {
+export function formatSpaceReport(report: SpaceReport, options: TableOptions = {}): string[] {
   const { totalBytes, usedBytes, pendingGcBytes, pendingCompactionBytes, pools } = report;
-  const used = formatShare(totalBytes === 0 ? 0 : usedBytes / totalBytes);
+  const used = formatPercent(totalBytes === 0 ? 0 : usedBytes / totalBytes);
   const available = formatBytes(Math.max(0, totalBytes - usedBytes));
   const pendingGc =
     pendingGcBytes === undefined
@@ -87,6 +94,6 @@ export function spaceLines(report: SpaceReport, options: TableOptions = {}): str
     ["  compaction", formatBytes(pendingCompactionBytes), "deleted data on the OSDs, estimated"],
   ];
   const columns = [{ title: "" }, { title: "", align: "right" }, { title: "" }] as const;
-  const summary = tableLines(columns, rows, { ...options, withoutTitles: true });
-  return pools.length === 0 ? summary : [...summary, "\n", ...poolDfLines(pools, options)];
+  const summary = formatTable(columns, rows, { ...options, omitHeader: true });
+  return pools.length === 0 ? summary : [...summary, "\n", ...formatPoolDf(pools, options)];
 }

@@ -1,8 +1,14 @@
-/** `pool df`: what pools hold and how much more they could. */
+/** `kelp pool df`: formats pool usage as a table. */
+
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
-import { formatBytes, formatCount, formatNumberOf, formatShare } from "../../output/amount.ts";
-import { type Cell, type Column, type TableOptions, tableLines } from "../../output/table.ts";
-import { quotaText } from "./pool-list.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatPercent,
+  formatQuantity,
+  formatQuota,
+} from "../../output/format.ts";
+import { type Cell, type Column, formatTable, type TableOptions } from "../../output/table.ts";
 
 const RIGHT = { align: "right" } as const;
 const COLUMNS: readonly Column[] = [
@@ -17,14 +23,14 @@ const COLUMNS: readonly Column[] = [
   { title: "QUOTA" },
 ];
 
-/** Whole lines: a row for each pool, and what should be done about some. */
-export function poolDfLines(rows: readonly PoolDfRow[], options: TableOptions = {}): string[] {
-  return [...tableLines(COLUMNS, rows.map(rowOf), options), ...rows.flatMap(remarksOf)];
+/** Formats one row per pool, followed by any warnings. */
+export function formatPoolDf(rows: readonly PoolDfRow[], options: TableOptions = {}): string[] {
+  return [...formatTable(COLUMNS, rows.map(formatRow), options), ...rows.flatMap(formatWarnings)];
 }
 
-function rowOf(row: PoolDfRow): Cell[] {
+function formatRow(row: PoolDfRow): Cell[] {
   const { maxAvailBytes, quotaRatio } = row;
-  const quota = quotaText(row);
+  const quota = formatQuota(row);
   return [
     row.name,
     String(row.pool),
@@ -32,20 +38,26 @@ function rowOf(row: PoolDfRow): Cell[] {
     formatBytes(row.storedBytes),
     formatCount(row.objects),
     formatBytes(row.usedBytes),
-    formatShare(row.usedRatio),
+    formatPercent(row.usedRatio),
     maxAvailBytes === undefined ? "-" : formatBytes(maxAvailBytes),
-    quotaRatio === undefined ? "-" : `${quota} (${formatShare(quotaRatio)})`,
+    quotaRatio === undefined ? "-" : `${quota} (${formatPercent(quotaRatio)})`,
   ];
 }
 
-function remarksOf({ name, degraded, misplaced, unfound, pgNum, advice }: PoolDfRow): string[] {
+function formatWarnings({
+  name,
+  degraded,
+  misplaced,
+  unfound,
+  pgNum,
+  advice,
+}: PoolDfRow): string[] {
   const parts = [
-    ...(degraded > 0 ? [`${formatCount(degraded)} copies degraded`] : []),
-    ...(misplaced > 0 ? [`${formatCount(misplaced)} copies misplaced`] : []),
-    ...(unfound > 0 ? [`${formatNumberOf(unfound, "object")} unfound`] : []),
-    ...(advice?.isFarOff === true
-      ? [`${advice.pgNum} PGs would suit it better than ${pgNum}`]
-      : []),
+    ...(degraded > 0 ? [`${formatCount(degraded)} replicas degraded`] : []),
+    ...(misplaced > 0 ? [`${formatCount(misplaced)} replicas misplaced`] : []),
+    ...(unfound > 0 ? [`${formatQuantity(unfound, "object")} unfound`] : []),
+    // `advice` is the recommended pg_num; `isFarOff` means that the current one is far from it.
+    ...(advice?.isFarOff === true ? [`${advice.pgNum} PGs recommended (has ${pgNum})`] : []),
   ];
   return parts.length === 0 ? [] : [`${name}: ${parts.join(", ")}\n`];
 }

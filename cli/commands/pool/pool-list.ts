@@ -1,51 +1,50 @@
-/** Pools as the map has them. */
+/** Looks up and formats the pools in the cluster map. */
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
-import type { PoolFacts, PoolSettings } from "../../../cluster/map/pool-info.ts";
-import { unknownName } from "../../args/did-you-mean.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { formatBytes, formatCount } from "../../output/amount.ts";
-import { type Cell, type Column, type TableOptions, tableLines } from "../../output/table.ts";
+import type { PoolInfo, PoolSettings } from "../../../cluster/map/pool-info.ts";
+import { formatUnknownName } from "../../args/did-you-mean.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { formatQuota } from "../../output/format.ts";
+import { type Cell, type Column, formatTable, type TableOptions } from "../../output/table.ts";
 
 export interface PoolEntry
-  extends Omit<PoolFacts, "hashpspool" | "objectHash">,
+  extends Omit<PoolInfo, "hashpspool" | "objectHash">,
     Omit<PoolSettings, "rule"> {
   readonly pool: PoolId;
-  /** By its name; undefined if no rule fits. */
+  /** Rule name, or undefined if no rule matches the pool. */
   readonly rule: string | undefined;
 }
 
-/** By id. */
-export function poolList(map: OsdMap): PoolEntry[] {
+/** Returns the pools sorted by ID. */
+export function listPools(map: OsdMap): PoolEntry[] {
   const ids = [...map.pools.keys()].sort((left, right) => left - right);
   return ids.flatMap((id) => {
-    const facts = map.pools.get(id);
+    const info = map.pools.get(id);
     const settings = map.poolSettings.get(id);
-    return facts === undefined || settings === undefined
+    return info === undefined || settings === undefined
       ? []
-      : [entryOf(map, { id, facts, settings })];
+      : [toPoolEntry(map, { id, facts: info, settings })];
   });
 }
 
-/** Throws what a person can do something about. */
-export function poolNamed(map: OsdMap, name: string): PoolEntry {
-  const pools = poolList(map);
+/** Throws CommandError with a suggestion if the pool does not exist. */
+export function requirePool(map: OsdMap, name: string): PoolEntry {
+  const pools = listPools(map);
   const found = pools.find((pool) => pool.name === name);
   if (found !== undefined) return found;
   const names = pools.map((pool) => pool.name);
-  throw new CommandError(EXIT_CODE.refused, unknownName({ kind: "pool" }, name, names));
+  throw new CommandError(EXIT_CODE.refused, formatUnknownName({ kind: "pool" }, name, names));
 }
 
 interface Pool {
   readonly id: PoolId;
-  readonly facts: PoolFacts;
+  readonly facts: PoolInfo;
   readonly settings: PoolSettings;
 }
 
-function entryOf(map: OsdMap, { id, facts, settings }: Pool): PoolEntry {
-  const { hashpspool: _, objectHash: __, ...kept } = facts;
+function toPoolEntry(map: OsdMap, { id, facts: info, settings }: Pool): PoolEntry {
+  const { hashpspool: _, objectHash: __, ...kept } = info;
   const ruleId = placementOf(map).ruleIdOf(id);
   const rule = ruleId === undefined ? undefined : (map.crush.ruleNames.get(ruleId) ?? `${ruleId}`);
   return { pool: id, ...settings, ...kept, rule };
@@ -64,11 +63,11 @@ const COLUMNS: readonly Column[] = [
   { title: "QUOTA" },
 ];
 
-export function poolLines(pools: readonly PoolEntry[], options: TableOptions = {}): string[] {
-  return tableLines(COLUMNS, pools.map(rowOf), options);
+export function formatPools(pools: readonly PoolEntry[], options: TableOptions = {}): string[] {
+  return formatTable(COLUMNS, pools.map(formatRow), options);
 }
 
-function rowOf(pool: PoolEntry): Cell[] {
+function formatRow(pool: PoolEntry): Cell[] {
   const { size, minSize, pgNum, rule, application } = pool;
   return [
     String(pool.pool),
@@ -76,29 +75,18 @@ function rowOf(pool: PoolEntry): Cell[] {
     String(size),
     String(minSize),
     String(pgNum),
-    rule ?? { text: "none fits", style: "bad" },
+    rule ?? { text: "no match", style: "bad" },
     application === "" ? "-" : application,
-    flagsOf(pool),
-    quotaText(pool),
+    formatFlags(pool),
+    formatQuota(pool),
   ];
 }
 
-function flagsOf({ nodelete, isQuotaFull, type }: PoolEntry): string {
+function formatFlags({ nodelete, isQuotaFull, type }: PoolEntry): string {
   const flags = [
     ...(type === "erasure" ? ["erasure"] : []),
     ...(nodelete ? ["nodelete"] : []),
     ...(isQuotaFull ? ["full"] : []),
   ];
   return flags.length === 0 ? "-" : flags.join(",");
-}
-
-export function quotaText({
-  quotaBytes,
-  quotaObjects,
-}: Pick<PoolSettings, "quotaBytes" | "quotaObjects">): string {
-  const parts = [
-    ...(quotaBytes > 0 ? [formatBytes(quotaBytes)] : []),
-    ...(quotaObjects > 0 ? [`${formatCount(quotaObjects)} objects`] : []),
-  ];
-  return parts.length === 0 ? "none" : parts.join(", ");
 }

@@ -1,75 +1,175 @@
-/** `kelp pool`: makes pools, changes them, and shows what is in them. */
+/** `kelp pool`: creates, configures and deletes pools. */
 import type { Command } from "commander";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { countOperand, positiveOperand, sizeOperand } from "../../args/operand.ts";
-import { type Confirmed, subcommand, takesConfirmation } from "../../args/subcommand.ts";
+import type { CommandOf } from "../../../cluster/message/command.ts";
+import { formatUnknownName } from "../../args/did-you-mean.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseBoolean, parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
+import { addConfirmOption, type ConfirmFlags, subcommand } from "../../args/subcommand.ts";
 import {
+  addControllerOptions,
+  addForceOptions,
   type ControllerFlags,
-  ordered,
-  takesController,
-  takesForce,
+  runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import { type MapFlags, takesMap, withMap } from "../../connect/latest-map.ts";
-import { print, screen } from "../../output/output.ts";
-import { fieldLines } from "../../output/table.ts";
-import { poolDfLines } from "./pool-df.ts";
-import { poolLines, poolList, poolNamed } from "./pool-list.ts";
-import { poolFields, poolSetting, settingHelp } from "./pool-setting.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { print, terminalOptions } from "../../output/output.ts";
+import { formatFields } from "../../output/table.ts";
+import { formatPoolDf } from "./pool-df.ts";
+import { formatPools, listPools, type PoolEntry, requirePool } from "./pool-list.ts";
 
-const POOL = "its name";
+type PoolSet = CommandOf<"poolSet">;
+export type PoolChange = Partial<Omit<PoolSet, "type" | "name" | "confirm">>;
+
+interface PoolSetting {
+  readonly description: string;
+  readonly isFixed?: true;
+  parse(text: string): PoolChange;
+  read(pool: PoolEntry): string | number | boolean | undefined;
+}
+
+const rejectChange = (): never => {
+  throw new CommandError(EXIT_CODE.usage, "pg_num cannot be changed after the pool is created");
+};
+
+/** The settings of `kelp pool get` and `set`, under their Ceph names. */
+export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
+  size: {
+    description: "number of replicas",
+    parse: (text) => ({ size: parseCount(text) }),
+    read: ({ size }) => size,
+  },
+  min_size: {
+    description: "minimum number of replicas required to serve I/O",
+    parse: (text) => ({ minSize: parseCount(text) }),
+    read: ({ minSize }) => minSize,
+  },
+  crush_rule: {
+    description: "name of the CRUSH rule",
+    parse: (text) => ({ rule: text }),
+    read: ({ rule }) => rule,
+  },
+  application: {
+    description: "application that uses the pool, e.g. s3",
+    parse: (text) => ({ application: text }),
+    read: ({ application }) => application,
+  },
+  nodelete: {
+    description: "true to protect the pool from deletion",
+    parse: (text) => ({ nodelete: parseBoolean(text) }),
+    read: ({ nodelete }) => nodelete,
+  },
+  quota_bytes: {
+    description: "maximum size, e.g. 10GiB; 0 for no limit",
+    parse: (text) => ({ quotaBytes: parseSize(text) }),
+    read: ({ quotaBytes }) => quotaBytes,
+  },
+  quota_objects: {
+    description: "maximum number of objects; 0 for no limit",
+    parse: (text) => ({ quotaObjects: parseCount(text) }),
+    read: ({ quotaObjects }) => quotaObjects,
+  },
+  pg_num: {
+    description: "number of PGs",
+    isFixed: true,
+    parse: rejectChange,
+    read: ({ pgNum }) => pgNum,
+  },
+};
+
+export const SETTABLE = Object.keys(POOL_SETTINGS).filter((name) => {
+  return POOL_SETTINGS[name]?.isFixed !== true;
+});
+
+/** Alternative spellings, matching the field names in the cluster map. */
+const ALIASES: Readonly<Record<string, string>> = { rule: "crush_rule", minsize: "min_size" };
+
+/** Throws a usage error with a suggestion if the setting does not exist. */
+export function requirePoolSetting(text: string): PoolSetting {
+  const plain = text.replaceAll("-", "_").toLowerCase();
+  const name = ALIASES[plain] ?? plain;
+  const setting = Object.hasOwn(POOL_SETTINGS, name) ? POOL_SETTINGS[name] : undefined;
+  if (setting !== undefined) return setting;
+  const known = Object.keys(POOL_SETTINGS);
+  throw new CommandError(EXIT_CODE.usage, formatUnknownName({ kind: "setting" }, text, known));
+}
+
+export function formatSettingsHelp(): string {
+  const width = Math.max(...SETTABLE.map((name) => name.length));
+  const lines = SETTABLE.map(
+    (name) => `  ${name.padEnd(width)}  ${POOL_SETTINGS[name]?.description}`,
+  );
+  return `\nSettings:\n${lines.join("\n")}`;
+}
+
+/** Returns all settings of a pool, or only the named one. */
+export function poolFields(
+  pool: PoolEntry,
+  name: string | undefined,
+): (readonly [name: string, value: string])[] {
+  const names = name === undefined ? Object.keys(POOL_SETTINGS) : [name];
+  return names.map((each) => [each, String(requirePoolSetting(each).read(pool) ?? "none")]);
+}
+
+const POOL = "pool name";
 
 export function registerPool(program: Command): void {
   const pool = program
     .command("pool")
-    .summary("make, change and look at pools")
-    .description("Makes pools, changes them, and shows what is in them.");
+    .summary("create, configure and delete pools")
+    .description("Create, inspect, configure and delete pools.");
   registerListings(pool);
   registerCreate(pool);
-  registerEnd(pool);
+  registerDeleteAndRename(pool);
   registerSettings(pool);
 }
 
 function registerListings(pool: Command): void {
-  takesMap(subcommand(pool, "ls", "list pools"))
-    .option("--detail", "with their settings")
+  addQueryOptions(subcommand(pool, "ls", "list pools"))
+    .option("--detail", "include pool settings")
     .action((flags: MapFlags & { readonly detail?: true }) =>
       withMap(flags, async (map) => {
-        const pools = poolList(map);
+        const pools = listPools(map);
         const names = pools.map(({ name }) => name);
         if (flags.detail === true) {
-          await print(flags, { value: () => pools, lines: () => poolLines(pools, screen()) });
+          await print(flags, {
+            value: () => pools,
+            lines: () => formatPools(pools, terminalOptions()),
+          });
         } else {
           await print(flags, { value: () => names, lines: () => names.map((name) => `${name}\n`) });
         }
       }),
     );
-  takesController(
-    subcommand(pool, "df", "show what pools hold and how much more they could"),
-  ).action((flags: ControllerFlags) =>
-    withController(flags, async (asking) => {
-      const { rows } = await asking.ask({ type: "askPoolDf" }, "poolDf");
-      await print(flags, { value: () => rows, lines: () => poolDfLines(rows, screen()) });
-    }),
+  addControllerOptions(subcommand(pool, "df", "show usage and available space per pool")).action(
+    (flags: ControllerFlags) =>
+      withController(flags, async (controller) => {
+        const { rows } = await controller.request({ type: "queryPoolDf" }, "poolDf");
+        await print(flags, {
+          value: () => rows,
+          lines: () => formatPoolDf(rows, terminalOptions()),
+        });
+      }),
   );
-  takesMap(subcommand(pool, "get", "print a pool's settings, or one of them"))
+  addQueryOptions(subcommand(pool, "get", "show all settings of a pool, or one"))
     .argument("<pool>", POOL)
-    .argument("[setting]", "as size")
+    .argument("[setting]", "setting name, e.g. size")
     .action((name: string, setting: string | undefined, flags: MapFlags) =>
       withMap(flags, async (map) => {
-        const found = poolNamed(map, name);
+        const found = requirePool(map, name);
         const fields = poolFields(found, setting);
         await print(flags, {
           value: () =>
-            setting === undefined ? found : { [setting]: poolSetting(setting).of(found) ?? null },
-          lines: () => fieldLines(fields, screen()),
+            setting === undefined
+              ? found
+              : { [setting]: requirePoolSetting(setting).read(found) ?? null },
+          lines: () => formatFields(fields, terminalOptions()),
         });
       }),
     );
 }
 
-interface CreateFlags extends ControllerFlags, Confirmed {
+interface CreateFlags extends ControllerFlags, ConfirmFlags {
   readonly size?: number;
   readonly minSize?: number;
   readonly rule?: string;
@@ -77,33 +177,41 @@ interface CreateFlags extends ControllerFlags, Confirmed {
 }
 
 function registerCreate(pool: Command): void {
-  takesConfirmation(takesController(subcommand(pool, "create", "make a pool")))
-    .argument("<name>", "letters, digits, -, _ and .")
-    .argument("[pg-num]", "how many PGs, best a power of two; it stays so (32)", positiveOperand)
-    .option("--size <n>", "copies of each object (pool-default-size, which is 3)", positiveOperand)
-    .option("--min-size <n>", "so many must be there for clients to be served", positiveOperand)
-    .option("--rule <name>", "the CRUSH rule that places it (the first that fits)")
-    .option("--application <name>", "what it is for, as s3")
+  addConfirmOption(addControllerOptions(subcommand(pool, "create", "create a pool")))
+    .argument("<name>", "pool name: letters, digits, -, _ and .")
+    .argument(
+      "[pg-num]",
+      "number of PGs, ideally a power of two; cannot be changed later (default: 32)",
+      parsePositive,
+    )
+    .option(
+      "--size <n>",
+      "number of replicas (default: the pool-default-size setting, initially 3)",
+      parsePositive,
+    )
+    .option("--min-size <n>", "minimum number of replicas required to serve I/O", parsePositive)
+    .option("--rule <name>", "CRUSH rule (default: the first matching rule)")
+    .option("--application <name>", "application that uses the pool, e.g. s3")
     .action((name: string, pgNum: number | undefined, flags: CreateFlags) => {
       const { size, minSize, rule, application = "", yesIReallyMeanIt: confirm = false } = flags;
       const settings = { name, pgNum, size, minSize, rule, application, confirm };
-      return ordered(flags, { type: "poolCreate", ...settings });
+      return runControllerCommand(flags, { type: "poolCreate", ...settings });
     });
 }
 
-function registerEnd(pool: Command): void {
-  takesConfirmation(takesForce(subcommand(pool, "delete", "delete a pool and all its objects")))
+function registerDeleteAndRename(pool: Command): void {
+  addConfirmOption(addForceOptions(subcommand(pool, "delete", "delete a pool and all its objects")))
     .argument("<pool>", POOL)
-    .argument("[again]", "its name once more")
-    .action((name: string, nameAgain = "", flags: ControllerFlags & Confirmed) => {
+    .argument("[again]", "pool name again, as confirmation")
+    .action((name: string, nameAgain = "", flags: ControllerFlags & ConfirmFlags) => {
       const confirm = flags.yesIReallyMeanIt === true;
-      return ordered(flags, { type: "poolDelete", name, nameAgain, confirm });
+      return runControllerCommand(flags, { type: "poolDelete", name, nameAgain, confirm });
     });
-  takesForce(subcommand(pool, "rename", "rename a pool"))
+  addForceOptions(subcommand(pool, "rename", "rename a pool"))
     .argument("<pool>", POOL)
-    .argument("<name>", "the new one")
+    .argument("<name>", "new name")
     .action((from: string, to: string, flags: ControllerFlags) =>
-      ordered(flags, { type: "poolRename", from, to }),
+      runControllerCommand(flags, { type: "poolRename", from, to }),
     );
 }
 
@@ -113,47 +221,65 @@ interface QuotaFlags extends ControllerFlags {
 }
 
 function registerSettings(pool: Command): void {
-  takesConfirmation(takesForce(subcommand(pool, "set", "change a setting of a pool")))
+  addConfirmOption(addForceOptions(subcommand(pool, "set", "change a pool setting")))
     .argument("<pool>", POOL)
-    .argument("<setting>", "as size")
-    .argument("<value>", "what it is to be")
-    .addHelpText("after", settingHelp)
-    .action((name: string, setting: string, text: string, flags: ControllerFlags & Confirmed) => {
-      const change = poolSetting(setting).parse(text);
-      const confirm = flags.yesIReallyMeanIt === true;
-      return ordered(flags, { type: "poolSet", ...UNCHANGED, ...change, name, confirm });
-    });
-  takesController(subcommand(pool, "set-quota", "limit what a pool may hold"))
+    .argument("<setting>", "setting name (see below)")
+    .argument("<value>", "new value")
+    .addHelpText("after", formatSettingsHelp)
+    .action(
+      (name: string, setting: string, text: string, flags: ControllerFlags & ConfirmFlags) => {
+        const change = requirePoolSetting(setting).parse(text);
+        const confirm = flags.yesIReallyMeanIt === true;
+        return runControllerCommand(flags, {
+          type: "poolSet",
+          ...NO_POOL_CHANGES,
+          ...change,
+          name,
+          confirm,
+        });
+      },
+    );
+  addControllerOptions(subcommand(pool, "set-quota", "set a pool's quota"))
     .argument("<pool>", POOL)
-    .option("--bytes <size>", "as 10GiB; 0 for no limit", sizeOperand)
-    .option("--objects <n>", "0 for no limit", countOperand)
+    .option("--bytes <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
+    .option("--objects <n>", "maximum number of objects; 0 for no limit", parseCount)
     .action((name: string, flags: QuotaFlags) => {
       const { bytes: quotaBytes, objects: quotaObjects } = flags;
       if (quotaBytes === undefined && quotaObjects === undefined) {
-        throw new CommandError(EXIT_CODE.usage, "say how much: --bytes 10GiB or --objects 1000");
+        throw new CommandError(EXIT_CODE.usage, "specify a limit with --bytes or --objects");
       }
-      const change = { ...UNCHANGED, quotaBytes, quotaObjects, name, confirm: false };
-      return ordered(flags, { type: "poolSet", ...change });
+      const change = { ...NO_POOL_CHANGES, quotaBytes, quotaObjects, name, confirm: false };
+      return runControllerCommand(flags, { type: "poolSet", ...change });
     });
-  takesConfirmation(
-    takesController(subcommand(pool, "application", "print or say what a pool is for")),
+  addConfirmOption(
+    addControllerOptions(
+      subcommand(pool, "application", "show or set the application that uses a pool"),
+    ),
   )
     .argument("<pool>", POOL)
-    .argument("[application]", "as s3")
-    .action((name: string, application: string | undefined, flags: ControllerFlags & Confirmed) => {
-      const confirm = flags.yesIReallyMeanIt === true;
-      if (application !== undefined) {
-        return ordered(flags, { type: "poolSet", ...UNCHANGED, application, name, confirm });
-      }
-      return withMap(flags, async (map) => {
-        const found = poolNamed(map, name);
-        const lines = (): string[] => [`${found.application === "" ? "-" : found.application}\n`];
-        await print(flags, { value: () => ({ application: found.application }), lines });
-      });
-    });
+    .argument("[application]", "application name, e.g. s3")
+    .action(
+      (name: string, application: string | undefined, flags: ControllerFlags & ConfirmFlags) => {
+        const confirm = flags.yesIReallyMeanIt === true;
+        if (application !== undefined) {
+          return runControllerCommand(flags, {
+            type: "poolSet",
+            ...NO_POOL_CHANGES,
+            application,
+            name,
+            confirm,
+          });
+        }
+        return withMap(flags, async (map) => {
+          const found = requirePool(map, name);
+          const lines = (): string[] => [`${found.application === "" ? "-" : found.application}\n`];
+          await print(flags, { value: () => ({ application: found.application }), lines });
+        });
+      },
+    );
 }
 
-const UNCHANGED = {
+const NO_POOL_CHANGES = {
   size: undefined,
   minSize: undefined,
   rule: undefined,

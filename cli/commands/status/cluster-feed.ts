@@ -1,68 +1,74 @@
-/** A cluster as it is now, again and again, also while its controller changes or all of it starts anew. */
+/** Polls cluster status continuously, across controller failovers and cluster restarts. */
 import { setTimeout as delay } from "node:timers/promises";
 import {
   ClusterLogFollower,
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
-import { type Asking, type ControllerFlags, withController } from "../../connect/controller.ts";
+import {
+  type ControllerFlags,
+  type ControllerSession,
+  withController,
+} from "../../connect/controller.ts";
 import type { Snapshot } from "./status-screen.ts";
 
-const LOOK_MS = 1_000;
-/** Whoever watches sees that nobody answers; a new question finds the next controller. */
-const ANSWER_MS_MAX = 3_000;
-/** More than a tall terminal has lines. */
-const EVENTS_KEPT = 100;
+const POLL_INTERVAL_MS = 1_000;
+/** Timeout of each poll. Short, so that polling moves on to a newly elected controller quickly. */
+const POLL_TIMEOUT_MS = 3_000;
+/** Number of log events to keep, which is more than a tall terminal can show. */
+const MAX_EVENTS_KEPT = 100;
 
 export interface WatchedCluster extends Snapshot {
   readonly events: readonly NumberedEvent[];
 }
 
-/** Until the signal. What fails before the first picture is thrown; later it is tried again. */
+/**
+ * Polls until `signal` aborts. Errors before the first snapshot are thrown; later ones are retried.
+ */
 export async function followCluster(
   flags: ControllerFlags,
   signal: AbortSignal,
-  onPicture: (cluster: WatchedCluster) => void,
+  onSnapshot: (cluster: WatchedCluster) => void,
 ): Promise<void> {
-  let hasBegun = false;
+  let hasSnapshot = false;
   while (!signal.aborted) {
     try {
-      await withController(flags, (asking) =>
-        look(asking, signal, (cluster) => {
-          hasBegun = true;
-          onPicture(cluster);
+      await withController(flags, (controller) =>
+        poll(controller, signal, (cluster) => {
+          hasSnapshot = true;
+          onSnapshot(cluster);
         }),
       );
     } catch (error) {
-      if (!hasBegun) throw error;
+      if (!hasSnapshot) throw error;
       await pause(signal);
     }
   }
 }
 
-async function look(
-  asking: Asking,
+async function poll(
+  controller: ControllerSession,
   signal: AbortSignal,
-  onPicture: (cluster: WatchedCluster) => void,
+  onSnapshot: (cluster: WatchedCluster) => void,
 ): Promise<void> {
-  const { client } = asking.tree;
-  let events: readonly NumberedEvent[] = await readClusterLog(client, EVENTS_KEPT);
+  const { client } = controller.session;
+  let events: readonly NumberedEvent[] = await readClusterLog(client, MAX_EVENTS_KEPT);
   const follower = new ClusterLogFollower({
     client,
     from: (events.at(-1)?.number ?? 0) + 1,
     onEvents: (fresh) => {
-      events = [...events, ...fresh].slice(-EVENTS_KEPT);
+      events = [...events, ...fresh].slice(-MAX_EVENTS_KEPT);
     },
-    // The session is over, which the next question finds out as well.
+    // The session has ended; the next request fails too and triggers a reconnect.
     onFailure: () => {},
   });
-  let timeoutMs: number | undefined; // The first may take as long as with any command.
+  let timeoutMs: number | undefined; // The first request uses the command's normal timeout.
   try {
     while (!signal.aborted) {
-      const { status } = await asking.ask({ type: "askStatus" }, "status", timeoutMs);
-      const { df } = await asking.ask({ type: "askOsdDf" }, "osdDf", timeoutMs);
-      onPicture({ status, osds: df.rows, events });
-      timeoutMs = ANSWER_MS_MAX;
+      const { status } = await controller.request({ type: "queryStatus" }, "status", timeoutMs);
+      const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf", timeoutMs);
+      onSnapshot({ status, osds: df.rows, events });
+      timeoutMs = POLL_TIMEOUT_MS;
       await pause(signal);
     }
   } finally {
@@ -71,5 +77,5 @@ async function look(
 }
 
 async function pause(signal: AbortSignal): Promise<void> {
-  await delay(LOOK_MS, undefined, { signal }).catch(() => {});
+  await delay(POLL_INTERVAL_MS, undefined, { signal }).catch(() => {});
 }

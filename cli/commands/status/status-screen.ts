@@ -1,33 +1,170 @@
 /**
- * The whole cluster on one screen: what is wrong, what there is, what goes on, each OSD, and what happened last. `kelp status` is
- * one such picture, `kelp watch` one after the other, so nothing here knows where they go. Whatever does not fit is left out from
- * below, and of many OSDs those that are well.
+ * Renders the status screen shared by `kelp status` and `kelp watch`: health, services, PG states,
+ * progress, OSDs and recent events. Lines that do not fit are dropped from the bottom.
  */
-import type { ClusterEvent } from "../../../cluster/coordination/cluster-log.ts";
-import type { ClusterStatus, OsdDfRow } from "../../../cluster/message/query.ts";
-import { CHECK_EVENT } from "../../../monitor/controller/core/health-rounds.ts";
+import type {
+  ClusterEvent,
+  EventLevel,
+  NumberedEvent,
+} from "../../../cluster/coordination/cluster-log.ts";
+import type { ClusterStatus, OsdDfRow, ProgressEvent } from "../../../cluster/message/query.ts";
+import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/core/health-updates.ts";
 import {
   formatBytes,
   formatCount,
   formatDuration,
-  formatNumberOf,
-  formatShare,
+  formatPercent,
+  formatQuantity,
   formatTime,
-} from "../../output/amount.ts";
-import { type Paint, plain, type Style } from "../../output/color.ts";
-import { type Cell, harmless } from "../../output/table.ts";
-import { cut } from "../../output/wrap.ts";
-import { HEALTH_STYLE, summaryLines } from "./health-lines.ts";
-import { LEVEL_STYLE } from "./log-lines.ts";
-import { osdOverviewLines } from "./osd-overview.ts";
-import { countIn, pgBarLines, pgKinds } from "./pg-bar.ts";
-import { progressLines } from "./progress-lines.ts";
+} from "../../output/format.ts";
+import {
+  type Cell,
+  type Column,
+  formatTable,
+  sanitize,
+  type TableOptions,
+} from "../../output/table.ts";
+import { type Paint, plain, type Style, truncate } from "../../output/text.ts";
+import { formatHealthSummary, HEALTH_STYLE } from "./health.ts";
+import { countInStates, countPgKinds, formatPgBar } from "./pg-bar.ts";
 
-/** All that a picture shows. */
+const PROGRESS_BAR_WIDTH = 24;
+
+/** Formats two lines per event, a title and a bar. Running events come first. */
+export function formatProgress(events: readonly ProgressEvent[], paint: Paint = plain): string[] {
+  const isFinished = ({ finishedAgoMs }: ProgressEvent): boolean => finishedAgoMs !== undefined;
+  const sorted = events.toSorted(
+    (left, right) => Number(isFinished(left)) - Number(isFinished(right)),
+  );
+  return sorted.flatMap((event) => [
+    `${sanitize(event.title)} (${formatAge(event)})\n`,
+    `  ${formatProgressBar(event, paint)}\n`,
+  ]);
+}
+
+function formatAge({ startedAgoMs, finishedAgoMs }: ProgressEvent): string {
+  if (finishedAgoMs === undefined) return `for ${formatDuration(startedAgoMs)}`;
+  const tookMs = Math.max(0, startedAgoMs - finishedAgoMs);
+  return `took ${formatDuration(tookMs)}, done ${formatDuration(finishedAgoMs)} ago`;
+}
+
+function formatProgressBar(event: ProgressEvent, paint: Paint): string {
+  const { fraction, done, total, unit, finishedAgoMs } = event;
+  const filled = Math.max(
+    0,
+    Math.min(PROGRESS_BAR_WIDTH, Math.floor(fraction * PROGRESS_BAR_WIDTH)),
+  );
+  const bar = `[${"#".repeat(filled)}${"-".repeat(PROGRESS_BAR_WIDTH - filled)}]`;
+  const noun = unit === "pgs" ? "PGs" : "replicas";
+  const count = `${formatCount(Math.floor(done))}/${formatCount(Math.ceil(total))} ${noun}`;
+  const end = finishedAgoMs === undefined ? formatEta(event) : "";
+  const style = finishedAgoMs === undefined ? "warning" : "good";
+  return `${paint(style, bar)} ${formatPercent(fraction).padStart(6)}  ${count}${end}`;
+}
+
+function formatEta({ etaMs, perSecond }: ProgressEvent): string {
+  // Never show less than one second for an unfinished event.
+  if (etaMs !== undefined) return `, ${formatDuration(Math.max(etaMs, 1_000))} left`;
+  return perSecond > 0 ? "" : ", stalled";
+}
+
+const RIGHT = { align: "right" } as const;
+const USAGE_BAR_WIDTH = 10;
+const OSD_COLUMNS: readonly Column[] = [
+  { title: "OSD", ...RIGHT },
+  { title: "HOST" },
+  // Fixed width, so that the columns do not shift when an OSD goes down.
+  { title: "STATE", minWidth: "down, out".length },
+  { title: "DISK" },
+  { title: "DATA", minWidth: "1.2 MiB".length, ...RIGHT },
+  { title: "PGS", ...RIGHT },
+  { title: "CLIENT", minWidth: "1.2 MiB/s".length, ...RIGHT },
+  { title: "RECOVERY", minWidth: "1.2 MiB/s".length, ...RIGHT },
+];
+const TITLE_LINES = 1;
+
+/**
+ * Formats the OSD table in at most `maxRows` lines. If not all fit, down and out OSDs take
+ * priority.
+ */
+export function formatOsdOverview(
+  osds: readonly OsdDfRow[],
+  maxRows: number,
+  options: TableOptions = {},
+): string[] {
+  const capacity = Math.max(1, maxRows - TITLE_LINES);
+  if (osds.length <= capacity) return formatTable(OSD_COLUMNS, osds.map(osdRow), options);
+  const sorted = osds.toSorted((left, right) => Number(isUpAndIn(left)) - Number(isUpAndIn(right)));
+  const shown = sorted.slice(0, capacity - 1);
+  const rest = sorted.slice(shown.length);
+  const unhealthy = rest.filter((osd) => !isUpAndIn(osd)).length;
+  const summary = unhealthy === 0 ? "all up and in" : `${unhealthy} of them down or out`;
+  const more = `     and ${formatQuantity(rest.length, "more OSD")}, ${summary}; see kelp osd df\n`;
+  const rows = shown.toSorted((left, right) => left.osd - right.osd).map(osdRow);
+  return [...formatTable(OSD_COLUMNS, rows, options), more];
+}
+
+function isUpAndIn({ isUp, reweight }: OsdDfRow): boolean {
+  return isUp && reweight > 0;
+}
+
+function osdRow(row: OsdDfRow): Cell[] {
+  const { osd, host, isHeard, isUp, utilization, dataBytes, pgCount, rates } = row;
+  const { readBytes, writtenBytes, recoveredBytes } = rates;
+  return [
+    String(osd),
+    host,
+    osdStateCell(row),
+    isHeard ? formatUsageBar(utilization) : "-",
+    isUp ? formatBytes(dataBytes) : "-",
+    String(pgCount),
+    formatRate(isUp ? readBytes + writtenBytes : 0),
+    formatRate(isUp ? recoveredBytes : 0),
+  ];
+}
+
+function osdStateCell({ isUp, reweight }: OsdDfRow): Cell {
+  const out = reweight > 0 ? "" : ", out";
+  if (!isUp) return { text: `down${out}`, style: "bad" };
+  return { text: `up${out}`, style: out === "" ? "good" : "warning" };
+}
+
+function formatUsageBar(ratio: number): string {
+  const filled = Math.max(0, Math.min(USAGE_BAR_WIDTH, Math.round(ratio * USAGE_BAR_WIDTH)));
+  const percent = `${Math.round(ratio * 100)}%`;
+  return `[${"#".repeat(filled)}${"-".repeat(USAGE_BAR_WIDTH - filled)}] ${percent.padStart(4)}`;
+}
+
+function formatRate(bytes: number): string {
+  return bytes < 1 ? "-" : `${formatBytes(bytes)}/s`;
+}
+
+const LEVEL_STYLE: Readonly<Record<EventLevel, Style>> = {
+  info: "faint",
+  warn: "warning",
+  error: "bad",
+};
+
+const LOG_COLUMNS: readonly Column[] = [
+  { title: "TIME (UTC)" },
+  { title: "LEVEL", minWidth: 5 },
+  { title: "MESSAGE" },
+];
+
+/** Formats cluster log events without a header row, so that --follow can append more. */
+export function formatLog(events: readonly NumberedEvent[], options: TableOptions = {}): string[] {
+  const rows = events.map(({ wallMs, level, text }): Cell[] => [
+    formatTime(wallMs),
+    { text: level, style: LEVEL_STYLE[level] },
+    text,
+  ]);
+  return formatTable(LOG_COLUMNS, rows, { ...options, omitHeader: true });
+}
+
 export interface Snapshot {
   readonly status: ClusterStatus;
   readonly osds: readonly OsdDfRow[];
-  /** From old to new. */
+  /** Oldest first. */
   readonly events: readonly ClusterEvent[];
 }
 
@@ -35,145 +172,154 @@ export interface ScreenOptions {
   readonly paint?: Paint;
   readonly columns?: number | undefined;
   readonly rows?: number | undefined;
-  /** At the end of the first line. */
+  /** Right-aligned on the first line. */
   readonly corner?: Cell;
 }
 
 type Field = readonly [name: string, lines: readonly string[]];
 
 const NAME_WIDTH = 10;
-const BAR_WIDTH_MAX = 70;
-const CHECKS_MAX = 4;
-const PROGRESS_MAX = 2;
-const MOVING = ["recovery_wait", "recovering", "backfill_wait", "backfilling"] as const;
-/** However many OSDs there are. */
-const EVENTS_MIN = 3;
+const MAX_BAR_WIDTH = 70;
+const MAX_CHECKS = 4;
+const MAX_PROGRESS_EVENTS = 2;
+const RECOVERY_STATES = ["recovery_wait", "recovering", "backfill_wait", "backfilling"] as const;
+/** Lines reserved for events, regardless of the number of OSDs. */
+const MIN_EVENTS = 3;
 
-/** Whole lines. */
-export function statusLines(
+export function formatStatus(
   { status, osds, events }: Snapshot,
   { paint = plain, columns = 80, rows = 40, corner = "" }: ScreenOptions = {},
 ): string[] {
   const { health } = status;
-  const verdict = paint(HEALTH_STYLE[health.status], health.status);
+  const overall = paint(HEALTH_STYLE[health.status], health.status);
   const { text, style } = typeof corner === "string" ? { text: corner, style: undefined } : corner;
   const gap = " ".repeat(Math.max(2, columns - health.status.length - text.length));
   const end = style === undefined ? text : paint(style, text);
-  const checks = summaryLines(health, { paint, width: columns - 2, countMax: CHECKS_MAX });
+  const checks = formatHealthSummary(health, { paint, width: columns - 2, maxLines: MAX_CHECKS });
   const lines = [
-    `${verdict}${text === "" ? "" : `${gap}${end}`}\n`,
+    `${overall}${text === "" ? "" : `${gap}${end}`}\n`,
     ...checks.map((line) => `  ${line}\n`),
-    ...fieldsOf([
-      ["monitors", [monitorsText(status)]],
-      ["osds", [osdsText(status, paint)]],
-      ["data", [dataText(status, paint)]],
-      ["client", [clientText(status)]],
-      ["pgs", pgBarLines(pgKinds(status.pgStates), barWidth(columns), paint)],
-      ["progress", progressOf(status, osds, columns - NAME_WIDTH, paint)],
+    ...formatSections([
+      ["monitors", [formatMonitors(status)]],
+      ["osds", [formatOsds(status, paint)]],
+      ["data", [formatData(status, paint)]],
+      ["client", [formatClientIo(status)]],
+      ["pgs", formatPgBar(countPgKinds(status.pgStates), barWidth(columns), paint)],
+      ["progress", formatRecovery(status, osds, columns - NAME_WIDTH, paint)],
     ]),
     "\n",
   ];
-  const osdRowsMax = rows - lines.length - 1 - Math.min(EVENTS_MIN, events.length);
-  lines.push(...osdOverviewLines(osds, osdRowsMax, { paint }), "\n");
-  const room = Math.max(0, rows - lines.length);
-  const told = events.filter(({ text }) => !text.startsWith(CHECK_EVENT));
-  const last = room === 0 ? [] : told.slice(-room);
-  return [...lines, ...last.map((event) => eventLine(event, columns, paint))].slice(0, rows);
+  const maxOsdRows = rows - lines.length - 1 - Math.min(MIN_EVENTS, events.length);
+  lines.push(...formatOsdOverview(osds, maxOsdRows, { paint }), "\n");
+  const remaining = Math.max(0, rows - lines.length);
+  const visible = events.filter(({ text }) => !text.startsWith(HEALTH_CHECK_PREFIX));
+  const last = remaining === 0 ? [] : visible.slice(-remaining);
+  return [...lines, ...last.map((event) => formatEvent(event, columns, paint))].slice(0, rows);
 }
 
-/** A name beside its first line, and further lines below that. */
-function fieldsOf(fields: readonly Field[]): string[] {
+/** Formats each field with its name beside the first line. */
+function formatSections(fields: readonly Field[]): string[] {
   return fields.flatMap(([name, lines]) =>
     lines.map((line, at) => `${(at === 0 ? name : "").padEnd(NAME_WIDTH)}${line}\n`),
   );
 }
 
 function barWidth(columns: number): number {
-  return Math.max(20, Math.min(columns - NAME_WIDTH, BAR_WIDTH_MAX));
+  return Math.max(20, Math.min(columns - NAME_WIDTH, MAX_BAR_WIDTH));
 }
 
-function monitorsText({ monitors, controller }: ClusterStatus): string {
-  const since = `${controller.name} for ${formatDuration(controller.electedAgoMs)}`;
-  if (monitors.length === 0) return harmless(`none of Kelp's: another ZooKeeper; ${since}`);
+function formatMonitors({ monitors, controller }: ClusterStatus): string {
+  const since = `${controller.name} active for ${formatDuration(controller.electedAgoMs)}`;
+  if (monitors.length === 0) return sanitize(`external ZooKeeper; ${since}`);
   const out = monitors.filter(({ isInQuorum }) => !isInQuorum).map(({ name }) => name);
   const leader = monitors.find(({ isLeader }) => isLeader)?.name;
   const parts = [
     `${monitors.length - out.length} of ${monitors.length} in quorum`,
     ...(leader === undefined ? ["no leader"] : []),
-    ...(out.length === 0 ? [] : [`without ${out.join(", ")}`]),
+    ...(out.length === 0 ? [] : [`missing ${out.join(", ")}`]),
   ];
-  return harmless(`${parts.join(", ")}; ${since}`);
+  return sanitize(`${parts.join(", ")}; ${since}`);
 }
 
-function osdsText({ osds, usedBytes, totalBytes }: ClusterStatus, paint: Paint): string {
+function formatOsds({ osds, usedBytes, totalBytes }: ClusterStatus, paint: Paint): string {
   const { count, up, in: inCount, upChangedAgoMs, inChangedAgoMs } = osds;
   const since = (agoMs: number | undefined): string =>
     agoMs === undefined ? "" : ` (for ${formatDuration(agoMs)})`;
   const upText = paint(up < count ? "warning" : "good", `${up} up`);
   const text = `${count}: ${upText}${since(upChangedAgoMs)}, ${inCount} in${since(inChangedAgoMs)}`;
   if (totalBytes === 0) return text;
-  return `${text}; ${formatShare(usedBytes / totalBytes)} of ${formatBytes(totalBytes)} used`;
+  return `${text}; ${formatPercent(usedBytes / totalBytes)} of ${formatBytes(totalBytes)} used`;
 }
 
-function dataText(status: ClusterStatus, paint: Paint): string {
+function formatData(status: ClusterStatus, paint: Paint): string {
   const { poolCount, objects, storedBytes, degraded, misplaced, unfound } = status;
-  const pools = formatNumberOf(poolCount, "pool");
+  const pools = formatQuantity(poolCount, "pool");
   const part = (count: number, style: Style, what: string): string[] =>
     count <= 0 ? [] : [paint(style, `${formatCount(count)} ${what}`)];
   return [
-    `${formatNumberOf(objects, "object")}, ${formatBytes(storedBytes)} in ${pools}`,
+    `${formatQuantity(objects, "object")}, ${formatBytes(storedBytes)} in ${pools}`,
     ...part(unfound, "bad", "unfound"),
-    ...part(degraded, "warning", "copies missing"),
+    ...part(degraded, "warning", "replicas missing"),
     ...part(misplaced, "moving", "misplaced"),
   ].join("; ");
 }
 
-function clientText({ rates, pgStates }: ClusterStatus): string {
+function formatClientIo({ rates, pgStates }: ClusterStatus): string {
   const { readOps, writeOps, readBytes, writtenBytes } = rates;
   if (readOps + writeOps + readBytes + writtenBytes === 0) {
-    const { down } = pgKinds(pgStates);
-    return down === 0 ? "idle" : `no I/O; requests to ${formatNumberOf(down, "PG")} are blocked`;
+    const { down } = countPgKinds(pgStates);
+    return down === 0 ? "idle" : `no I/O; requests to ${formatQuantity(down, "PG")} are blocked`;
   }
   const reads = `${formatBytes(readBytes)}/s read (${formatCount(readOps)} op/s)`;
   return `${reads}, ${formatBytes(writtenBytes)}/s written (${formatCount(writeOps)} op/s)`;
 }
 
-/** Copies that an OSD will bring back are not made anew; nothing moves until it comes, or is marked out. */
-function progressOf(
+/**
+ * While an OSD is down but still in, its data is not re-replicated, so show what the PGs are
+ * waiting for instead of a stalled bar.
+ */
+function formatRecovery(
   status: ClusterStatus,
   osds: readonly OsdDfRow[],
   width: number,
   paint: Paint,
 ): string[] {
-  const awaited = osds.filter(({ isUp, reweight }) => !isUp && reweight > 0);
-  const waiting = countIn(status.pgStates, ["undersized"]);
-  const moving = countIn(status.pgStates, MOVING);
-  if (awaited.length === 0 || waiting === 0 || moving > 0)
-    return runningLines(status, width, paint);
+  const downAndIn = osds.filter(({ isUp, reweight }) => !isUp && reweight > 0);
+  const waiting = countInStates(status.pgStates, ["undersized"]);
+  const moving = countInStates(status.pgStates, RECOVERY_STATES);
+  if (downAndIn.length === 0 || waiting === 0 || moving > 0)
+    return formatRunningEvents(status, width, paint);
   const names =
-    awaited.length > 3
-      ? `${awaited.length} OSDs`
-      : awaited.map(({ osd }) => `osd.${osd}`).join(", ");
-  const pgs = `${formatNumberOf(waiting, "PG")} ${waiting === 1 ? "waits" : "wait"}`;
-  return [paint("warning", `${pgs} for ${names} to come back, or to be marked out`)];
+    downAndIn.length > 3
+      ? `${downAndIn.length} OSDs`
+      : downAndIn.map(({ osd }) => `osd.${osd}`).join(", ");
+  const pgs = `${formatQuantity(waiting, "PG")} ${waiting === 1 ? "waits" : "wait"}`;
+  return [paint("warning", `${pgs} for ${names} to return or be marked out`)];
 }
 
-/** PGs that are not clean are told only where no event has them: two estimates of one thing would differ. */
-function runningLines({ progress, rates }: ClusterStatus, width: number, paint: Paint): string[] {
+/**
+ * Formats the unfinished progress events. Events that count replicas are preferred to the
+ * cluster-wide event that counts PGs, because the two give different ETAs.
+ */
+function formatRunningEvents(
+  { progress, rates }: ClusterStatus,
+  width: number,
+  paint: Paint,
+): string[] {
   const running = progress.filter(
     ({ finishedAgoMs, done, total }) => finishedAgoMs === undefined && done < total,
   );
-  const caused = running.filter(({ unit }) => unit === "copies");
-  const shown = (caused.length > 0 ? caused : running).slice(0, PROGRESS_MAX);
-  const [title = "", ...others] = progressLines(shown, paint).map((line) => line.trimEnd());
+  const replicaEvents = running.filter(({ unit }) => unit === "copies");
+  const shown = (replicaEvents.length > 0 ? replicaEvents : running).slice(0, MAX_PROGRESS_EVENTS);
+  const [title = "", ...others] = formatProgress(shown, paint).map((line) => line.trimEnd());
   if (title === "") return [];
   const { recoveredBytes } = rates;
   const rate = recoveredBytes < 1 ? "" : `, ${formatBytes(recoveredBytes)}/s`;
-  return [`${cut(title, width - rate.length)}${rate}`, ...others];
+  return [`${truncate(title, width - rate.length)}${rate}`, ...others];
 }
 
-function eventLine({ wallMs, level, text }: ClusterEvent, columns: number, paint: Paint): string {
+function formatEvent({ wallMs, level, text }: ClusterEvent, columns: number, paint: Paint): string {
   const time = formatTime(wallMs).slice(-"00:00:00".length);
-  const shown = cut(harmless(text), columns - time.length - 2);
+  const shown = truncate(sanitize(text), columns - time.length - 2);
   return `${paint("faint", time)}  ${level === "info" ? shown : paint(LEVEL_STYLE[level], shown)}\n`;
 }

@@ -1,82 +1,129 @@
-/** `kelp status`, `health`, `progress` and `log`: what the cluster is like, and what happened in it. */
+/** `kelp status`, `health`, `progress` and `log`. */
 import type { Command } from "commander";
 import {
   ClusterLogFollower,
-  EVENTS_MAX,
+  MAX_EVENTS,
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { HealthReport } from "../../../cluster/message/query.ts";
 import { HEALTH_CODES } from "../../../monitor/controller/health/health-codes.ts";
-import { unknownName } from "../../args/did-you-mean.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { positiveOperand } from "../../args/operand.ts";
-import { parseDuration } from "../../args/option.ts";
+import { formatUnknownName } from "../../args/did-you-mean.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseDuration, parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
-  type Asking,
+  addControllerOptions,
   type ControllerFlags,
-  takesController,
+  type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
-import { withTree } from "../../connect/coordinator.ts";
-import { type MapFlags, takesMap } from "../../connect/latest-map.ts";
-import { jsonText, print, printJson, screen } from "../../output/output.ts";
-import { writeOut } from "../../output/write-out.ts";
-import { healthLines } from "./health-lines.ts";
-import { logLines } from "./log-lines.ts";
-import { partialStatus, partialStatusLines } from "./partial-status.ts";
-import { progressLines } from "./progress-lines.ts";
-import { statusLines } from "./status-screen.ts";
+import { withCluster } from "../../connect/coordinator.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { formatQuantity } from "../../output/format.ts";
+import {
+  formatJsonLine,
+  print,
+  printJson,
+  terminalOptions,
+  writeOut,
+} from "../../output/output.ts";
+import { formatFields } from "../../output/table.ts";
+import { formatHealth } from "./health.ts";
+import { formatLog, formatProgress, formatStatus } from "./status-screen.ts";
+
+/** The status that can be derived from the cluster map alone, when no controller responds. */
+export interface PartialStatus {
+  readonly clusterId: string;
+  readonly epoch: number;
+  readonly controller: null;
+  readonly osds: { readonly count: number; readonly up: number; readonly in: number };
+  readonly poolCount: number;
+  readonly pgCount: number;
+  readonly flags: readonly string[];
+}
+
+export function buildPartialStatus(map: OsdMap, clusterId: string): PartialStatus {
+  const ids = [...map.osds.keys()];
+  return {
+    clusterId,
+    epoch: map.epoch,
+    controller: null,
+    osds: {
+      count: ids.length,
+      up: ids.filter((id) => map.osds.get(id)?.up === true).length,
+      in: ids.filter((id) => (map.reweights.get(id)?.weight ?? 0) > 0).length,
+    },
+    poolCount: map.pools.size,
+    pgCount: [...map.pools.values()].reduce((sum, { pgNum }) => sum + pgNum, 0),
+    flags: [...map.flags],
+  };
+}
+
+export function formatPartialStatus(status: PartialStatus): string[] {
+  const { osds, flags, poolCount, pgCount } = status;
+  return formatFields([
+    ["id", status.clusterId],
+    ["epoch", String(status.epoch)],
+    ["controller", { text: "not responding; showing the last published map", style: "bad" }],
+    ["osds", `${osds.count}: ${osds.up} up, ${osds.in} in`],
+    ["pools", `${formatQuantity(poolCount, "pool")}, ${formatQuantity(pgCount, "PG")}`],
+    ["flags", flags.length === 0 ? "none" : flags.join(", ")],
+  ]);
+}
 
 const LOG_LINES = 20;
-/** By the picture of the whole. */
+/** Number of log events that `kelp status` shows. */
 const EVENTS_SHOWN = 8;
 
 export function registerStatus(program: Command): void {
-  takesController(subcommand(program, "status", "show the whole cluster on one screen")).action(
-    (flags: ControllerFlags) => withController(flags, (asking) => status(asking, flags)),
+  addControllerOptions(
+    subcommand(program, "status", "show cluster health, capacity and activity")
+      .alias("-s")
+      .summary("show cluster health, capacity and activity (also: kelp -s)"),
+  ).action((flags: ControllerFlags) =>
+    withController(flags, (controller) => status(controller, flags)),
   );
   registerHealth(program);
-  takesController(
-    subcommand(program, "progress", "show what goes on, and when it will be done"),
+  addControllerOptions(
+    subcommand(program, "progress", "show the progress of recovery and rebalancing"),
   ).action((flags: ControllerFlags) =>
-    withController(flags, async (asking) => {
-      const { events } = await asking.ask({ type: "askProgress" }, "progress");
-      const { paint } = screen();
+    withController(flags, async (controller) => {
+      const { events } = await controller.request({ type: "queryProgress" }, "progress");
+      const { paint } = terminalOptions();
       const lines = (): string[] =>
-        events.length === 0 ? ["nothing goes on\n"] : progressLines(events, paint);
+        events.length === 0 ? ["nothing in progress\n"] : formatProgress(events, paint);
       await print(flags, { value: () => events, lines });
     }),
   );
-  takesMap(subcommand(program, "log", "print what happened in the cluster"))
-    .option("-n, --lines <n>", `the last so many events (${LOG_LINES})`, positiveOperand)
-    .option("-f, --follow", "and what happens from now on, until Ctrl-C")
+  addQueryOptions(subcommand(program, "log", "print the cluster log"))
+    .option("-n, --lines <n>", `number of events to print (default: ${LOG_LINES})`, parsePositive)
+    .option("-f, --follow", "keep printing new events until Ctrl-C")
     .action(log);
 }
 
-/** Where nobody answers, the tree still has most of it. */
-async function status(asking: Asking, flags: ControllerFlags): Promise<void> {
+/** If no controller responds, prints what the cluster map shows and then rethrows the timeout. */
+async function status(controller: ControllerSession, flags: ControllerFlags): Promise<void> {
   try {
-    const { status: whole } = await asking.ask({ type: "askStatus" }, "status");
+    const { status: clusterStatus } = await controller.request({ type: "queryStatus" }, "status");
     if (flags.json === true) {
-      await printJson(whole);
+      await printJson(clusterStatus);
       return;
     }
-    const { df } = await asking.ask({ type: "askOsdDf" }, "osdDf");
-    const events = await readClusterLog(asking.tree.client, EVENTS_SHOWN);
+    const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
+    const events = await readClusterLog(controller.session.client, EVENTS_SHOWN);
     const { columns, rows = 0 } = process.stdout;
-    // With a line for the prompt that comes next.
+    // Leave one line for the shell prompt.
     const size = { columns, ...(rows > 0 && { rows: rows - 1 }) };
-    const corner = `cluster ${whole.clusterId}, epoch ${whole.epoch}`;
-    const picture = { status: whole, osds: df.rows, events };
-    const lines = statusLines(picture, { ...size, paint: screen().paint, corner });
+    const corner = `cluster ${clusterStatus.clusterId}, epoch ${clusterStatus.epoch}`;
+    const snapshot = { status: clusterStatus, osds: df.rows, events };
+    const lines = formatStatus(snapshot, { ...size, paint: terminalOptions().paint, corner });
     await writeOut(process.stdout, lines);
   } catch (error) {
-    if (!(error instanceof CommandError) || error.exitCode !== EXIT_CODE.noAnswer) throw error;
-    const partial = partialStatus(await asking.map(), asking.tree.cluster.id);
-    await print(flags, { value: () => partial, lines: () => partialStatusLines(partial) });
+    if (!(error instanceof CommandError) || error.exitCode !== EXIT_CODE.noResponse) throw error;
+    const partial = buildPartialStatus(await controller.map(), controller.session.cluster.id);
+    await print(flags, { value: () => partial, lines: () => formatPartialStatus(partial) });
     throw error;
   }
 }
@@ -87,41 +134,46 @@ interface HealthFlags extends ControllerFlags {
 }
 
 function registerHealth(program: Command): void {
-  const health = takesController(
-    subcommand(program, "health", "say what is wrong with the cluster"),
-  )
-    // So that flags behind the name of a subcommand are that one's.
+  const health = addControllerOptions(subcommand(program, "health", "show or mute health checks"))
+    // Lets `health mute` take options with the same names as `health`.
     .enablePositionalOptions()
-    .option("--detail", "with what it means, what is concerned, and what helps")
-    .option("--check", "exit with 1 unless all is well")
+    .option("--detail", "explain each check, list affected items and suggest a command")
+    .option("--check", "exit with 1 unless the status is HEALTH_OK")
     .action((flags: HealthFlags) =>
-      withController(flags, async (asking) => {
-        const { health: report } = await asking.ask({ type: "askHealth" }, "health");
+      withController(flags, async (controller) => {
+        const { health: report } = await controller.request({ type: "queryHealth" }, "health");
         await printHealth(flags, report);
         if (flags.check === true && report.status !== "HEALTH_OK") {
           process.exitCode = EXIT_CODE.failure;
         }
       }),
     );
-  takesController(subcommand(health, "mute", "do not count a check for a while"))
-    .argument("<code>", "of the check, as OSD_DOWN", codeOperand)
-    .option("--for <duration>", "as 1h; for good if not given", parseDuration)
-    .option("--sticky", "also when it clears or gets worse")
+  addControllerOptions(subcommand(health, "mute", "mute a health check"))
+    .argument("<code>", "health code, e.g. OSD_DOWN", parseHealthCode)
+    .option("--for <duration>", "how long to mute, e.g. 1h (default: no time limit)", parseDuration)
+    .option("--sticky", "stay muted even if the check clears or gets worse")
     .action((code: string, flags: HealthFlags & MuteFlags) =>
-      withController(flags, async (asking) => {
+      withController(flags, async (controller) => {
         const { for: durationMs, sticky: isSticky = false } = flags;
-        const order = { type: "mute", code, durationMs, isSticky } as const;
-        const { health: report } = await asking.ask(order, "health");
-        const isThere = report.checks.some((check) => check.code === code);
-        // Nothing else would say that the order was heard.
-        await printHealth(flags, report, isThere ? [] : [`${code} is muted when it comes\n`]);
+        const request = { type: "mute", code, durationMs, isSticky } as const;
+        const { health: report } = await controller.request(request, "health");
+        const isActive = report.checks.some((check) => check.code === code);
+        // An inactive check is absent from the report, so confirm the mute explicitly.
+        await printHealth(
+          flags,
+          report,
+          isActive ? [] : [`${code} is not active; it will be muted when raised\n`],
+        );
       }),
     );
-  takesController(subcommand(health, "unmute", "count a check again"))
-    .argument("<code>", "of the check, as OSD_DOWN", codeOperand)
+  addControllerOptions(subcommand(health, "unmute", "unmute a health check"))
+    .argument("<code>", "health code, e.g. OSD_DOWN", parseHealthCode)
     .action((code: string, flags: HealthFlags) =>
-      withController(flags, async (asking) => {
-        await printHealth(flags, (await asking.ask({ type: "unmute", code }, "health")).health);
+      withController(flags, async (controller) => {
+        await printHealth(
+          flags,
+          (await controller.request({ type: "unmute", code }, "health")).health,
+        );
       }),
     );
 }
@@ -131,12 +183,12 @@ interface MuteFlags {
   readonly sticky?: true;
 }
 
-/** A mute of a code that is misspelt would wait for it for ever. */
-function codeOperand(text: string): string {
+/** Rejects unknown codes, because muting a misspelled code would silently do nothing. */
+function parseHealthCode(text: string): string {
   const code = text.toUpperCase();
   const known = Object.keys(HEALTH_CODES);
   if (known.includes(code)) return code;
-  throw new CommandError(EXIT_CODE.usage, unknownName({ kind: "health code" }, code, known));
+  throw new CommandError(EXIT_CODE.usage, formatUnknownName({ kind: "health code" }, code, known));
 }
 
 async function printHealth(
@@ -144,9 +196,9 @@ async function printHealth(
   report: HealthReport,
   remarks: readonly string[] = [],
 ): Promise<void> {
-  const { paint } = screen();
+  const { paint } = terminalOptions();
   const lines = (): string[] => [
-    ...healthLines(report, { detail: flags.detail === true, paint }),
+    ...formatHealth(report, { detail: flags.detail === true, paint }),
     ...remarks,
   ];
   await print(flags, { value: () => report, lines });
@@ -158,22 +210,22 @@ interface LogFlags extends MapFlags {
 }
 
 async function log({ lines = LOG_LINES, ...flags }: LogFlags): Promise<void> {
-  const textOf = (events: readonly NumberedEvent[]): string[] =>
-    flags.json === true ? events.map(jsonText) : logLines(events, screen());
-  await withTree(flags, async ({ client }) => {
-    const events = await readClusterLog(client, Math.min(lines, EVENTS_MAX));
+  const format = (events: readonly NumberedEvent[]): string[] =>
+    flags.json === true ? events.map(formatJsonLine) : formatLog(events, terminalOptions());
+  await withCluster(flags, async ({ client }) => {
+    const events = await readClusterLog(client, Math.min(lines, MAX_EVENTS));
     if (flags.follow !== true) {
       if (flags.json === true) await printJson(events);
-      else await print(flags, { value: () => events, lines: () => textOf(events) });
+      else await print(flags, { value: () => events, lines: () => format(events) });
       return;
     }
-    await writeOut(process.stdout, textOf(events));
+    await writeOut(process.stdout, format(events));
     const from = events.at(-1);
     await new Promise<void>((resolve, reject) => {
       const follower = new ClusterLogFollower({
         client,
         ...(from !== undefined && { from: from.number + 1 }),
-        onEvents: (fresh) => process.stdout.write(textOf(fresh).join("")),
+        onEvents: (fresh) => process.stdout.write(format(fresh).join("")),
         onFailure: (error) => {
           process.off("SIGINT", interrupted);
           reject(error);

@@ -1,11 +1,11 @@
 /**
- * The terminal while a picture has all of it: on the alternate screen, so that what was there before is there again afterwards,
- * however it ends. Keys come one by one, Ctrl-C among them.
+ * Full-screen terminal for `kelp watch`. It draws on the alternate screen, so the previous content
+ * is restored on exit, and reads input in raw mode, so Ctrl-C arrives as a key.
  */
 import type { ReadStream, WriteStream } from "node:tty";
-import { cutPainted } from "../../output/wrap.ts";
+import { truncateStyled } from "../../output/text.ts";
 
-/** Another screen, without a cursor. */
+/** Switches to the alternate screen and hides the cursor. */
 const ENTER = "\x1b[?1049h\x1b[?25l";
 const LEAVE = "\x1b[?25h\x1b[?1049l";
 const HOME = "\x1b[H";
@@ -25,7 +25,7 @@ export interface TerminalOptions {
   readonly onResize: () => void;
 }
 
-/** A dumb one, as editors have them, shows what moves the cursor as letters. */
+/** Dumb terminals, such as those in editors, do not support cursor movement. */
 export function canDraw(
   { isTTY }: { readonly isTTY?: boolean },
   { TERM }: Readonly<Record<string, string | undefined>>,
@@ -44,21 +44,24 @@ export class Terminal {
     output.on("resize", onResize);
     if (!input.isTTY) return;
     input.setRawMode(true);
-    input.on("data", this.#keysCame);
+    input.on("data", this.#onData);
     input.resume();
   }
 
-  /** Whole lines, at most as many as it has. All at once, so that nothing flickers. */
+  /**
+   * Redraws the screen in one write, to avoid flicker. The lines must fit the terminal's height.
+   */
   draw(lines: readonly string[]): void {
     if (!this.#isOpen) return;
     const { columns } = this.#options.output;
-    const rows = lines.map((line) => `${CLEAR_LINE}${cutPainted(line.trimEnd(), columns)}`);
-    // Before the last line: behind one that fills its row it would take the last letter away.
+    const rows = lines.map((line) => `${CLEAR_LINE}${truncateStyled(line.trimEnd(), columns)}`);
+    // Clear before writing the last line: clearing after a full-width line erases its last
+    // character.
     const last = rows.pop() ?? "";
     this.#options.output.write(`${HOME}${[...rows, `${CLEAR_BELOW}${last}`].join("\r\n")}`);
   }
 
-  /** May be called again. */
+  /** Idempotent. */
   readonly close = (): void => {
     if (!this.#isOpen) return;
     this.#isOpen = false;
@@ -66,12 +69,12 @@ export class Terminal {
     output.off("resize", onResize);
     output.write(LEAVE);
     if (!input.isTTY) return;
-    input.off("data", this.#keysCame);
+    input.off("data", this.#onData);
     input.setRawMode(false);
     input.pause();
   };
 
-  readonly #keysCame = (bytes: Buffer): void => {
+  readonly #onData = (bytes: Buffer): void => {
     for (const key of bytes.toString()) this.#options.onKey(key);
   };
 }

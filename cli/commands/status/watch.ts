@@ -1,43 +1,119 @@
-/** `kelp watch`: `kelp status` again and again, on a terminal that it has for itself; and lines of changes elsewhere. */
+/** `kelp watch`: a live status screen on a terminal, or one line per change otherwise. */
 import type { Command } from "commander";
-import { EXIT_CODE } from "../../args/exit-code.ts";
+import type { ClusterEvent } from "../../../cluster/coordination/cluster-log.ts";
+import type { ClusterStatus } from "../../../cluster/message/query.ts";
+import { EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { type ControllerFlags, takesController } from "../../connect/controller.ts";
-import { formatDuration, formatTime } from "../../output/amount.ts";
-import { jsonText, screen } from "../../output/output.ts";
-import type { Cell } from "../../output/table.ts";
-import { changeLine, changesBetween } from "./changes.ts";
+import { addControllerOptions, type ControllerFlags } from "../../connect/controller.ts";
+import { formatCount, formatDuration, formatTime } from "../../output/format.ts";
+import { formatJsonLine, terminalOptions } from "../../output/output.ts";
+import { type Cell, sanitize } from "../../output/table.ts";
 import { followCluster, type WatchedCluster } from "./cluster-feed.ts";
-import { statusLines } from "./status-screen.ts";
+import { countPgKinds, type PgKinds } from "./pg-bar.ts";
+import { formatStatus } from "./status-screen.ts";
 import { canDraw, Terminal } from "./terminal.ts";
 
-const DRAW_MS = 1_000;
-/** Older pictures say how old they are. */
-const FRESH_MS = 3_000;
-/** For goodbyes to a cluster that may not answer. */
-const GOODBYE_MS_MAX = 500;
+/**
+ * A summary of the cluster. A change in the replica counts (`copies`) alone does not produce a new
+ * line.
+ */
+export interface ClusterSummary {
+  readonly type: "state";
+  readonly wallMs: number;
+  readonly health: ClusterStatus["health"]["status"];
+  readonly checks: readonly string[];
+  readonly osds: { readonly count: number; readonly up: number; readonly in: number };
+  readonly pgs: PgKinds;
+  readonly copies: Record<"wanted" | "missing" | "misplaced", number>;
+}
+
+export type Change = ClusterSummary | ({ readonly type: "event" } & ClusterEvent);
+
+/** For the first snapshot, returns the state but no past events. */
+export function diffSnapshots(
+  before: WatchedCluster | undefined,
+  after: WatchedCluster,
+  wallMs: number,
+): Change[] {
+  const state = summarize(after.status, wallMs);
+  if (before === undefined) return [state];
+  const last = before.events.at(-1)?.number ?? 0;
+  const fresh = after.events.filter(({ number }) => number > last);
+  const events = fresh.map(({ wallMs: atMs, level, text }) => {
+    return { type: "event", wallMs: atMs, level, text } as const;
+  });
+  const isSame = fingerprint(summarize(before.status, wallMs)) === fingerprint(state);
+  return isSame ? events : [...events, state];
+}
+
+export function formatChange(change: Change): string {
+  const time = formatTime(change.wallMs);
+  return `${time}  ${sanitize(change.type === "event" ? change.text : formatSummary(change))}\n`;
+}
+
+function summarize(
+  { health, osds, pgStates, ...status }: ClusterStatus,
+  wallMs: number,
+): ClusterSummary {
+  const { copies, degraded, misplaced } = status;
+  return {
+    type: "state",
+    wallMs,
+    health: health.status,
+    checks: health.checks.filter(({ isMuted }) => !isMuted).map(({ code }) => code),
+    osds: { count: osds.count, up: osds.up, in: osds.in },
+    pgs: countPgKinds(pgStates),
+    copies: { wanted: copies, missing: degraded, misplaced },
+  };
+}
+
+function fingerprint({ health, checks, osds, pgs }: ClusterSummary): string {
+  return JSON.stringify([health, checks, osds, pgs]);
+}
+
+function formatSummary({ health, checks, osds, pgs, copies }: ClusterSummary): string {
+  const pgText = Object.entries(pgs).flatMap(([name, count]) =>
+    count === 0 ? [] : [`${formatCount(count)} ${name}`],
+  );
+  const { missing, misplaced, wanted } = copies;
+  const pending = missing + misplaced;
+  return [
+    [health, ...checks].join(" "),
+    `OSDs: ${osds.up} of ${osds.count} up, ${osds.in} in`,
+    `PGs: ${pgText.length === 0 ? "none" : pgText.join(", ")}`,
+    ...(pending === 0
+      ? []
+      : [`${formatCount(pending)} of ${formatCount(wanted)} replicas to recover`]),
+  ].join("; ");
+}
+
+const REDRAW_INTERVAL_MS = 1_000;
+/** A snapshot older than this is marked as stale. */
+const STALE_AFTER_MS = 3_000;
+/** Time allowed for closing the session; the cluster may be unresponsive. */
+const EXIT_TIMEOUT_MS = 500;
 const CTRL_C = "\x03";
 
 export function registerWatch(program: Command): void {
-  takesController(subcommand(program, "watch", "watch the whole cluster, until q or Ctrl-C"))
+  addControllerOptions(subcommand(program, "watch", "show a live status screen; press q to quit"))
     .addHelpText(
       "after",
-      "\nInto a pipe, a file or a dumb terminal it prints a line for each change.",
+      "\nWith --json, or if the output is not a terminal, prints one line per change.",
     )
     .action((flags: ControllerFlags) =>
       canDraw(process.stdout, process.env) && flags.json !== true
-        ? onScreen(flags)
-        : inLines(flags),
+        ? watchFullScreen(flags)
+        : watchLineByLine(flags),
     );
 }
 
-async function onScreen(flags: ControllerFlags): Promise<void> {
+async function watchFullScreen(flags: ControllerFlags): Promise<void> {
   const { stdin, stdout } = process;
-  const { paint } = screen();
-  const ending = new AbortController();
-  const end = (): void => {
-    ending.abort();
-    setTimeout(() => process.exit(), GOODBYE_MS_MAX).unref();
+  const { paint } = terminalOptions();
+  const abort = new AbortController();
+  const quit = (): void => {
+    abort.abort();
+    setTimeout(() => process.exit(), EXIT_TIMEOUT_MS).unref();
   };
   let terminal: Terminal | undefined;
   let last: { readonly cluster: WatchedCluster; readonly atMs: number } | undefined;
@@ -46,27 +122,29 @@ async function onScreen(flags: ControllerFlags): Promise<void> {
     const { columns, rows } = stdout;
     const { cluster, atMs } = last;
     const ageMs = performance.now() - atMs;
-    const now = `${formatTime(Date.now()).slice(-"00:00:00".length)} UTC, q ends`;
+    const now = `${formatTime(Date.now()).slice(-"00:00:00".length)} UTC, q to quit`;
     const corner: Cell =
-      ageMs < FRESH_MS ? now : { text: `no answer for ${formatDuration(ageMs)}`, style: "bad" };
-    terminal?.draw(statusLines(cluster, { paint, columns, rows, corner }));
+      ageMs < STALE_AFTER_MS
+        ? now
+        : { text: `no response for ${formatDuration(ageMs)}`, style: "bad" };
+    terminal?.draw(formatStatus(cluster, { paint, columns, rows, corner }));
   };
-  const timer = setInterval(draw, DRAW_MS);
+  const timer = setInterval(draw, REDRAW_INTERVAL_MS);
   const onKey = (key: string): void => {
     if (key === CTRL_C) interrupted();
-    if (key === "q") end();
+    if (key === "q") quit();
   };
   const interrupted = (): void => {
     process.exitCode = EXIT_CODE.interrupted;
-    end();
+    quit();
   };
   const close = (): void => terminal?.close();
-  // What ends the process writes its last words where they stay.
+  // Leave the alternate screen first, so that a crash message stays visible.
   process.once("uncaughtExceptionMonitor", close);
   process.once("exit", close);
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, interrupted);
   try {
-    await followCluster(flags, ending.signal, (cluster) => {
+    await followCluster(flags, abort.signal, (cluster) => {
       terminal ??= new Terminal({ input: stdin, output: stdout, onKey, onResize: draw });
       last = { cluster, atMs: performance.now() };
       draw();
@@ -77,22 +155,22 @@ async function onScreen(flags: ControllerFlags): Promise<void> {
   }
 }
 
-async function inLines(flags: ControllerFlags): Promise<void> {
+async function watchLineByLine(flags: ControllerFlags): Promise<void> {
   const { stdout } = process;
-  const ending = new AbortController();
+  const abort = new AbortController();
   const interrupted = (): void => {
     process.exitCode = EXIT_CODE.interrupted;
-    ending.abort();
+    abort.abort();
   };
   process.once("SIGINT", interrupted);
   let before: WatchedCluster | undefined;
   try {
-    await followCluster(flags, ending.signal, (cluster) => {
-      const changes = changesBetween(before, cluster, Date.now());
+    await followCluster(flags, abort.signal, (cluster) => {
+      const changes = diffSnapshots(before, cluster, Date.now());
       before = cluster;
-      stdout.write(changes.map(flags.json === true ? jsonText : changeLine).join(""));
-      // Whoever read it has gone.
-      if (stdout.destroyed || stdout.errored) ending.abort();
+      stdout.write(changes.map(flags.json === true ? formatJsonLine : formatChange).join(""));
+      // The reader closed the pipe.
+      if (stdout.destroyed || stdout.errored) abort.abort();
     });
   } finally {
     process.off("SIGINT", interrupted);

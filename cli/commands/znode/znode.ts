@@ -1,114 +1,161 @@
-/** `kelp znode`: looks into and changes the tree of a ZooKeeper or of Kelp's monitors. */
+/** `kelp znode`: a zkCli-style client for Kelp's monitors or any ZooKeeper. */
+
 import { readFileSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { plural } from "../../../cluster/base/plural.ts";
+import type { WatchEvent, ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import type { ClientStatus } from "../../../cluster/zookeeper/client/status-feed.ts";
 import type { CreateMode, CreateOptions } from "../../../cluster/zookeeper/client/transaction.ts";
-import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/node-records.ts";
+import { ZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
   childPath,
   parentOf,
-  pathProblem,
   ROOT_PATH,
+  validatePath,
 } from "../../../cluster/zookeeper/protocol/path.ts";
-import { ZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
+import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/records.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
-import { EXIT_CODE } from "../../args/exit-code.ts";
-import { CommandError } from "../../args/failure.ts";
-import { pageOut } from "../../output/pager.ts";
-import { writeOut } from "../../output/write-out.ts";
-import { formatAcl, parseAcl } from "./acl-text.ts";
-import { type ConnectionFlags, takesServer, withClient } from "./connection.ts";
-import { deleteAll, pathsBelow } from "./delete-all.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { addServerOptions, type ConnectionFlags, withClient } from "../../connect/zookeeper.ts";
+import { pageOut, writeOut } from "../../output/output.ts";
+import { formatBytesForTerminal } from "../../output/printable.ts";
 import {
   aclJson,
   dataJson,
+  formatAcl,
+  formatListingEntry,
+  formatStat,
+  formatZnodeTime,
   jsonLine,
-  LISTING_HEAD,
-  listingLine,
+  LISTING_HEADER,
+  parseAcl,
   statJson,
-  statLines,
-} from "./node-report.ts";
-import { printable } from "./printable.ts";
-import { treeLines } from "./tree-lines.ts";
-import { watching } from "./watching.ts";
+} from "./format.ts";
+import { deleteAll, drawTree, listSubtree } from "./subtree.ts";
+
+export interface WatchOptions {
+  readonly client: ZooKeeperClient;
+  readonly path: string;
+  /** Also watch all descendants. */
+  readonly isRecursive: boolean;
+  readonly isJson: boolean;
+  /** Stop after this many events. */
+  readonly maxEvents: number;
+  readonly print: (line: string) => void;
+  readonly wallMs: () => number;
+  /** Stops the watch. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Resolves after `maxEvents` events or on abort. Rejects if the session expires or authentication
+ * fails.
+ */
+export async function watchZnode(options: WatchOptions): Promise<void> {
+  const { client, path, isRecursive, signal, maxEvents } = options;
+  let count = 0;
+  await new Promise<void>((resolve, reject) => {
+    signal.addEventListener("abort", () => resolve(), { once: true });
+    const onEvent = (event: WatchEvent): void => {
+      if (signal.aborted || count >= maxEvents) return;
+      if (event.type === "none") return; // Session events are handled by the status listener.
+      count += 1;
+      options.print(formatEvent(event, options));
+      if (count >= maxEvents) resolve();
+    };
+    const onStatus = ({ status, reason }: ClientStatus): void => {
+      if (status === "expired" || status === "authFailed") {
+        const code = status === "expired" ? "SESSIONEXPIRED" : "AUTHFAILED";
+        reject(new ZooKeeperError(code, { operation: "watch", path, hint: reason }));
+      }
+    };
+    client.onStatus(onStatus);
+    const mode = isRecursive ? "persistentRecursive" : "persistent";
+    client.addWatch(path, mode, onEvent).catch(reject);
+  });
+}
+
+function formatEvent({ type, path }: WatchEvent, { isJson, wallMs }: WatchOptions): string {
+  if (isJson) return jsonLine({ timeMs: Math.floor(wallMs()), type, path });
+  return `${formatZnodeTime(wallMs())}  ${type.padEnd(20)}${path}\n`;
+}
 
 interface Flags extends ConnectionFlags {
   readonly json?: true;
 }
 
-/** Nodes looked at together in a long listing. */
-const WINDOW = 200;
+/** Maximum stat requests in flight for `ls --long`. */
+const STAT_WINDOW = 200;
 
 export function registerZnode(program: Command): void {
   const znode = program
     .command("znode")
-    .summary("look into and change a ZooKeeper tree")
-    .description("Looks into and changes the tree of a ZooKeeper or of Kelp's monitors.");
+    .summary("read and write ZooKeeper znodes")
+    .description("Read and write znodes on Kelp's monitors or on any ZooKeeper.");
   registerReading(znode);
   registerWriting(znode);
   registerDeleting(znode);
   registerAcl(znode);
 }
 
-/** A command on one path, with what all of them take. */
-function onPath(
+/** Declares a subcommand with a path argument and the common options. */
+function addPathCommand(
   znode: Command,
   name: string,
   summary: string,
-  parse: (path: string) => string = nodePath,
+  parse: (path: string) => string = parsePath,
 ): Command {
-  return takesServer(znode.command(name))
+  return addServerOptions(znode.command(name))
     .summary(summary)
     .description(`${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`)
-    .argument("<path>", "the node, such as /kelp/map", parse)
-    .addOption(new Option("--auth <scheme:credentials...>", "who asks, as in digest:user:password"))
-    .option("--json", "print one JSON value a line");
+    .argument("<path>", "znode path, e.g. /kelp/map", parse)
+    .addOption(
+      new Option("--auth <scheme:credentials...>", "authenticate, e.g. digest:user:password"),
+    )
+    .option("--json", "print one JSON value per line");
 }
 
 function registerReading(znode: Command): void {
-  onPath(znode, "ls", "list a node's children")
-    .option("-l, --long", "with size, children and time of change")
-    .option("--after <name>", "only names behind this one")
-    .option("--limit <n>", "at most so many names", count)
+  addPathCommand(znode, "ls", "list a znode's children")
+    .option("-l, --long", "include size, child count and modification time")
+    .option("--after <name>", "list only names that sort after this one")
+    .option("--limit <n>", "maximum number of names", parseUnsigned)
     .action((path: string, flags: ListFlags) =>
-      withClient(flags, (client) => pageOut(listing(client, path, flags))),
+      withClient(flags, (client) => pageOut(formatListing(client, path, flags))),
     );
-  onPath(
-    znode,
-    "get",
-    "print a node's data: raw into a pipe or file, readable on a terminal",
-  ).action((path: string, flags: Flags) =>
-    withClient(flags, async (client) => {
-      const { data, stat } = await client.getData(path);
-      if (flags.json) {
-        await writeOut(process.stdout, [
-          jsonLine({ path, ...dataJson(data), stat: statJson(stat) }),
-        ]);
-      } else if (process.stdout.isTTY === true) await pageOut(once(printable(data)));
-      else process.stdout.write(data);
-    }),
+  addPathCommand(znode, "get", "print a znode's data (binary as a hex dump on a terminal)").action(
+    (path: string, flags: Flags) =>
+      withClient(flags, async (client) => {
+        const { data, stat } = await client.getData(path);
+        if (flags.json) {
+          await writeOut(process.stdout, [
+            jsonLine({ path, ...dataJson(data), stat: statJson(stat) }),
+          ]);
+        } else if (process.stdout.isTTY === true) await pageOut(once(formatBytesForTerminal(data)));
+        else process.stdout.write(data);
+      }),
   );
-  onPath(znode, "stat", "print what is known about a node").action((path: string, flags: Flags) =>
+  addPathCommand(znode, "stat", "print a znode's stat").action((path: string, flags: Flags) =>
     withClient(flags, async (client) => {
       const stat = await client.exists(path);
       if (stat === undefined) throw new ZooKeeperError("NONODE", { operation: "stat", path });
       const json = jsonLine({ path, ...statJson(stat) });
-      await writeOut(process.stdout, flags.json ? [json] : statLines(stat));
+      await writeOut(process.stdout, flags.json ? [json] : formatStat(stat));
     }),
   );
-  onPath(znode, "tree", "draw a node and all below it")
-    .option("--depth <n>", "so many levels below", count)
+  addPathCommand(znode, "tree", "show a znode and its descendants as a tree")
+    .option("--depth <n>", "maximum depth", parseUnsigned)
     .action((path: string, flags: Flags & { depth?: number }) =>
       withClient(flags, async (client) => {
         const { depth } = flags;
-        if (!flags.json) await pageOut(treeLines({ client, path, depth }));
-        else for (const each of await pathsBelow(client, path)) print(jsonLine({ path: each }));
+        if (!flags.json) await pageOut(drawTree({ client, path, depth }));
+        else for (const each of await listSubtree(client, path)) print(jsonLine({ path: each }));
       }),
     );
-  onPath(znode, "watch", "tell of changes as they happen, until Ctrl-C")
-    .option("-r, --recursive", "also of all that is below")
-    .option("--count <n>", "end after so many", count)
+  addPathCommand(znode, "watch", "print changes to a znode until Ctrl-C")
+    .option("-r, --recursive", "also watch all descendants")
+    .option("--count <n>", "exit after this many events", parseUnsigned)
     .action(watch);
 }
 
@@ -118,7 +165,7 @@ interface ListFlags extends Flags {
   readonly limit?: number;
 }
 
-async function* listing(
+async function* formatListing(
   client: ZooKeeperClient,
   path: string,
   { long, json, after, limit }: ListFlags,
@@ -132,13 +179,13 @@ async function* listing(
     yield names.map((name) => (json ? jsonLine({ name }) : `${name}\n`)).join("");
     return;
   }
-  if (!json) yield LISTING_HEAD;
-  for (let from = 0; from < names.length; from += WINDOW) {
-    const window = names.slice(from, from + WINDOW);
+  if (!json) yield LISTING_HEADER;
+  for (let from = 0; from < names.length; from += STAT_WINDOW) {
+    const window = names.slice(from, from + STAT_WINDOW);
     const stats = await Promise.all(window.map((name) => client.exists(childPath(path, name))));
     for (const [index, name] of window.entries()) {
       const stat = stats[index];
-      if (!json) yield listingLine(name, stat);
+      if (!json) yield formatListingEntry(name, stat);
       else if (stat !== undefined) yield jsonLine({ name, ...statJson(stat) });
     }
   }
@@ -150,22 +197,22 @@ interface WatchFlags extends Flags {
 }
 
 async function watch(path: string, flags: WatchFlags): Promise<void> {
-  const enough = new AbortController();
-  const interrupted = (): void => enough.abort();
+  const abort = new AbortController();
+  const interrupted = (): void => abort.abort();
   process.once("SIGINT", interrupted);
   try {
     await withClient(
       flags,
       (client) =>
-        watching({
+        watchZnode({
           client,
           path,
           isRecursive: flags.recursive ?? false,
           isJson: flags.json ?? false,
-          countMax: flags.count ?? Number.POSITIVE_INFINITY,
+          maxEvents: flags.count ?? Number.POSITIVE_INFINITY,
           print,
           wallMs: Date.now,
-          signal: enough.signal,
+          signal: abort.signal,
         }),
       ({ status, reason }) => {
         if (status === "disconnected") process.stderr.write(`kelp: connection lost: ${reason}\n`);
@@ -174,7 +221,7 @@ async function watch(path: string, flags: WatchFlags): Promise<void> {
   } finally {
     process.off("SIGINT", interrupted);
   }
-  if (enough.signal.aborted) process.exitCode = EXIT_CODE.interrupted;
+  if (abort.signal.aborted) process.exitCode = EXIT_CODE.interrupted;
 }
 
 interface DataFlags extends Flags {
@@ -182,17 +229,17 @@ interface DataFlags extends Flags {
 }
 
 function registerWriting(znode: Command): void {
-  onPath(znode, "set", "change a node's data")
-    .argument("[data]", "the new data; - for standard input")
-    .option("-f, --file <file>", "take the data from a file")
-    .option("--if-version <n>", "only if the node has this version", integer)
+  addPathCommand(znode, "set", "set a znode's data")
+    .argument("[data]", "new data; - for standard input")
+    .option("-f, --file <file>", "read the data from a file")
+    .option("--if-version <n>", "fail unless the znode has this version", parseInteger)
     .action(
       async (path: string, text: string | undefined, flags: DataFlags & { ifVersion?: number }) => {
-        const data = dataOf(text, flags.file);
+        const data = readData(text, flags.file);
         if (data === undefined) {
           throw new CommandError(
             EXIT_CODE.usage,
-            "say which data: as an argument, with --file, or -",
+            "no data given; pass it as an argument, with --file, or - for standard input",
           );
         }
         await withClient(flags, async (client) => {
@@ -201,14 +248,18 @@ function registerWriting(znode: Command): void {
         });
       },
     );
-  onPath(znode, "create", "create a node, and print its path", newNodePath)
-    .argument("[data]", "its data; - for standard input")
-    .option("-f, --file <file>", "take the data from a file")
-    .option("-p, --parents", "create missing parents, and be content if it exists")
-    .option("--sequential", "let the server put a number behind the path")
-    .option("--container", "it goes when its last child has gone")
-    .option("--ttl <ms>", "it goes after so long without change", count)
-    .option("--acl <list>", "who may do what, as in world:anyone:r", parseAcl)
+  addPathCommand(znode, "create", "create a znode and print its path", parseNewPath)
+    .argument("[data]", "initial data; - for standard input")
+    .option("-f, --file <file>", "read the data from a file")
+    .option("-p, --parents", "create missing parents; succeed if the znode exists")
+    .option("--sequential", "append a sequence number to the path")
+    .option("--container", "delete the znode after its last child is deleted")
+    .option(
+      "--ttl <ms>",
+      "delete the znode once it is childless and unmodified for this long",
+      parseUnsigned,
+    )
+    .option("--acl <list>", "ACL, e.g. world:anyone:r", parseAcl)
     .action(create);
 }
 
@@ -222,11 +273,11 @@ interface CreateFlags extends DataFlags {
 
 async function create(path: string, text: string | undefined, flags: CreateFlags): Promise<void> {
   const options: CreateOptions = {
-    mode: modeOf(flags),
+    mode: createModeOf(flags),
     ...(flags.acl === undefined ? {} : { acl: flags.acl }),
     ...(flags.ttl === undefined ? {} : { ttlMs: flags.ttl }),
   };
-  const data = dataOf(text, flags.file) ?? EMPTY_BYTES;
+  const data = readData(text, flags.file) ?? EMPTY_BYTES;
   await withClient(flags, async (client) => {
     if (flags.parents) {
       await ensurePath(client, parentOf(path));
@@ -241,10 +292,10 @@ async function create(path: string, text: string | undefined, flags: CreateFlags
   });
 }
 
-function modeOf({ sequential, container, ttl }: CreateFlags): CreateMode {
+function createModeOf({ sequential, container, ttl }: CreateFlags): CreateMode {
   if (container) {
     if (!sequential && ttl === undefined) return "CONTAINER";
-    throw new CommandError(EXIT_CODE.usage, "a container has neither a number nor a --ttl");
+    throw new CommandError(EXIT_CODE.usage, "container znodes cannot be sequential or have a TTL");
   }
   if (ttl !== undefined) {
     return sequential ? "PERSISTENT_SEQUENTIAL_WITH_TTL" : "PERSISTENT_WITH_TTL";
@@ -253,38 +304,41 @@ function modeOf({ sequential, container, ttl }: CreateFlags): CreateMode {
 }
 
 function registerDeleting(znode: Command): void {
-  onPath(znode, "delete", "delete a node without children")
-    .option("--if-version <n>", "only if the node has this version", integer)
+  addPathCommand(znode, "delete", "delete a znode that has no children")
+    .option("--if-version <n>", "fail unless the znode has this version", parseInteger)
     .action((path: string, flags: Flags & { ifVersion?: number }) =>
       withClient(flags, async (client) => {
         await client.delete(path, flags.ifVersion ?? ANY_VERSION);
         if (flags.json) print(jsonLine({ deleted: 1 }));
       }),
     );
-  onPath(znode, "deleteall", "delete a node and all below it")
-    .option("--dry-run", "print what would be deleted, and delete nothing")
+  addPathCommand(znode, "deleteall", "delete a znode and all its descendants")
+    .option("--dry-run", "print the paths without deleting them")
     .action(async (path: string, flags: Flags & { dryRun?: true }) => {
       if (path === ROOT_PATH || path === "/zookeeper") {
-        throw new CommandError(EXIT_CODE.usage, `${path} cannot be deleted; name what is below it`);
+        throw new CommandError(
+          EXIT_CODE.usage,
+          `${path} cannot be deleted; specify a path below it`,
+        );
       }
       await withClient(flags, async (client) => {
         if (flags.dryRun) {
-          const paths = await pathsBelow(client, path);
+          const paths = await listSubtree(client, path);
           const lines = paths.map((each) => (flags.json ? jsonLine({ path: each }) : `${each}\n`));
           await writeOut(process.stdout, lines);
           return;
         }
         const deleted = await deleteAll(client, path);
-        const text = `deleted ${deleted} ${deleted === 1 ? "node" : "nodes"}\n`;
+        const text = `deleted ${plural(deleted, "node")}\n`;
         print(flags.json ? jsonLine({ deleted }) : text);
       });
     });
 }
 
 function registerAcl(znode: Command): void {
-  onPath(znode, "acl", "print or change who may do what with a node")
-    .option("--set <list>", "the new ACL, as in world:anyone:r,auth::cdrwa", parseAcl)
-    .option("--if-version <n>", "only if the ACL has this version", integer)
+  addPathCommand(znode, "acl", "show or set a znode's ACL")
+    .option("--set <list>", "new ACL, e.g. world:anyone:r,auth::cdrwa", parseAcl)
+    .option("--if-version <n>", "fail unless the ACL has this version", parseInteger)
     .action(
       (path: string, flags: Flags & { set?: ReturnType<typeof parseAcl>; ifVersion?: number }) =>
         withClient(flags, async (client) => {
@@ -298,10 +352,10 @@ function registerAcl(znode: Command): void {
     );
 }
 
-/** Undefined if nothing was said. */
-function dataOf(text: string | undefined, file: string | undefined): Uint8Array | undefined {
+/** Returns undefined if neither an argument nor a file was given. */
+function readData(text: string | undefined, file: string | undefined): Uint8Array | undefined {
   if (text !== undefined && file !== undefined) {
-    throw new CommandError(EXIT_CODE.usage, "either data or --file, not both");
+    throw new CommandError(EXIT_CODE.usage, "the data argument cannot be used with --file");
   }
   if (text === "-" || file === "-") return readInput("standard input", 0);
   if (file !== undefined) return readInput(file, file);
@@ -312,37 +366,37 @@ function readInput(name: string, source: string | number): Uint8Array {
   try {
     return readFileSync(source);
   } catch (error) {
-    throw inputFailure(name, error as Error);
+    throw inputError(name, error as Error);
   }
 }
 
-function inputFailure(name: string, cause: Error): CommandError {
+function inputError(name: string, cause: Error): CommandError {
   return new CommandError(EXIT_CODE.failure, `${name}: ${cause.message}`, { cause });
 }
 
-function nodePath(path: string): string {
-  return checkedPath(path, false);
+function parsePath(path: string): string {
+  return checkPath(path, false);
 }
 
-/** A sequential node may be called by its number alone. */
-function newNodePath(path: string): string {
-  return checkedPath(path, path.endsWith("/") && path.length > 1);
+/** A trailing slash is allowed for a sequential znode, whose name is then only its number. */
+function parseNewPath(path: string): string {
+  return checkPath(path, path.endsWith("/") && path.length > 1);
 }
 
-function checkedPath(path: string, sequential: boolean): string {
-  const problem = pathProblem(path, { sequential });
+function checkPath(path: string, sequential: boolean): string {
+  const problem = validatePath(path, { sequential });
   if (problem === undefined) return path;
   throw new InvalidArgumentError(`${problem.charAt(0).toUpperCase()}${problem.slice(1)}.`);
 }
 
-function integer(text: string): number {
+function parseInteger(text: string): number {
   if (/^-?\d{1,10}$/.test(text)) return Number(text);
-  throw new InvalidArgumentError("A whole number is needed.");
+  throw new InvalidArgumentError("Expected an integer.");
 }
 
-function count(text: string): number {
+function parseUnsigned(text: string): number {
   if (/^\d{1,12}$/.test(text)) return Number(text);
-  throw new InvalidArgumentError("A whole number from 0 up is needed.");
+  throw new InvalidArgumentError("Expected a non-negative integer.");
 }
 
 function print(text: string): void {

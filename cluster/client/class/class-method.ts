@@ -1,9 +1,10 @@
 /**
- * A class of the OSDs (osd/class) as both sides know it: methods with what they take and give. A call is one step of an
- * operation, so it can stand among others, and all of them happen or none:
+ * Declarations of object classes (Ceph's cls), shared by the OSD (osd/class) and its clients. A
+ * method call is one step of an operation (a sub-operation, Ceph's OSDOp), so it can be combined
+ * atomically with other steps:
  *
  *   steps: [call(lockClass.assertHeld, { name: "writer", cookie }), { type: "append", length }]
- *   outputOf(logClass.list, operated.results[0])
+ *   decodeOutput(lockClass.info, response.results[0])
  */
 import { utf8Size } from "../../base/bytes.ts";
 import { ClusterError } from "../../base/error.ts";
@@ -11,10 +12,10 @@ import type { Failure, ObjectStep, StepResult } from "../../message/osd-op.ts";
 import { type Codec, checked, decode, encode, str, type TypeOf } from "../../wire/codec.ts";
 
 interface Signature {
-  /** Only such a method may change anything. */
+  /** Whether the method may modify the object. */
   readonly isMutation: boolean;
-  /** In the end it makes room, even if it first writes something down: a full OSD still takes it. */
-  readonly isFreeing?: boolean;
+  /** Whether a full OSD accepts the method, because it ultimately frees space. */
+  readonly allowedWhenFull?: boolean;
   readonly input: Codec<unknown>;
   readonly output: Codec<unknown>;
 }
@@ -39,9 +40,9 @@ export function declareClass<const S extends Signatures>(name: string, methods: 
   return Object.fromEntries(declared);
 }
 
-/** Of at most so many bytes in UTF-8: names that callers make up, where something else limits their size. */
-export function shortText(sizeMax: number): Codec<string> {
-  return checked(str, (text) => (utf8Size(text) <= sizeMax ? text : undefined));
+/** A string of at most `maxSize` bytes of UTF-8. */
+export function boundedString(maxSize: number): Codec<string> {
+  return checked(str, (text) => (utf8Size(text) <= maxSize ? text : undefined));
 }
 
 export function call<Input>(
@@ -51,24 +52,27 @@ export function call<Input>(
   return { type: "call", class: name, method, input: encode(input, value) };
 }
 
-/** What a call gave, from the result of its step. */
-export function outputOf<Output>(
+/** Decodes a method's output from the result of its step. */
+export function decodeOutput<Output>(
   { class: name, method, output }: ClassMethod<unknown, Output>,
   result: StepResult | undefined,
 ): Output {
   if (result?.type === "output") return decode(output, result.output);
-  const found = result === undefined ? "nothing" : `a result of the type ${result.type}`;
-  throw new ClusterError("REMOTE_FAILED", `${found} came for the output of ${name}.${method}`);
+  const found = result === undefined ? "nothing" : `a result of type ${result.type}`;
+  throw new ClusterError(
+    "REMOTE_FAILED",
+    `expected the output of ${name}.${method} but the OSD returned ${found}`,
+  );
 }
 
 const SEPARATOR = ": ";
 
-/** How the code of a refusal and its text travel in a failure. */
-export function refusalDetail(code: string, text: string): string {
+/** Encodes a method's error code and message as the detail of a CLASS_REFUSED failure. */
+export function formatClassError(code: string, text: string): string {
   return `${code}${SEPARATOR}${text}`;
 }
 
-/** Why a method refused; undefined if the operation failed for another reason. */
-export function refusalOf({ code, detail }: Failure): string | undefined {
+/** Returns a method's error code, or undefined if the operation failed for another reason. */
+export function classErrorCode({ code, detail }: Failure): string | undefined {
   return code === "CLASS_REFUSED" ? detail.split(SEPARATOR, 1)[0] : undefined;
 }

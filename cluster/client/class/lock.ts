@@ -1,45 +1,47 @@
 /**
- * Locks on an object, of any number of names. They bind only those who ask for them: whoever writes under a lock puts
- * `assertHeld` before what it writes, in the same operation, and then a lock that was lost meanwhile protects the object still.
- * Ceph's cls_lock is the model.
+ * Advisory named locks on an object, modelled on Ceph's cls_lock. To fence a write, put
+ * `assertHeld` before it in the same operation: the write then fails if the lock has been lost.
  */
 import { list, oneOf, optional, record, str, type TypeOf, u32, u53 } from "../../wire/codec.ts";
 import { versioned } from "../../wire/versioned.ts";
-import { declareClass, shortText } from "./class-method.ts";
+import { boundedString, declareClass } from "./class-method.ts";
 
-export const LOCK_HOLDERS_MAX = 128;
-/** Small enough for the attributes of an object to hold as many of them as there may be holders. */
-const text = shortText(128);
+export const MAX_LOCK_HOLDERS = 128;
+/**
+ * A lock name, cookie or tag. The size limit ensures that a lock with MAX_LOCK_HOLDERS holders fits
+ * in an xattr.
+ */
+const text = boundedString(128);
 
-/** Why a method refuses. */
-export const LOCK_REFUSALS = {
-  BUSY: "somebody else holds it, and not in a way that could be shared",
-  HELD: "the client holds it already, and did not ask to renew it",
-  NOT_HELD: "no such holder, or not any more",
-  FULL: "too many share it",
+/** The error codes of the methods, with their messages. */
+export const LOCK_ERRORS = {
+  BUSY: "held by another client in a conflicting mode",
+  HELD: "already held by this client; set renewal to extend it",
+  NOT_HELD: "not held by this client, or expired",
+  FULL: "too many holders",
 } as const;
 
 const kind = oneOf("exclusive", "shared");
 
-export const lockHolder = record({
-  /** The client that asked, by the name that it proved. */
+const lockHolder = record({
+  /** The authenticated name of the client. */
   owner: str,
-  /** What tells apart several holders in one client. */
+  /** Distinguishes holders within one client. */
   cookie: str,
-  /** By the clock of the primary; undefined: until it is given up or broken. */
+  /** Expiry time on the primary's clock. Undefined if the lock does not expire. */
   untilMs: optional(u53),
 });
 export type LockHolder = TypeOf<typeof lockHolder>;
 
 export const lockState = record({
   kind,
-  /** Whoever shares a lock gives the same one. */
+  /** All holders of a shared lock must use the same tag. */
   tag: str,
-  holders: list(lockHolder, { max: LOCK_HOLDERS_MAX }),
+  holders: list(lockHolder, { max: MAX_LOCK_HOLDERS }),
 });
 export type LockState = TypeOf<typeof lockState>;
 
-const nothing = versioned(1, record({}));
+const noOutput = versioned(1, record({}));
 
 export const lockClass = declareClass("lock", {
   lock: {
@@ -51,35 +53,37 @@ export const lockClass = declareClass("lock", {
         cookie: text,
         kind,
         tag: text,
-        /** Undefined: it does not end by itself. */
+        /** Undefined for a lock that does not expire. */
         durationMs: optional(u32),
-        /** Whether the client may hold it already, and then has it for another such time. */
+        /**
+         * Whether the client may, or must, hold the lock already. Renewing restarts the duration.
+         */
         renewal: oneOf("refused", "allowed", "required"),
       }),
     ),
-    output: nothing,
+    output: noOutput,
   },
   unlock: {
     isMutation: true,
     input: versioned(1, record({ name: text, cookie: text })),
-    output: nothing,
+    output: noOutput,
   },
-  /** Takes the lock from somebody else. */
+  /** Releases another client's lock. */
   break: {
     isMutation: true,
     input: versioned(1, record({ name: text, owner: str, cookie: text })),
-    output: nothing,
+    output: noOutput,
   },
-  /** A condition: refuses if the client does not hold it. */
+  /** Fails the operation unless the client holds the lock. */
   assertHeld: {
     isMutation: false,
     input: versioned(1, record({ name: text, cookie: text })),
-    output: nothing,
+    output: noOutput,
   },
   info: {
     isMutation: false,
     input: versioned(1, record({ name: text })),
-    /** Undefined: nobody holds it. */
+    /** `lock` is undefined if the lock has no holder. */
     output: versioned(1, record({ lock: optional(lockState) })),
   },
 });

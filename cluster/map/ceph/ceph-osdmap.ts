@@ -1,13 +1,14 @@
 /**
- * The cluster map as the binary OSDMap that Ceph 16 reads, for its osdmaptool: what places PGs, and what people look at.
+ * Exports the OSD map in the binary format of Ceph 16, for use with osdmaptool.
  *
- *   u8 8  u8 7  u32 size                  all that follows, the checksum too
- *     u8 9  u8 1  u32 size                what clients read
- *     u8 9  u8 1  u32 size                what only OSDs read
- *     u32 checksum                        CRC-32C of everything before it, without the last inversion
+ *   u8 8  u8 7  u32 size         covers the rest, including the checksum
+ *     u8 9  u8 1  u32 size       data for clients
+ *     u8 9  u8 1  u32 size       data for OSDs only
+ *     u32 checksum               CRC-32C of all preceding bytes, without the final inversion
  *
- * Collections have a u32 count, structs of their own a frame like those. Addresses and the blocklist are left out: nothing
- * of Ceph's could talk to Kelp's OSDs. Dates are 0, because the map has none.
+ * Collections have a u32 count, and nested structs have the same framing. Addresses and the
+ * blocklist are omitted because Ceph cannot talk to Kelp's OSDs. Timestamps are 0 because Kelp's
+ * map has none.
  */
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
@@ -28,25 +29,25 @@ import {
   u32,
   u64,
 } from "../../wire/codec.ts";
-import { crc32c } from "../../wire/crc32c.ts";
-import { POOL_SIZE_MAX } from "../map-problems.ts";
-import { type Fullness, NEW_OSD, OSD_COUNT_MAX, type OsdInfo } from "../osd-info.ts";
+import { crc32c } from "../../wire/crc.ts";
+import { MAX_ROW_COUNT } from "../incremental.ts";
+import { type Fullness, MAX_OSD_COUNT, NEW_OSD, type OsdInfo } from "../osd-info.ts";
 import type { MapFlag, OsdMap } from "../osd-map.ts";
-import { ROW_COUNT_MAX } from "../osd-map-delta.ts";
 import { osdCount } from "../osd-map-placement.ts";
 import type { PgId } from "../pg-id.ts";
 import { type PgTable, pgEntries } from "../pg-table.ts";
 import { poolIdCodec } from "../pool-info.ts";
-import { f32, fixed, framed, nothing, plain, rawBytes } from "./ceph-form.ts";
-import { cephPool, cephPoolOf } from "./ceph-pool.ts";
+import { MAX_POOL_SIZE } from "../validate.ts";
+import { constantStruct, emptyCollection, f32, fixed, framed, rawBytes } from "./ceph-encoding.ts";
+import { cephPool, toCephPool } from "./ceph-pool.ts";
 
 const CHECKSUM_SIZE = 4;
 const UUID_SIZE = 16;
-/** Releases by the number of their letter: upmaps need clients of luminous. */
+/** Ceph release numbers. Upmaps require luminous clients. */
 const [LUMINOUS, PACIFIC] = [12, 16];
 
 const FLAG: Readonly<Record<MapFlag, number>> = {
-  // Both reads and writes.
+  // pauserd and pausewr
   pause: (1 << 2) | (1 << 3),
   noup: 1 << 5,
   nodown: 1 << 6,
@@ -59,7 +60,7 @@ const FLAG: Readonly<Record<MapFlag, number>> = {
   norebalance: 1 << 14,
 };
 
-/** What every map of these releases has: recovery_deletes and pglog_hardlimit. */
+/** recovery_deletes and pglog_hardlimit, which are always set in Ceph 16. */
 const COMMON_FLAGS = (1 << 19) | (1 << 22);
 
 const STATE = { exists: 1 << 0, up: 1 << 1, autoout: 1 << 2, isNew: 1 << 3, destroyed: 1 << 7 };
@@ -73,23 +74,23 @@ const FULLNESS_STATE: Readonly<Record<Fullness, number>> = {
 const none32 = fixed(u32, 0);
 const none64 = fixed(u64, 0n);
 const uuid = rawBytes(UUID_SIZE);
-const noAddress = plain(record({ mark: fixed(u8, 2), count: none32 }));
+const noAddress = constantStruct(record({ mark: fixed(u8, 2), count: none32 }));
 
 function byOsd<T>(value: Codec<T>): Codec<readonly T[]> {
-  return list(value, { max: OSD_COUNT_MAX });
+  return list(value, { max: MAX_OSD_COUNT });
 }
 
 function byPool<T>(value: Codec<T>): Codec<ReadonlyMap<number, T>> {
-  return map<number, T>(poolIdCodec, value, { max: ROW_COUNT_MAX });
+  return map<number, T>(poolIdCodec, value, { max: MAX_ROW_COUNT });
 }
 
 function byPg<T>(value: Codec<T>) {
   const pg = { mark: fixed(u8, 1), pool: poolIdCodec, seed: u32, preferred: fixed(i32, -1) };
-  return list(record({ ...pg, value }), { max: ROW_COUNT_MAX });
+  return list(record({ ...pg, value }), { max: MAX_ROW_COUNT });
 }
 
-const osdRow = list(u32, { max: POOL_SIZE_MAX });
-const upmapPairs = list(record({ from: u32, to: u32 }), { max: POOL_SIZE_MAX });
+const osdList = list(u32, { max: MAX_POOL_SIZE });
+const upmapPairs = list(record({ from: u32, to: u32 }), { max: MAX_POOL_SIZE });
 
 const clientPart = framed(
   { version: 9, compat: 1 },
@@ -106,16 +107,16 @@ const clientPart = framed(
     states: byOsd(u32),
     weights: byOsd(u32),
     clientAddresses: byOsd(noAddress),
-    pgTemp: byPg(osdRow),
+    pgTemp: byPg(osdList),
     primaryTemp: byPg(u32),
     affinities: byOsd(u32),
     crush: bytes,
-    erasureCodeProfiles: nothing,
-    pgUpmap: byPg(osdRow),
+    erasureCodeProfiles: emptyCollection,
+    pgUpmap: byPg(osdList),
     pgUpmapItems: byPg(upmapPairs),
     crushVersion: u32,
-    newRemovedSnapshots: nothing,
-    newPurgedSnapshots: nothing,
+    newRemovedSnapshots: emptyCollection,
+    newPurgedSnapshots: emptyCollection,
     lastUpChange: none64,
     lastInChange: none64,
   }),
@@ -149,10 +150,10 @@ const osdPart = framed(
   record({
     heartbeatBackAddresses: byOsd(noAddress),
     times: byOsd(osdTimes),
-    blocklist: nothing,
+    blocklist: emptyCollection,
     clusterAddresses: byOsd(noAddress),
     snapshotEpoch: none32,
-    snapshot: nothing,
+    snapshot: emptyCollection,
     uuids: byOsd(uuid),
     histories: byOsd(osdHistory),
     heartbeatFrontAddresses: byOsd(noAddress),
@@ -161,13 +162,13 @@ const osdPart = framed(
     backfillfull: f32,
     clientReleaseMin: u8,
     osdReleaseMin: u8,
-    removedSnapshots: nothing,
-    crushNodeFlags: nothing,
-    deviceClassFlags: nothing,
+    removedSnapshots: emptyCollection,
+    crushNodeFlags: emptyCollection,
+    deviceClassFlags: emptyCollection,
   }),
 );
 
-/** With a checksum of 0, which is known when all else is written. */
+/** The checksum is encoded as 0 and patched afterwards. */
 export const cephOsdMap = framed(
   { version: 8, compat: 7 },
   record({ client: clientPart, osd: osdPart, checksum: u32 }),
@@ -175,14 +176,14 @@ export const cephOsdMap = framed(
 type CephOsdMap = TypeOf<typeof cephOsdMap>;
 
 export interface ExportOptions {
-  /** Of the cluster, as people write it: 8-4-4-4-12 digits. */
+  /** The cluster UUID, in 8-4-4-4-12 form. */
   readonly fsid: string;
-  /** OSDs from this id on are left out. By default none is. */
+  /** Ceph's max_osd: OSDs with this ID or higher are omitted. By default all are included. */
   readonly osdCount?: number;
 }
 
 export function encodeCephOsdMap(osdMap: OsdMap, options: ExportOptions): Uint8Array {
-  const { client, osd } = partsOf(osdMap, options);
+  const { client, osd } = buildParts(osdMap, options);
   const file = Uint8Array.from(encode(cephOsdMap, { client, osd, checksum: 0 }));
   const end = file.length - CHECKSUM_SIZE;
   const checksum = ~crc32c(file.subarray(0, end)) >>> 0;
@@ -190,37 +191,37 @@ export function encodeCephOsdMap(osdMap: OsdMap, options: ExportOptions): Uint8A
   return file;
 }
 
-function partsOf(osdMap: OsdMap, options: ExportOptions): Pick<CephOsdMap, "client" | "osd"> {
+function buildParts(osdMap: OsdMap, options: ExportOptions): Pick<CephOsdMap, "client" | "osd"> {
   const count = options.osdCount ?? osdCount(osdMap);
   const ids = Array.from({ length: count }, (_, id) => osdId(id));
   const infos = ids.map((id) => osdMap.osds.get(id));
   const addresses = ids.map(() => undefined);
-  const known = infos.map((info) => info ?? NEW_OSD);
+  const infosOrDefaults = infos.map((info) => info ?? NEW_OSD);
   return {
     client: {
-      ...poolsOf(osdMap),
-      fsid: uuidOf(options.fsid),
+      ...buildPools(osdMap),
+      fsid: requireUuid(options.fsid),
       epoch: osdMap.epoch,
       flags: [...osdMap.flags].reduce((bits, flag) => bits | FLAG[flag], COMMON_FLAGS),
       osdCount: count,
-      states: infos.map(stateOf),
-      weights: ids.map((id) => osdMap.shares.get(id)?.weight ?? 0),
+      states: infos.map(stateBits),
+      weights: ids.map((id) => osdMap.reweights.get(id)?.weight ?? 0),
       clientAddresses: addresses,
-      pgTemp: entriesOf(osdMap.pgTemp),
-      primaryTemp: entriesOf(osdMap.primaryTemp),
-      affinities: ids.map((id) => osdMap.shares.get(id)?.primaryAffinity ?? WEIGHT_ONE),
+      pgTemp: sortedEntries(osdMap.pgTemp),
+      primaryTemp: sortedEntries(osdMap.primaryTemp),
+      affinities: ids.map((id) => osdMap.reweights.get(id)?.primaryAffinity ?? WEIGHT_ONE),
       crush: encodeBinary(osdMap.crush),
-      pgUpmap: entriesOf(osdMap.pgUpmap),
-      pgUpmapItems: entriesOf(osdMap.pgUpmapItems),
-      // How often it was changed is not kept; a number that never goes back is all that is asked of it.
+      pgUpmap: sortedEntries(osdMap.pgUpmap),
+      pgUpmapItems: sortedEntries(osdMap.pgUpmapItems),
+      // Kelp does not count CRUSH changes. Ceph only needs a number that never decreases.
       crushVersion: osdMap.epoch,
     },
     osd: {
       heartbeatBackAddresses: addresses,
-      times: known,
+      times: infosOrDefaults,
       clusterAddresses: addresses,
-      uuids: known.map(({ uuid }) => parsedUuid(uuid) ?? new Uint8Array(UUID_SIZE)),
-      histories: known.map(({ weightBeforeOut = 0 }) => ({ weightBeforeOut })),
+      uuids: infosOrDefaults.map(({ uuid }) => parseUuid(uuid) ?? new Uint8Array(UUID_SIZE)),
+      histories: infosOrDefaults.map(({ weightBeforeOut = 0 }) => ({ weightBeforeOut })),
       heartbeatFrontAddresses: addresses,
       ...osdMap.ratios,
       clientReleaseMin: LUMINOUS,
@@ -231,20 +232,20 @@ function partsOf(osdMap: OsdMap, options: ExportOptions): Pick<CephOsdMap, "clie
 
 type PoolColumns = Pick<CephOsdMap["client"], "pools" | "poolNames" | "poolIdMax">;
 
-function poolsOf({ pools, poolSettings, poolIdMax }: OsdMap): PoolColumns {
-  const both = [...pools].flatMap(([id, facts]) => {
+function buildPools({ pools, poolSettings, poolIdMax }: OsdMap): PoolColumns {
+  const complete = [...pools].flatMap(([id, info]) => {
     const settings = poolSettings.get(id);
-    return settings === undefined ? [] : [{ id, facts, settings }];
+    return settings === undefined ? [] : [{ id, info, settings }];
   });
-  const sorted = both.sort((left, right) => left.id - right.id);
+  const sorted = complete.sort((left, right) => left.id - right.id);
   return {
-    pools: new Map(sorted.map(({ id, facts, settings }) => [id, cephPoolOf(facts, settings)])),
+    pools: new Map(sorted.map(({ id, info, settings }) => [id, toCephPool(info, settings)])),
     poolNames: new Map(sorted.map(({ id, settings }) => [id, settings.name])),
     poolIdMax,
   };
 }
 
-function stateOf(info: OsdInfo | undefined): number {
+function stateBits(info: OsdInfo | undefined): number {
   if (info === undefined) return 0;
   const { up, weightBeforeOut, isNew, destroyed, fullness } = info;
   return (
@@ -259,19 +260,19 @@ function stateOf(info: OsdInfo | undefined): number {
 
 type Entry<T> = PgId & { readonly value: T };
 
-function entriesOf<T>(table: PgTable<T>): Entry<T>[] {
+function sortedEntries<T>(table: PgTable<T>): Entry<T>[] {
   return [...pgEntries(table)]
     .map(([pg, value]) => ({ ...pg, value }))
     .sort((left, right) => left.pool - right.pool || left.seed - right.seed);
 }
 
-function uuidOf(text: string): Uint8Array {
-  const parsed = parsedUuid(text);
-  assert(parsed !== undefined, `the id of a cluster is a UUID, not ${JSON.stringify(text)}`);
+function requireUuid(text: string): Uint8Array {
+  const parsed = parseUuid(text);
+  assert(parsed !== undefined, `cluster ID ${JSON.stringify(text)} is not a UUID`);
   return parsed;
 }
 
-function parsedUuid(text: string): Uint8Array | undefined {
+function parseUuid(text: string): Uint8Array | undefined {
   const parsed = fromHex(text.replaceAll("-", ""));
   return parsed?.length === UUID_SIZE ? parsed : undefined;
 }

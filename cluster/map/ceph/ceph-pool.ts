@@ -1,4 +1,4 @@
-/** A pool as Ceph 16 writes it in its OSDMap (pg_pool_t, version 29). What Kelp's pools do not have is as in a new pool. */
+/** Ceph 16's pg_pool_t, version 29. Fields that Kelp lacks have the defaults of a new pool. */
 import { RULE_TYPE } from "../../../crush/map/types.ts";
 import {
   type Codec,
@@ -12,8 +12,8 @@ import {
   u53,
   u64,
 } from "../../wire/codec.ts";
-import type { PoolFacts, PoolSettings } from "../pool-info.ts";
-import { fixed, framed, nothing, plain } from "./ceph-form.ts";
+import type { PoolInfo, PoolSettings } from "../pool-info.ts";
+import { constantStruct, emptyCollection, fixed, framed } from "./ceph-encoding.ts";
 
 const FLAG = { hashpspool: 1 << 0, full: 1 << 1, nodelete: 1 << 4, fullQuota: 1 << 10 } as const;
 
@@ -21,13 +21,15 @@ const none8 = fixed(u8, 0);
 const none32 = fixed(u32, 0);
 const none64 = fixed(u64, 0n);
 const noPool = fixed(i64, -1n);
-const noVersion: Codec<undefined> = plain(record({ version: none64, epoch: none32 }));
+const noVersion: Codec<undefined> = constantStruct(record({ version: none64, epoch: none32 }));
 
-const noHitSet = plain(framed({ version: 1, compat: 1 }, record({ type: none8 })));
-const noOptions = plain(framed({ version: 2, compat: 1 }, record({ options: nothing })));
+const noHitSet = constantStruct(framed({ version: 1, compat: 1 }, record({ type: none8 })));
+const noOptions = constantStruct(
+  framed({ version: 2, compat: 1 }, record({ options: emptyCollection })),
+);
 
-/** No PGs were ever merged. */
-const noMerge = plain(
+/** pg_merge_meta_t of a pool whose PGs were never merged. */
+const noMerge = constantStruct(
   framed(
     { version: 1, compat: 1 },
     record({
@@ -47,7 +49,7 @@ const noMerge = plain(
 const fields = record({
   type: u8,
   size: u8,
-  /** A ruleset: the first rule of it that fits. */
+  /** A ruleset number, not a rule ID. */
   rule: u8,
   objectHash: u8,
   pgNum: u32,
@@ -57,20 +59,20 @@ const fields = record({
   lastChange: u32,
   snapshotSeq: none64,
   snapshotEpoch: none32,
-  snapshots: nothing,
-  removedSnapshots: nothing,
+  snapshots: emptyCollection,
+  removedSnapshots: emptyCollection,
   owner: none64,
   flags: u53,
   crashReplayInterval: none32,
   minSize: u8,
   quotaBytes: u53,
   quotaObjects: u53,
-  tiers: nothing,
+  tiers: emptyCollection,
   tierOf: noPool,
   cacheMode: none8,
   readTier: noPool,
   writeTier: noPool,
-  properties: nothing,
+  properties: emptyCollection,
   hitSet: noHitSet,
   hitSetPeriod: none32,
   hitSetCount: none32,
@@ -81,7 +83,7 @@ const fields = record({
   fullRatio: none32,
   flushAgeMin: none32,
   evictAgeMin: none32,
-  erasureCodeProfile: nothing,
+  erasureCodeProfile: emptyCollection,
   lastForceOpResendPreluminous: none32,
   readRecencyMin: none32,
   expectedObjects: none64,
@@ -93,10 +95,10 @@ const fields = record({
   hitSetSearchLast: none32,
   options: noOptions,
   lastForceOpResendPrenautilus: none32,
-  /** Each with settings of its own, of which Kelp has none. */
-  applications: map(str, nothing, { max: 1 }),
+  /** Application name to metadata. Kelp has no application metadata. */
+  applications: map(str, emptyCollection, { max: 1 }),
   createTime: none64,
-  /** If PGs are more than wanted, the last ones are about to go, and no upmap of theirs stands. */
+  /** Must equal pgNum: otherwise Ceph drops the upmaps of the PGs that it expects to merge. */
   pgNumTarget: u32,
   pgpNumTarget: u32,
   pgNumPending: u32,
@@ -110,8 +112,8 @@ const fields = record({
 export const cephPool = framed({ version: 29, compat: 5 }, fields);
 export type CephPool = TypeOf<typeof cephPool>;
 
-export function cephPoolOf(facts: PoolFacts, settings: PoolSettings): CephPool {
-  const { type, objectHash, pgNum, pgpNum, created, hashpspool, isQuotaFull } = facts;
+export function toCephPool(info: PoolInfo, settings: PoolSettings): CephPool {
+  const { type, objectHash, pgNum, pgpNum, created, hashpspool, isQuotaFull } = info;
   const { size, minSize, rule, application, nodelete, quotaBytes, quotaObjects } = settings;
   return {
     type: RULE_TYPE[type],

@@ -1,16 +1,17 @@
 /**
- * A CRC of reflected bits and at most 64 of them, sixteen bytes at a time. An instance serves one polynomial.
+ * Slicing-by-16 CRC for reflected polynomials of up to 64 bits (AssemblyScript). Each instance
+ * handles one polynomial. Memory layout:
  *
  *   0        32 KiB    96 KiB
  *   | tables | input   |
  *
- * Sixteen tables of 256 words: what a byte adds to the CRC when n more bytes follow it, for n from 0 to 15.
+ * Table n (0 to 15) holds the contribution of a byte that is followed by n more bytes.
  */
 const TABLE_BYTES: usize = 256 * 8;
 const INPUT: usize = 16 * TABLE_BYTES;
 
 let polynomial: u64 = 0;
-/** The polynomial 1: reflected, it is the highest bit. */
+/** The polynomial 1, which is the highest bit in reflected form. */
 let one: u64 = 0;
 
 export function prepare(width: u32, reflected: u64): void {
@@ -22,27 +23,27 @@ export function prepare(width: u32, reflected: u64): void {
     store<u64>(byte << 3, crc);
   }
   for (let at = TABLE_BYTES; at < INPUT; at += 8) {
-    store<u64>(at, afterZero(load<u64>(at - TABLE_BYTES)));
+    store<u64>(at, appendZeroByte(load<u64>(at - TABLE_BYTES)));
   }
 }
 
-/** The CRC after the first bytes of the input. */
+/** Updates `crc` with the first `size` bytes of the input buffer. */
 export function update(crc: u64, size: usize): u64 {
   let at = INPUT;
   const end = at + size;
   for (; at + 16 <= end; at += 16) {
     const first = load<u64>(at) ^ crc;
     crc =
-      ofFour(<u32>first, 12 * TABLE_BYTES) ^
-      ofFour(<u32>(first >> 32), 8 * TABLE_BYTES) ^
-      ofFour(load<u32>(at, 8), 4 * TABLE_BYTES) ^
-      ofFour(load<u32>(at, 12), 0);
+      lookupFourBytes(<u32>first, 12 * TABLE_BYTES) ^
+      lookupFourBytes(<u32>(first >> 32), 8 * TABLE_BYTES) ^
+      lookupFourBytes(load<u32>(at, 8), 4 * TABLE_BYTES) ^
+      lookupFourBytes(load<u32>(at, 12), 0);
   }
-  for (; at < end; at++) crc = afterZero(crc ^ load<u8>(at));
+  for (; at < end; at++) crc = appendZeroByte(crc ^ load<u8>(at));
   return crc;
 }
 
-/** The CRC after so many bytes of zero, in a time that grows with the logarithm of their number. */
+/** Updates `crc` with `size` zero bytes, in O(log size) time. */
 export function skip(crc: u64, size: u64): u64 {
   let power = one >> 8;
   for (; size != 0; size >>= 1) {
@@ -54,7 +55,7 @@ export function skip(crc: u64, size: u64): u64 {
 
 // @ts-ignore: decorator
 @inline
-function ofFour(bytes: u32, tables: usize): u64 {
+function lookupFourBytes(bytes: u32, tables: usize): u64 {
   return (
     load<u64>(tables + ((bytes & 0xff) << 3), 3 * TABLE_BYTES) ^
     load<u64>(tables + ((bytes >> 5) & 0x7f8), 2 * TABLE_BYTES) ^
@@ -65,7 +66,7 @@ function ofFour(bytes: u32, tables: usize): u64 {
 
 // @ts-ignore: decorator
 @inline
-function afterZero(crc: u64): u64 {
+function appendZeroByte(crc: u64): u64 {
   return (crc >> 8) ^ load<u64>((<usize>crc & 0xff) << 3);
 }
 

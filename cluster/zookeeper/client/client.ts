@@ -1,39 +1,38 @@
 /**
- * A client of ZooKeeper, or of Kelp's monitors: one session, whatever server it is at.
+ * ZooKeeper client. It works with Kelp monitors and Apache ZooKeeper, and keeps one session across
+ * server failovers.
  *
  *   const client = new ZooKeeperClient({ servers: "a:2181,b:2181/app", network, clock, seed });
  *   const { data, stat } = await client.getData("/config", { watch: (event) => reload(event) });
  *
- * Requests may be made at any time, also before there is a connection, and any number at once; they
- * are carried out in the order of the calls. They fail with ZooKeeperError if a server refuses them,
- * and with ClusterError CONNECTION_LOST (it may have been done), UNREACHABLE (it was not sent) or
- * OVERLOADED (neither).
+ * Requests may be issued at any time, even before connecting. They are pipelined and executed in
+ * call order. Server errors are thrown as ZooKeeperError. Client-side failures are ClusterErrors:
+ * CONNECTION_LOST (outcome unknown), or UNREACHABLE and OVERLOADED (not sent).
  *
- * Data that is returned is a view of what came from the network: who keeps a little of much for long
- * copies it.
+ * Returned data is a view of a network buffer. Copy it if it is to be kept for long.
  */
-import { assert } from "../../base/assert.ts";
+import { assert, unreachable } from "../../base/assert.ts";
 import { EMPTY_BYTES, utf8 } from "../../base/bytes.ts";
 import type { Clock } from "../../base/clock.ts";
+import { ClusterError } from "../../base/error.ts";
 import { createPrng } from "../../base/prng.ts";
 import type { StreamNetwork } from "../../net/stream.ts";
 import { type Acl, OPEN_ACL } from "../protocol/acl.ts";
+import { errorFromCode, isZooKeeperError, ZooKeeperError } from "../protocol/errors.ts";
 import type { MultiOp, MultiResult } from "../protocol/multi-records.ts";
-import { ANY_VERSION, type Stat } from "../protocol/node-records.ts";
-import { pathProblem } from "../protocol/path.ts";
-import type { ClientInfo } from "../protocol/session-records.ts";
+import { validatePath } from "../protocol/path.ts";
+import type { ClientInfo } from "../protocol/records.ts";
 import {
   ADD_WATCH_MODES,
   type AddWatchMode,
+  ANY_VERSION,
   type EventType,
+  type Stat,
   WATCHER_TYPES,
   type WatcherType,
-} from "../protocol/watch-records.ts";
-import { isZooKeeperError, ZooKeeperError, zooKeeperErrorOf } from "../protocol/zookeeper-error.ts";
-import { Chroot } from "./chroot.ts";
-import { parseConnectString } from "./connect-string.ts";
+} from "../protocol/records.ts";
+import { Chroot, parseConnectString } from "./connect-string.ts";
 import type { OperationName, RequestOf, ResponseOf } from "./operations.ts";
-import { outcomeError } from "./outcome-error.ts";
 import { SessionShell } from "./session-shell.ts";
 import {
   createSessionState,
@@ -46,12 +45,42 @@ import { StatusFeed, type StatusListener } from "./status-feed.ts";
 import { type CreateOptions, createOp, isSequential, Transaction } from "./transaction.ts";
 import type { Watcher } from "./watch-table.ts";
 
-/** `none` means that the watch is over because the session is. */
+/** Converts a failed outcome to the error that the caller sees. */
+export function toError(
+  outcome: Exclude<Outcome, { type: "ok" }>,
+  { operation, path }: { readonly operation: string; readonly path?: string | undefined },
+): Error {
+  if (outcome.type === "serverError") return errorFromCode(outcome.code, { operation, path });
+  const { kind, detail } = outcome;
+  const text = `${path === undefined ? operation : `${operation} ${path}`}: ${detail}`;
+  switch (kind) {
+    case "connectionLost":
+      return new ClusterError("CONNECTION_LOST", text);
+    case "unreachable":
+      return new ClusterError("UNREACHABLE", text);
+    case "overloaded":
+      return new ClusterError("OVERLOADED", text);
+    case "tooLarge":
+      return new ZooKeeperError("BADARGUMENTS", { operation, path, hint: detail });
+    case "authFailed":
+      return new ZooKeeperError("AUTHFAILED", { operation, path });
+    case "expired":
+      return new ZooKeeperError("SESSIONEXPIRED", { operation, path });
+    case "closed":
+      return new ZooKeeperError("SESSIONEXPIRED", { operation, path, hint: detail });
+    default:
+      return unreachable(kind, "failure");
+  }
+}
+
+/** Type `none` means that the watch was dropped because the session ended. */
 export interface WatchEvent {
   readonly type: EventType;
   readonly path: string;
 }
-/** Told once, except by addWatch. The same function on the same watch twice is told once. */
+/**
+ * Called once, except for persistent watches. Registering the same listener twice has no effect.
+ */
 export type WatchListener = (event: WatchEvent) => void;
 
 export interface WatchOption {
@@ -63,20 +92,20 @@ export interface ZooKeeperClientOptions extends Partial<SessionConfig> {
   readonly servers: string;
   readonly network: StreamNetwork;
   readonly clock: Clock;
-  /** Random, so that clients differ in which server they ask first. */
+  /** Seeds the server order and the backoff jitter. It should differ between clients. */
   readonly seed: number | bigint;
-  /** The largest packet that a server may send: answers with many children are large. */
-  readonly responseSizeMax?: number;
-  /** What a node is created with if nothing else is said; open to everybody by default. */
+  /** Maximum size of a response packet. Listing many children needs a large one. */
+  readonly maxResponseSize?: number;
+  /** Default ACL for new znodes. Defaults to OPEN_ACL. */
   readonly acl?: readonly Acl[];
   readonly onStatus?: StatusListener;
   /** Called with the error of each failed request, even if a recipe then retries it. */
   readonly onError?: (error: Error) => void;
 }
 
-const RESPONSE_SIZE_MAX = 64 << 20;
+const DEFAULT_MAX_RESPONSE_SIZE = 64 << 20;
 
-interface Waiting {
+interface PendingCall {
   readonly operation: OperationName;
   readonly path: string | undefined;
   resolve(response: unknown): void;
@@ -89,7 +118,7 @@ export class ZooKeeperClient {
   readonly #shell: SessionShell;
   readonly #chroot: Chroot;
   readonly #acl: readonly Acl[];
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #pending = new Map<number, PendingCall>();
   readonly #status = new StatusFeed();
   readonly #onError: ZooKeeperClientOptions["onError"];
   #lastId = 0;
@@ -101,7 +130,7 @@ export class ZooKeeperClient {
       network,
       clock,
       seed,
-      responseSizeMax,
+      maxResponseSize,
       acl,
       onStatus,
       onError,
@@ -118,11 +147,11 @@ export class ZooKeeperClient {
       state: this.#state,
       network,
       clock,
-      responseSizeMax: responseSizeMax ?? RESPONSE_SIZE_MAX,
+      maxResponseSize: maxResponseSize ?? DEFAULT_MAX_RESPONSE_SIZE,
       listener: {
-        replied: (id, outcome) => this.#replied(id, outcome),
-        notified: (watchers, event) => this.#notified(watchers, event),
-        statusChanged: (status, reason) => this.#status.tell({ status, reason }),
+        replied: (id, outcome) => this.#onReply(id, outcome),
+        notified: (watchers, event) => this.#onNotification(watchers, event),
+        statusChanged: (status, reason) => this.#status.publish({ status, reason }),
       },
     });
   }
@@ -131,47 +160,50 @@ export class ZooKeeperClient {
     return this.#status.current.status;
   }
 
-  /** 0 before there is one. */
+  /** 0 until a session is established. */
   get sessionId(): bigint {
     return this.#state.session.id;
   }
 
-  /** As the servers granted it. */
+  /** The negotiated session timeout. */
   get sessionTimeoutMs(): number {
     return this.#state.session.timeoutMs;
   }
 
-  /** The last change that an answer has shown. */
+  /** The highest zxid seen in a response. */
   get lastZxid(): number {
     return this.#state.lastZxid;
   }
 
-  /** Why the last attempt to reach a server came to nothing, or a connection ended. */
+  /** Why the last connection or connection attempt failed. */
   get lastFailure(): string {
     return this.#state.lastFailure;
   }
 
-  /** Whether a new session will follow one that expires. */
+  /** Whether the client opens a new session after expiry. */
   get renews(): boolean {
     return this.#state.config.renews && !this.#isClosing;
   }
 
-  /** Returns how to stop listening. */
+  /** Returns a function that unsubscribes. */
   onStatus(listener: StatusListener): () => void {
     return this.#status.listen(listener);
   }
 
-  /** Settles when requests are being answered; rejects if that will never be. */
+  /**
+   * Resolves once connected. Rejects if the client is closed, or if its session expired or failed
+   * to authenticate.
+   */
   async connected(): Promise<void> {
     const { status, reason } = await this.#status.until(
-      (current) => !(isUnderWay(current) || (current === "expired" && this.renews)),
+      (current) => !(isConnecting(current) || (current === "expired" && this.renews)),
     );
     if (status === "connected") return;
-    assert(!isUnderWay(status), "it was waited for");
-    throw outcomeError({ type: "failed", why: status, detail: reason }, { operation: "connect" });
+    assert(!isConnecting(status), "status must be final after waiting");
+    throw toError({ type: "failed", kind: status, detail: reason }, { operation: "connect" });
   }
 
-  /** The path is the new node's, with its number if it is sequential. */
+  /** Returns the created path, which includes the suffix of a sequential znode. */
   async create(
     path: string,
     data: Uint8Array = EMPTY_BYTES,
@@ -180,7 +212,7 @@ export class ZooKeeperClient {
     const { type, ...op } = createOp(path, data, { acl: this.#acl, ...options });
     const sequential = isSequential(op.flags);
     const body = { ...op, path: this.#serverPath(path, type, { sequential }) };
-    // Each of these operations has a request and an answer of the same form.
+    // All create variants used here have the same response type.
     const response = await this.#request(type as "create2", body, { path });
     return { path: this.#chroot.toClient(response.path), stat: response.stat };
   }
@@ -189,7 +221,7 @@ export class ZooKeeperClient {
     await this.#request("delete", { path: this.#serverPath(path, "delete"), version }, { path });
   }
 
-  /** Undefined if there is no such node; a watch then tells when it is created. */
+  /** Returns undefined if the znode does not exist. The watch then fires on its creation. */
   async exists(path: string, { watch }: WatchOption = {}): Promise<Stat | undefined> {
     try {
       return (await this.#read("exists", path, watch)).stat;
@@ -199,7 +231,7 @@ export class ZooKeeperClient {
     }
   }
 
-  /** A node that was created with null as its data has no bytes. */
+  /** Null data is returned as an empty array. */
   async getData(
     path: string,
     { watch }: WatchOption = {},
@@ -217,13 +249,13 @@ export class ZooKeeperClient {
     return await this.#request("getACL", { path: this.#serverPath(path, "getACL") }, { path });
   }
 
-  /** `version` is compared with the ACL's own, `aversion`. */
+  /** `version` is compared with the znode's `aversion`. */
   async setAcl(path: string, acl: readonly Acl[], version: number = ANY_VERSION): Promise<Stat> {
     const body = { path: this.#serverPath(path, "setACL"), acl, version };
     return (await this.#request("setACL", body, { path })).stat;
   }
 
-  /** Names, in no order. */
+  /** Returns child names in unspecified order. */
   async getChildren(
     path: string,
     { watch }: WatchOption = {},
@@ -231,39 +263,40 @@ export class ZooKeeperClient {
     return await this.#read("getChildren2", path, watch);
   }
 
-  /** Of everything below the path. */
   async countDescendants(path: string): Promise<number> {
     const body = { path: this.#serverPath(path, "getAllChildrenNumber") };
     return (await this.#request("getAllChildrenNumber", body, { path })).totalNumber;
   }
 
-  /** This session's ephemeral nodes at and below the path. */
+  /** Lists this session's ephemeral znodes under `path`. */
   async getEphemerals(path = "/"): Promise<readonly string[]> {
     const body = { prefixPath: this.#serverPath(path, "getEphemerals") };
     const { ephemerals } = await this.#request("getEphemerals", body, { path });
     return ephemerals.map((ephemeral) => this.#chroot.toClient(ephemeral));
   }
 
-  /** What is read afterwards shows every change that was acknowledged to anybody before. */
+  /** After this resolves, reads reflect every write acknowledged to any client before the call. */
   async sync(path = "/"): Promise<void> {
     await this.#request("sync", { path: this.#serverPath(path, "sync") }, { path });
   }
 
-  /** Told of every change until it is removed. `persistentRecursive` is told of all below, too. */
+  /** Adds a persistent watch. `persistentRecursive` also covers all descendants. */
   async addWatch(path: string, mode: AddWatchMode, listener: WatchListener): Promise<void> {
     const watchOption = ADD_WATCH_MODES[mode];
     const body = { path: this.#serverPath(path, "addWatch"), mode: watchOption };
     await this.#request("addWatch", body, { path, watch: listener, watchOption });
   }
 
-  /** Of all listeners, who are told. Fails with NOWATCHER if there is none. */
+  /**
+   * Removes the matching watches and notifies their listeners. Fails with NOWATCHER if none match.
+   */
   async removeWatches(path: string, type: WatcherType): Promise<void> {
     const watchOption = WATCHER_TYPES[type];
     const body = { path: this.#serverPath(path, "removeWatches"), type: watchOption };
     await this.#request("removeWatches", body, { path, watchOption });
   }
 
-  /** Whether the server has such a watch of this session. */
+  /** Whether this session has a matching watch on the server. */
   async checkWatches(path: string, type: WatcherType): Promise<boolean> {
     const body = { path: this.#serverPath(path, "checkWatches"), type: WATCHER_TYPES[type] };
     try {
@@ -275,21 +308,21 @@ export class ZooKeeperClient {
     }
   }
 
-  /** All or nothing. Throws with the first part that failed. */
+  /** Executes `ops` atomically. Throws the error of the first operation that failed. */
   async multi(ops: readonly MultiOp[]): Promise<readonly MultiResult[]> {
     const results = await this.#request("multi", this.#serverOps(ops, "multi"), {});
     const index = results.findIndex((result) => result.type === "error" && result.err !== 0);
     const failed = results[index];
     if (failed?.type !== "error") return results.map((result) => this.#clientResult(result));
     const details = { operation: "multi", path: ops[index]?.path, failed: { index, results } };
-    throw zooKeeperErrorOf(failed.err, details);
+    throw errorFromCode(failed.err, details);
   }
 
   transaction(): Transaction {
     return new Transaction((ops) => this.multi(ops), this.#acl);
   }
 
-  /** Reads several nodes at one moment; a part that failed is a result of type "error". */
+  /** Reads several znodes atomically. A failed read is returned as a result of type "error". */
   async multiRead(
     ops: readonly { readonly type: "getData" | "getChildren"; readonly path: string }[],
   ): Promise<readonly MultiResult[]> {
@@ -297,26 +330,29 @@ export class ZooKeeperClient {
     return await this.#request("multiRead", this.#serverOps(reads, "multiRead"), {});
   }
 
-  /** Whom the server takes this session for. */
+  /** Returns the identities that this session is authenticated as. */
   async whoAmI(): Promise<readonly ClientInfo[]> {
     return (await this.#request("whoAmI", {}, {})).clientInfo;
   }
 
-  /** Also at the servers that the session moves to. A refusal ends the client. */
+  /**
+   * Adds credentials, which are resent after each reconnect. If the server rejects them, the client
+   * shuts down.
+   */
   async addAuth(scheme: string, credentials: string): Promise<void> {
     const body = { type: 0, scheme, auth: utf8(credentials) };
-    await this.#await("auth", undefined, (id) => {
+    await this.#track("auth", undefined, (id) => {
       this.#shell.submit({ type: "authRequested", id, body });
     });
   }
 
-  /** Changes who is in the ensemble, where that is enabled. Returns the new configuration. */
+  /** Changes the ensemble's membership, if the server allows it. Returns the new configuration. */
   async reconfigure(change: RequestOf<"reconfig">): Promise<{ data: Uint8Array; stat: Stat }> {
     const { data = EMPTY_BYTES, stat } = await this.#request("reconfig", change, {});
     return { data, stat };
   }
 
-  /** Ends the session and with it its ephemeral nodes, after what was asked for before. */
+  /** Closes the session after all earlier requests, which deletes its ephemeral znodes. */
   async close(): Promise<void> {
     this.#isClosing = true;
     const ended = this.#status.until((status) => {
@@ -339,32 +375,32 @@ export class ZooKeeperClient {
   #request<N extends OperationName>(
     operation: N,
     body: RequestOf<N>,
-    about: { path?: string; watch?: WatchListener | undefined; watchOption?: number },
+    details: { path?: string; watch?: WatchListener | undefined; watchOption?: number },
   ): Promise<ResponseOf<N>> {
-    const { path, watch: watcher, watchOption } = about;
+    const { path, watch: watcher, watchOption } = details;
     const serverPath = path === undefined ? undefined : this.#chroot.toServer(path);
-    const response = this.#await(operation, path, (id) => {
+    const response = this.#track(operation, path, (id) => {
       const event = { type: "requested", id, operation, body, watcher, watchOption } as const;
       this.#shell.submit({ ...event, path: serverPath });
     });
     return response as Promise<ResponseOf<N>>;
   }
 
-  #await(
+  #track(
     operation: OperationName,
     path: string | undefined,
     submit: (id: number) => void,
   ): Promise<unknown> {
     return new Promise((resolve, reject) => {
       this.#lastId += 1;
-      this.#waiting.set(this.#lastId, { operation, path, resolve, reject });
+      this.#pending.set(this.#lastId, { operation, path, resolve, reject });
       submit(this.#lastId);
     });
   }
 
-  /** Throws BADARGUMENTS, as a server would, before anything is sent. */
+  /** Validates `path` and applies the chroot. Throws BADARGUMENTS, as a server would. */
   #serverPath(path: string, operation: string, options?: { sequential: boolean }): string {
-    const hint = pathProblem(path, options);
+    const hint = validatePath(path, options);
     if (hint !== undefined) throw new ZooKeeperError("BADARGUMENTS", { operation, path, hint });
     return this.#chroot.toServer(path);
   }
@@ -381,25 +417,25 @@ export class ZooKeeperClient {
     return { ...result, path: this.#chroot.toClient(result.path) };
   }
 
-  #replied(id: number, outcome: Outcome): void {
-    const waiting = this.#waiting.get(id);
-    assert(waiting !== undefined, "every request is answered once");
-    this.#waiting.delete(id);
-    if (outcome.type === "answered") waiting.resolve(outcome.response);
+  #onReply(id: number, outcome: Outcome): void {
+    const call = this.#pending.get(id);
+    assert(call !== undefined, "duplicate response to a request");
+    this.#pending.delete(id);
+    if (outcome.type === "ok") call.resolve(outcome.response);
     else {
-      const error = outcomeError(outcome, waiting);
+      const error = toError(outcome, call);
       this.#onError?.(error);
-      waiting.reject(error);
+      call.reject(error);
     }
   }
 
-  #notified(watchers: readonly Watcher[], { type, path }: WatchEvent): void {
+  #onNotification(watchers: readonly Watcher[], { type, path }: WatchEvent): void {
     const event = { type, path: this.#chroot.toClient(path) };
-    // What was given to the core as a watcher was a listener.
+    // The state machine treats watchers as opaque; they are the listeners passed in above.
     for (const watcher of watchers) (watcher as WatchListener)(event);
   }
 }
 
-function isUnderWay(status: SessionStatus): status is "connecting" | "disconnected" {
+function isConnecting(status: SessionStatus): status is "connecting" | "disconnected" {
   return status === "connecting" || status === "disconnected";
 }

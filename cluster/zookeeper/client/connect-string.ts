@@ -1,16 +1,15 @@
 /**
- * Where an ensemble is, as ZooKeeper's clients write it: `host:port,host:port/chroot`. The port may
- * be left out. Below the chroot a client sees its own root.
+ * ZooKeeper connect strings: `host:port,host:port/chroot`. The ports and the chroot are optional.
  */
 import { ClusterError } from "../../base/error.ts";
-import { pathProblem, ROOT_PATH } from "../protocol/path.ts";
+import { ROOT_PATH, validatePath } from "../protocol/path.ts";
 
-export const DEFAULT_PORT = 2181;
-const PORT_MAX = 65_535;
-const SERVER_COUNT_MAX = 1000;
+const DEFAULT_PORT = 2181;
+const MAX_PORT = 65_535;
+const MAX_SERVERS = 1000;
 
 export interface Ensemble {
-  /** Each as `host:port`, none twice. */
+  /** Distinct `host:port` addresses. */
   readonly servers: readonly string[];
   /** "/" if there is none. */
   readonly chroot: string;
@@ -20,25 +19,48 @@ export interface Ensemble {
 export function parseConnectString(text: string): Ensemble {
   const slash = text.indexOf("/");
   const hosts = slash < 0 ? text : text.slice(0, slash);
-  const servers = [...new Set(hosts.split(",").map((host) => serverOf(host.trim(), text)))];
-  if (servers.length > SERVER_COUNT_MAX) {
-    throw new ClusterError("CONFIG_INVALID", `${servers.length} servers are too many to be true`);
+  const servers = [...new Set(hosts.split(",").map((host) => parseServer(host.trim(), text)))];
+  if (servers.length > MAX_SERVERS) {
+    throw new ClusterError("CONFIG_INVALID", `too many servers: ${servers.length}`);
   }
   const chroot = slash < 0 ? ROOT_PATH : text.slice(slash);
-  const problem = pathProblem(chroot);
+  const problem = validatePath(chroot);
   if (problem === undefined) return { servers, chroot };
-  throw new ClusterError("CONFIG_INVALID", `"${text}": in what follows the servers, ${problem}`);
+  throw new ClusterError("CONFIG_INVALID", `"${text}": invalid chroot: ${problem}`);
 }
 
-function serverOf(server: string, text: string): string {
+function parseServer(server: string, text: string): string {
   const match = /^(\[[0-9a-fA-F:.]+\]|[^\s:[\],/]+)(?::(\d{1,5}))?$/.exec(server);
   const port = Number(match?.[2] ?? DEFAULT_PORT);
-  if (match === null || port === 0 || port > PORT_MAX) {
-    const problem = server === "" ? "a server is missing" : `"${server}" is no server`;
+  if (match === null || port === 0 || port > MAX_PORT) {
+    const problem = server === "" ? "empty server address" : `invalid server address "${server}"`;
     throw new ClusterError(
       "CONFIG_INVALID",
-      `"${text}": ${problem}; write host:port,host:port/chroot`,
+      `"${text}": ${problem}; expected host:port,host:port/chroot`,
     );
   }
   return `${match[1]}:${port}`;
+}
+
+/** Translates paths between a chrooted client's view and the server's. */
+export class Chroot {
+  readonly #prefix: string;
+
+  constructor(path: string) {
+    this.#prefix = path === ROOT_PATH ? "" : path;
+  }
+
+  toServer(path: string): string {
+    if (this.#prefix === "") return path;
+    return path === ROOT_PATH ? this.#prefix : this.#prefix + path;
+  }
+
+  /**
+   * Paths outside the chroot, such as the empty path of a session event, are returned unchanged.
+   */
+  toClient(path: string): string {
+    if (this.#prefix === "" || path === "") return path;
+    if (path === this.#prefix) return ROOT_PATH;
+    return path.startsWith(`${this.#prefix}/`) ? path.slice(this.#prefix.length) : path;
+  }
 }

@@ -1,14 +1,17 @@
-/** For every operation of a client its number, what it sends and what it gets back. */
+/** The opcode, request codec and response codec of each client operation. */
 import { type Codec, record, type TypeOf } from "../../wire/codec.ts";
-import { errorResponse } from "../protocol/header-records.ts";
 import { multiRequest, multiResponse } from "../protocol/multi-records.ts";
 import {
+  addWatchRequest,
+  authPacket,
   checkVersionRequest,
+  checkWatchesRequest,
   create2Response,
   createRequest,
   createResponse,
   createTTLRequest,
   deleteRequest,
+  errorResponse,
   existsRequest,
   existsResponse,
   getACLRequest,
@@ -23,31 +26,23 @@ import {
   getDataResponse,
   getEphemeralsRequest,
   getEphemeralsResponse,
+  getSASLRequest,
+  OPCODES,
   reconfigRequest,
+  removeWatchesRequest,
   setACLRequest,
   setACLResponse,
   setDataRequest,
   setDataResponse,
-  syncRequest,
-  syncResponse,
-} from "../protocol/node-records.ts";
-import { OPCODES } from "../protocol/op-codes.ts";
-import {
-  authPacket,
-  getSASLRequest,
   setSASLResponse,
-  whoAmIResponse,
-} from "../protocol/session-records.ts";
-import {
-  addWatchRequest,
-  checkWatchesRequest,
-  removeWatchesRequest,
   setWatches,
   setWatches2,
-} from "../protocol/watch-records.ts";
+  syncRequest,
+  syncResponse,
+  whoAmIResponse,
+} from "../protocol/records.ts";
 
-/** No body at all. */
-export const nothing = record({});
+const emptyBody = record({});
 
 interface Operation<Request, Response> {
   readonly code: number;
@@ -68,7 +63,7 @@ export const OPERATIONS = {
   create2: operation(OPCODES.create2, createRequest, create2Response),
   createContainer: operation(OPCODES.createContainer, createRequest, create2Response),
   createTTL: operation(OPCODES.createTTL, createTTLRequest, create2Response),
-  delete: operation(OPCODES.delete, deleteRequest, nothing),
+  delete: operation(OPCODES.delete, deleteRequest, emptyBody),
   exists: operation(OPCODES.exists, existsRequest, existsResponse),
   getData: operation(OPCODES.getData, getDataRequest, getDataResponse),
   setData: operation(OPCODES.setData, setDataRequest, setDataResponse),
@@ -88,15 +83,15 @@ export const OPERATIONS = {
   multiRead: operation(OPCODES.multiRead, multiRequest, multiResponse),
   reconfig: operation(OPCODES.reconfig, reconfigRequest, getDataResponse),
   addWatch: operation(OPCODES.addWatch, addWatchRequest, errorResponse),
-  checkWatches: operation(OPCODES.checkWatches, checkWatchesRequest, nothing),
-  removeWatches: operation(OPCODES.removeWatches, removeWatchesRequest, nothing),
-  setWatches: operation(OPCODES.setWatches, setWatches, nothing),
-  setWatches2: operation(OPCODES.setWatches2, setWatches2, nothing),
-  whoAmI: operation(OPCODES.whoAmI, nothing, whoAmIResponse),
-  auth: operation(OPCODES.auth, authPacket, nothing),
+  checkWatches: operation(OPCODES.checkWatches, checkWatchesRequest, emptyBody),
+  removeWatches: operation(OPCODES.removeWatches, removeWatchesRequest, emptyBody),
+  setWatches: operation(OPCODES.setWatches, setWatches, emptyBody),
+  setWatches2: operation(OPCODES.setWatches2, setWatches2, emptyBody),
+  whoAmI: operation(OPCODES.whoAmI, emptyBody, whoAmIResponse),
+  auth: operation(OPCODES.auth, authPacket, emptyBody),
   sasl: operation(OPCODES.sasl, getSASLRequest, setSASLResponse),
-  ping: operation(OPCODES.ping, nothing, nothing),
-  closeSession: operation(OPCODES.closeSession, nothing, nothing),
+  ping: operation(OPCODES.ping, emptyBody, emptyBody),
+  closeSession: operation(OPCODES.closeSession, emptyBody, emptyBody),
 } as const;
 
 export type OperationName = keyof typeof OPERATIONS;

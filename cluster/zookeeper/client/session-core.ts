@@ -1,45 +1,49 @@
 /**
- * A ZooKeeper client's session, as a pure core: which server to talk to, when the silence is too
- * long, what was asked and what came back. Its shell is client.ts.
+ * ZooKeeper client session as a pure state machine, the counterpart of ClientCnxn in the Java
+ * client. It chooses servers, enforces timeouts and matches responses to requests. session-shell.ts
+ * does its I/O.
  *
- *             ┌───────────┐  time is up   ┌────────────┐  ConnectResponse   ┌──────┐
+ *             ┌───────────┐ backoff ends  ┌────────────┐  ConnectResponse   ┌──────┐
  *   start ──> │  waiting  │ ────────────> │ connecting │ ─────────────────> │ live │
  *             └───────────┘ <──────────── └────────────┘                    └──────┘
- *                   ^        failed or slow                 lost or silent      │
+ *                   ^      error or timeout               error or timeout      │
  *                   └───────────────────────────────────────────────────────────┘
  *
- * - Answers come in the order of the requests; one that does not ends the connection.
- * - A request that was sent when the connection is lost fails with "connectionLost". Nothing is ever
- *   sent twice: whether the server did it is for the caller to find out. What has not been sent
- *   waits for the next server, but no longer than a session lasts.
- * - The session goes on at another server. Before any request that waits go the credentials, then
- *   the watches, which the server compares with the last zxid that this client has seen: what
- *   changed meanwhile is told at once.
- * - Only a server can say that a session has expired. Until one does, all that rests on the session
- *   is in doubt: status "disconnected".
+ * - Responses arrive in request order. An out-of-order response closes the connection.
+ * - In-flight requests fail with "connectionLost" and are never resent (invariant M9). Unsent
+ *   requests wait for the next connection, for at most the session timeout.
+ * - After reconnecting, the client sends its credentials, then its watches, then queued requests.
+ *   The server immediately fires the watches that changed after the client's last zxid.
+ * - Only a server can declare the session expired. Until then the status is "disconnected", and the
+ *   fate of the session's ephemeral znodes is unknown.
  */
 import { unreachable } from "../../base/assert.ts";
 import type { Tick } from "../../runtime/core.ts";
 import { CodecError } from "../../wire/codec-error.ts";
 import { Reader } from "../../wire/reader.ts";
-import { ERRORS, errorName } from "../protocol/error-codes.ts";
-import { type ReplyHeader, replyHeader, XIDS } from "../protocol/header-records.ts";
-import { NO_SESSION } from "../protocol/session-records.ts";
-import { end, lose } from "./session-ending.ts";
-import { addAuth, receiveAuthReply, receiveWelcome, sayHello } from "./session-handshake.ts";
+import { ERRORS, errorName } from "../protocol/errors.ts";
+import { NO_SESSION, type ReplyHeader, replyHeader, XIDS } from "../protocol/records.ts";
 import {
-  answer,
+  addAuth,
+  dropConnection,
+  endSession,
+  receiveAuthReply,
+  receiveConnectResponse,
+  sendConnectRequest,
+} from "./session-connection.ts";
+import {
+  completeRequest,
   enqueue,
   enqueueClose,
-  failOverdue,
+  failTimedOutRequests,
   receiveEvent,
-  sendOwn,
+  sendInternal,
   sendQueued,
 } from "./session-request.ts";
 import type { SessionEffect, SessionEvent, SessionState } from "./session-state.ts";
 
-const CONNECT_TIMEOUT_MS_MIN = 200;
-const CLOSE_WAIT_MS_MAX = 5000;
+const MIN_CONNECT_TIMEOUT_MS = 200;
+const MAX_CLOSE_WAIT_MS = 5000;
 
 export function stepSession(
   state: SessionState,
@@ -47,12 +51,12 @@ export function stepSession(
   nowMs: number,
 ): SessionEffect[] {
   const effects: SessionEffect[] = [];
-  note(state, event, nowMs, effects);
-  decide(state, nowMs, effects);
+  handleEvent(state, event, nowMs, effects);
+  advance(state, nowMs, effects);
   return effects;
 }
 
-/** When the core wants to be asked again although nothing has happened. */
+/** Returns the time of the next timeout or ping, when the state machine needs a tick. */
 export function wakeAtMs(state: SessionState): number {
   const { link, closeDeadlineMs = Number.POSITIVE_INFINITY } = state;
   const queuedMs = state.queue.peek()?.deadlineMs ?? Number.POSITIVE_INFINITY;
@@ -62,7 +66,7 @@ export function wakeAtMs(state: SessionState): number {
     case "connecting":
       return Math.min(link.deadlineMs, queuedMs, closeDeadlineMs);
     case "live":
-      return Math.min(pingDueMs(state), silenceEndMs(state), closeDeadlineMs);
+      return Math.min(pingDueMs(state), readDeadlineMs(state), closeDeadlineMs);
     case "ended":
       return Number.POSITIVE_INFINITY;
     default:
@@ -70,7 +74,7 @@ export function wakeAtMs(state: SessionState): number {
   }
 }
 
-function note(
+function handleEvent(
   state: SessionState,
   event: SessionEvent | Tick,
   nowMs: number,
@@ -78,16 +82,16 @@ function note(
 ): void {
   switch (event.type) {
     case "tick":
-      forgive(state, event.lateMs);
+      extendDeadlines(state, event.lateMs);
       break;
     case "connected":
-      sayHello(state, event.attempt, effects);
+      sendConnectRequest(state, event.attempt, effects);
       break;
     case "packetReceived":
       receive(state, event, nowMs, effects);
       break;
     case "disconnected":
-      if (isCurrent(state, event.attempt)) lose(state, event.reason, nowMs, effects);
+      if (isCurrent(state, event.attempt)) dropConnection(state, event.reason, nowMs, effects);
       break;
     case "requested":
       enqueue(state, event, nowMs, effects);
@@ -103,35 +107,38 @@ function note(
   }
 }
 
-function decide(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
+function advance(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
   if (state.closeDeadlineMs !== undefined && nowMs >= state.closeDeadlineMs) {
-    end(state, "closed", "no server confirmed it in time", effects);
+    endSession(state, "closed", "timed out waiting for the server to close the session", effects);
   }
   if (state.link.type === "connecting" && nowMs >= state.link.deadlineMs) {
-    lose(state, "no answer in time", nowMs, effects);
+    dropConnection(state, "connection attempt timed out", nowMs, effects);
   }
-  if (state.link.type === "live" && nowMs >= silenceEndMs(state)) {
-    lose(state, "the server is silent", nowMs, effects);
+  if (state.link.type === "live" && nowMs >= readDeadlineMs(state)) {
+    dropConnection(state, "server heartbeat timed out", nowMs, effects);
   }
   if (state.link.type === "live" && nowMs >= pingDueMs(state)) {
-    sendOwn(state, { operation: "ping", xid: XIDS.ping, body: {} }, nowMs, effects);
+    sendInternal(state, { operation: "ping", xid: XIDS.ping, body: {} }, nowMs, effects);
   }
   if (state.link.type === "waiting" && nowMs >= state.link.untilMs) connect(state, nowMs, effects);
   sendQueued(state, nowMs, effects);
-  failOverdue(state, nowMs, effects);
+  failTimedOutRequests(state, nowMs, effects);
 }
 
 function pingDueMs({ link, session }: SessionState): number {
   return link.type === "live" ? link.lastSentMs + session.timeoutMs / 3 : Number.POSITIVE_INFINITY;
 }
 
-function silenceEndMs({ link, session }: SessionState): number {
+function readDeadlineMs({ link, session }: SessionState): number {
   if (link.type !== "live") return Number.POSITIVE_INFINITY;
   return link.lastReceivedMs + (session.timeoutMs * 2) / 3;
 }
 
-/** This process stood still: what servers sent meanwhile still waits to be read. */
-function forgive({ link }: SessionState, lateMs: number): void {
+/**
+ * Extends the timeouts after a local stall, because the server's packets may still be unread
+ * (invariant R6).
+ */
+function extendDeadlines({ link }: SessionState, lateMs: number): void {
   if (link.type === "live") link.lastReceivedMs += lateMs;
   if (link.type === "connecting") link.deadlineMs += lateMs;
 }
@@ -145,9 +152,9 @@ function connect(state: SessionState, nowMs: number, effects: SessionEffect[]): 
   const server = servers[state.nextServer % servers.length] as string;
   state.nextServer = (state.nextServer + 1) % servers.length;
   state.attempt += 1;
-  const patienceMs = Math.max(session.timeoutMs / servers.length, CONNECT_TIMEOUT_MS_MIN);
+  const timeoutMs = Math.max(session.timeoutMs / servers.length, MIN_CONNECT_TIMEOUT_MS);
   const { attempt } = state;
-  state.link = { type: "connecting", attempt, server, deadlineMs: nowMs + patienceMs };
+  state.link = { type: "connecting", attempt, server, deadlineMs: nowMs + timeoutMs };
   effects.push({ type: "connect", attempt, server });
 }
 
@@ -160,11 +167,11 @@ function receive(
   if (!isCurrent(state, attempt)) return;
   try {
     const input = new Reader(packet);
-    if (state.link.type === "connecting") receiveWelcome(state, input, nowMs, effects);
+    if (state.link.type === "connecting") receiveConnectResponse(state, input, nowMs, effects);
     else receiveReply(state, input, nowMs, effects);
   } catch (error) {
     if (!(error instanceof CodecError)) throw error;
-    lose(state, `what the server sent makes no sense: ${error.message}`, nowMs, effects);
+    dropConnection(state, `malformed response: ${error.message}`, nowMs, effects);
   }
 }
 
@@ -186,25 +193,26 @@ function receiveReply(
       receiveAuthReply(state, header.err, effects);
       break;
     default:
-      receiveAnswer(state, { header, input }, nowMs, effects);
+      receiveResponse(state, { header, input }, nowMs, effects);
   }
 }
 
-function receiveAnswer(
+function receiveResponse(
   state: SessionState,
   { header, input }: { header: ReplyHeader; input: Reader },
   nowMs: number,
   effects: SessionEffect[],
 ): void {
-  const pending = answer(state, { header, input }, effects);
+  const pending = completeRequest(state, { header, input }, effects);
   if (pending === undefined) {
-    lose(state, `it answered ${header.xid}, which is not what comes next`, nowMs, effects);
+    dropConnection(state, `out-of-order response with xid ${header.xid}`, nowMs, effects);
     return;
   }
   state.lastZxid = Math.max(state.lastZxid, header.zxid);
-  if (pending.operation === "closeSession") end(state, "closed", "as asked for", effects);
+  if (pending.operation === "closeSession")
+    endSession(state, "closed", "closed by the client", effects);
   if (header.xid === XIDS.setWatches && header.err !== ERRORS.OK) {
-    lose(
+    dropConnection(
       state,
       `the server refused to restore watches (${errorName(header.err) ?? header.err})`,
       nowMs,
@@ -216,9 +224,9 @@ function receiveAnswer(
 function startClosing(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
   if (state.link.type === "ended" || state.closeDeadlineMs !== undefined) return;
   if (state.session.id === NO_SESSION) {
-    end(state, "closed", "as asked for", effects);
+    endSession(state, "closed", "closed by the client", effects);
     return;
   }
   enqueueClose(state, nowMs);
-  state.closeDeadlineMs = nowMs + Math.min(state.session.timeoutMs, CLOSE_WAIT_MS_MAX);
+  state.closeDeadlineMs = nowMs + Math.min(state.session.timeoutMs, MAX_CLOSE_WAIT_MS);
 }

@@ -1,39 +1,44 @@
-/** Requests of a session: they queue, go out, are answered in their order, or fail. */
+/** Request pipeline of a session: queueing, sending, matching responses in order, and failing. */
 import type { Codec } from "../../wire/codec.ts";
 import type { Reader } from "../../wire/reader.ts";
-import { ERRORS } from "../protocol/error-codes.ts";
-import { type ReplyHeader, requestHeader, XIDS } from "../protocol/header-records.ts";
-import { PacketEncoder } from "../protocol/packet-encoder.ts";
+import { ERRORS } from "../protocol/errors.ts";
+import { PacketEncoder } from "../protocol/packets.ts";
 import {
   ADD_WATCH_MODES,
   eventTypeOf,
+  type ReplyHeader,
+  requestHeader,
   WATCHER_TYPES,
   type WatcherType,
   watcherEvent,
-} from "../protocol/watch-records.ts";
+  XIDS,
+} from "../protocol/records.ts";
 import { OPERATIONS, type OperationName } from "./operations.ts";
 import {
+  INTERNAL_REQUEST_ID,
   type Outcome,
-  OWN_REQUEST,
-  type Pending,
+  type PendingRequest,
   type SessionEffect,
   type SessionEvent,
   type SessionState,
 } from "./session-state.ts";
 import type { WatchKind } from "./watch-table.ts";
 
-type Requested = Extract<SessionEvent, { type: "requested" }>;
-type Why = Extract<Outcome, { type: "failed" }>["why"];
+type RequestEvent = Extract<SessionEvent, { type: "requested" }>;
+type FailureKind = Extract<Outcome, { type: "failed" }>["kind"];
 interface Failure {
-  readonly why: Why;
+  readonly kind: FailureKind;
   readonly detail: string;
 }
 
-const XID_MAX = 2 ** 31 - 1;
+const MAX_XID = 2 ** 31 - 1;
 const packets = new PacketEncoder();
 
-/** One packet of a header and a body. */
-export function requestPacket(operation: OperationName, xid: number, body: unknown): Uint8Array {
+export function encodeRequestPacket(
+  operation: OperationName,
+  xid: number,
+  body: unknown,
+): Uint8Array {
   const { code, request } = OPERATIONS[operation];
   packets.append((out) => {
     requestHeader.encode(out, { xid, type: code });
@@ -42,24 +47,24 @@ export function requestPacket(operation: OperationName, xid: number, body: unkno
   return packets.take();
 }
 
-/** It waits for a connection, or fails at once. */
+/** Queues a request. Fails it if the session is closed or expired, or if a limit is exceeded. */
 export function enqueue(
   state: SessionState,
-  event: Requested,
+  event: RequestEvent,
   nowMs: number,
   effects: SessionEffect[],
 ): void {
   const { id, operation, body, path, watcher, watchOption } = event;
-  const refusal = endedFailure(state);
-  if (refusal !== undefined) {
-    effects.push(failed(id, refusal));
+  const closedFailure = checkSessionOpen(state);
+  if (closedFailure !== undefined) {
+    effects.push(failureReply(id, closedFailure));
     return;
   }
   const xid = nextXid(state);
-  const packet = requestPacket(operation, xid, body);
-  const overload = sizeFailure(state, packet.byteLength);
-  if (overload !== undefined) {
-    effects.push(failed(id, overload));
+  const packet = encodeRequestPacket(operation, xid, body);
+  const limitFailure = checkRequestLimits(state, packet.byteLength);
+  if (limitFailure !== undefined) {
+    effects.push(failureReply(id, limitFailure));
     return;
   }
   state.lastXid = xid;
@@ -69,15 +74,15 @@ export function enqueue(
   state.queue.push({ id, operation, path, xid, packet, watcher, watchOption, deadlineMs });
 }
 
-/** Behind everything that waits, and beside the bounds: nothing comes after it. */
+/** Queues closeSession after all other requests. It is exempt from the limits. */
 export function enqueueClose(state: SessionState, nowMs: number): void {
   const xid = nextXid(state);
   state.lastXid = xid;
-  const packet = requestPacket("closeSession", xid, {});
+  const packet = encodeRequestPacket("closeSession", xid, {});
   const rest = { path: undefined, watcher: undefined, watchOption: undefined };
   const deadlineMs = nowMs + state.config.sessionTimeoutMs;
   state.queue.push({
-    id: OWN_REQUEST,
+    id: INTERNAL_REQUEST_ID,
     operation: "closeSession",
     xid,
     packet,
@@ -87,36 +92,37 @@ export function enqueueClose(state: SessionState, nowMs: number): void {
 }
 
 function nextXid({ lastXid }: SessionState): number {
-  return lastXid === XID_MAX ? 1 : lastXid + 1;
+  return lastXid === MAX_XID ? 1 : lastXid + 1;
 }
 
-function endedFailure(state: SessionState): Failure | undefined {
+function checkSessionOpen(state: SessionState): Failure | undefined {
   if (state.closeDeadlineMs !== undefined || state.status === "closed") {
-    return { why: "closed", detail: "the client was closed" };
+    return { kind: "closed", detail: "the client was closed" };
   }
   if (state.link.type !== "ended") return undefined;
   return state.status === "authFailed"
-    ? { why: "authFailed", detail: "the server did not accept the client's credentials" }
-    : { why: "expired", detail: "the session is over" };
+    ? { kind: "authFailed", detail: "the server did not accept the client's credentials" }
+    : { kind: "expired", detail: "the session expired" };
 }
 
-function sizeFailure(state: SessionState, size: number): Failure | undefined {
-  const { requestSizeMax, outstandingMax, outstandingBytesMax } = state.config;
-  if (size > requestSizeMax) {
-    const detail = `the request has ${size} bytes, and servers accept ${requestSizeMax}`;
-    return { why: "tooLarge", detail };
+function checkRequestLimits(state: SessionState, size: number): Failure | undefined {
+  const { maxRequestSize, maxOutstandingRequests, maxOutstandingBytes } = state.config;
+  if (size > maxRequestSize) {
+    const detail = `request of ${size} bytes exceeds the server limit of ${maxRequestSize}`;
+    return { kind: "tooLarge", detail };
   }
   const isFull =
-    state.outstandingCount >= outstandingMax || state.outstandingBytes + size > outstandingBytesMax;
+    state.outstandingCount >= maxOutstandingRequests ||
+    state.outstandingBytes + size > maxOutstandingBytes;
   if (!isFull) return undefined;
   const { outstandingCount: count, outstandingBytes } = state;
   return {
-    why: "overloaded",
-    detail: `${count} requests of ${outstandingBytes} bytes wait for an answer`,
+    kind: "overloaded",
+    detail: `too many outstanding requests (${count} requests, ${outstandingBytes} bytes)`,
   };
 }
 
-/** What waits goes to the server, if there is one. */
+/** Sends all queued requests if connected. */
 export function sendQueued(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
   const { link } = state;
   if (link.type !== "live") return;
@@ -127,8 +133,10 @@ export function sendQueued(state: SessionState, nowMs: number, effects: SessionE
   }
 }
 
-/** Requests of the core's own: they come before all that waits, and nobody gets a reply. */
-export function sendOwn(
+/**
+ * Sends an internal request (ping or setWatches) ahead of the queue. It produces no "reply" effect.
+ */
+export function sendInternal(
   state: SessionState,
   { operation, xid, body }: { operation: OperationName; xid: number; body: unknown },
   nowMs: number,
@@ -136,23 +144,30 @@ export function sendOwn(
 ): void {
   const { link } = state;
   if (link.type !== "live") return;
-  const packet = requestPacket(operation, xid, body);
+  const packet = encodeRequestPacket(operation, xid, body);
   effects.push({ type: "send", attempt: link.attempt, packet });
   link.lastSentMs = nowMs;
-  if (xid === XIDS.ping || xid === XIDS.auth) return; // Their answers stand outside of the order.
+  if (xid === XIDS.ping || xid === XIDS.auth) return; // Their responses are not matched through `inFlight`.
   const rest = { path: undefined, watcher: undefined, watchOption: undefined };
-  state.inFlight.push({ id: OWN_REQUEST, operation, xid, packet, deadlineMs: nowMs, ...rest });
+  state.inFlight.push({
+    id: INTERNAL_REQUEST_ID,
+    operation,
+    xid,
+    packet,
+    deadlineMs: nowMs,
+    ...rest,
+  });
 }
 
 /**
- * The request that was answered, or undefined if this is no answer to the oldest. Throws CodecError
- * if the answer cannot be read; then the request has not been answered.
+ * Completes the oldest in-flight request and returns it, or returns undefined if the xid does not
+ * match. Throws CodecError on a malformed response, leaving the request in flight.
  */
-export function answer(
+export function completeRequest(
   state: SessionState,
   { header, input }: { header: ReplyHeader; input: Reader },
   effects: SessionEffect[],
-): Pending | undefined {
+): PendingRequest | undefined {
   const pending = state.inFlight.peek();
   if (pending?.xid !== header.xid) return undefined;
   const { id, operation } = pending;
@@ -160,26 +175,27 @@ export function answer(
   const isOk = code === ERRORS.OK;
   const response = isOk ? OPERATIONS[operation].response.decode(input) : undefined;
   state.inFlight.shift();
-  release(state, pending);
-  noteWatch(state, pending, code);
-  if (id !== OWN_REQUEST) {
-    const outcome: Outcome = isOk
-      ? { type: "answered", response, zxid }
-      : { type: "refused", code };
+  releaseLimits(state, pending);
+  registerWatch(state, pending, code);
+  if (id !== INTERNAL_REQUEST_ID) {
+    const outcome: Outcome = isOk ? { type: "ok", response, zxid } : { type: "serverError", code };
     effects.push({ type: "reply", id, outcome });
   }
   if (operation === "removeWatches" && isOk) removeWatches(state, pending, effects);
   return pending;
 }
 
-function noteWatch({ watches }: SessionState, pending: Pending, code: number): void {
+function registerWatch({ watches }: SessionState, pending: PendingRequest, code: number): void {
   const { watcher, path } = pending;
   if (watcher === undefined || path === undefined) return;
-  const kind = kindOf(pending, code);
+  const kind = watchKindOf(pending, code);
   if (kind !== undefined) watches.add(kind, path, watcher);
 }
 
-function kindOf({ operation, watchOption }: Pending, code: number): WatchKind | undefined {
+function watchKindOf(
+  { operation, watchOption }: PendingRequest,
+  code: number,
+): WatchKind | undefined {
   if (operation === "exists" && code === ERRORS.NONODE) return "exist";
   if (code !== ERRORS.OK) return undefined;
   switch (operation) {
@@ -198,7 +214,7 @@ function kindOf({ operation, watchOption }: Pending, code: number): WatchKind | 
 
 function removeWatches(
   { watches }: SessionState,
-  { path, watchOption }: Pending,
+  { path, watchOption }: PendingRequest,
   effects: SessionEffect[],
 ): void {
   const names = Object.keys(WATCHER_TYPES) as WatcherType[];
@@ -210,7 +226,7 @@ function removeWatches(
   }
 }
 
-/** Throws CodecError if it is no event. One of a type that is not known tells nobody anything. */
+/** Handles a watch notification. Ignores unknown event types; throws CodecError if malformed. */
 export function receiveEvent(state: SessionState, input: Reader, effects: SessionEffect[]): void {
   const { type: number, path } = watcherEvent.decode(input);
   const type = eventTypeOf(number);
@@ -219,15 +235,20 @@ export function receiveEvent(state: SessionState, input: Reader, effects: Sessio
   if (watchers.length > 0) effects.push({ type: "notify", watchers, event: { type, path } });
 }
 
-/** Requests that have waited for a server for so long that nobody waits for them any more. */
-export function failOverdue(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
+/** Fails requests that have waited for a connection for longer than the session timeout. */
+export function failTimedOutRequests(
+  state: SessionState,
+  nowMs: number,
+  effects: SessionEffect[],
+): void {
   for (;;) {
     const next = state.queue.peek();
     if (next === undefined || next.deadlineMs > nowMs) return;
     state.queue.shift();
-    release(state, next);
-    const detail = `it was not sent, no server can be reached; last: ${state.lastFailure}`;
-    if (next.id !== OWN_REQUEST) effects.push(failed(next.id, { why: "unreachable", detail }));
+    releaseLimits(state, next);
+    const detail = `not sent: no server is reachable (last error: ${state.lastFailure})`;
+    if (next.id !== INTERNAL_REQUEST_ID)
+      effects.push(failureReply(next.id, { kind: "unreachable", detail }));
   }
 }
 
@@ -236,45 +257,45 @@ export function failInFlight(
   failure: Failure,
   effects: SessionEffect[],
 ): void {
-  failAll(state, state.inFlight, failure, effects);
+  failQueue(state, state.inFlight, failure, effects);
 }
 
-/** Also what was never sent. */
-export function failEverything(
+/** Fails both in-flight and queued requests. */
+export function failOutstanding(
   state: SessionState,
   failure: Failure,
   effects: SessionEffect[],
 ): void {
-  failAll(state, state.inFlight, failure, effects);
-  failAll(state, state.queue, failure, effects);
+  failQueue(state, state.inFlight, failure, effects);
+  failQueue(state, state.queue, failure, effects);
 }
 
 export function failAuths(state: SessionState, failure: Failure, effects: SessionEffect[]): void {
   for (const { id, isAccepted } of state.auths) {
-    if (!isAccepted) effects.push(failed(id, failure));
+    if (!isAccepted) effects.push(failureReply(id, failure));
   }
   state.auths.length = 0;
   state.authsInFlight = [];
 }
 
-function failAll(
+function failQueue(
   state: SessionState,
   queue: SessionState["queue"],
   failure: Failure,
   effects: SessionEffect[],
 ): void {
   for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
-    release(state, next);
-    if (next.id !== OWN_REQUEST) effects.push(failed(next.id, failure));
+    releaseLimits(state, next);
+    if (next.id !== INTERNAL_REQUEST_ID) effects.push(failureReply(next.id, failure));
   }
 }
 
-function release(state: SessionState, { id, packet }: Pending): void {
-  if (id === OWN_REQUEST) return;
+function releaseLimits(state: SessionState, { id, packet }: PendingRequest): void {
+  if (id === INTERNAL_REQUEST_ID) return;
   state.outstandingCount -= 1;
   state.outstandingBytes -= packet.byteLength;
 }
 
-function failed(id: number, { why, detail }: Failure): SessionEffect {
-  return { type: "reply", id, outcome: { type: "failed", why, detail } };
+function failureReply(id: number, { kind, detail }: Failure): SessionEffect {
+  return { type: "reply", id, outcome: { type: "failed", kind, detail } };
 }

@@ -1,20 +1,20 @@
 /**
- * Runs a session core on a network and a clock. Events are stepped in rounds of their own, never
- * from inside a socket's callback, so that all requests of one turn leave in one write.
+ * Performs the network and timer I/O for the session state machine (session-core.ts). Events are
+ * processed in batches, never inside a socket callback, so all requests issued in one event loop
+ * iteration share one write.
  *
- * What the core says to its user (answers, events, states) is told in that order. An answer settles
- * a promise, whose followers run in microtasks; so news that comes behind an answer waits for the
- * next turn, and whoever awaited the answer has seen it by then.
+ * Responses, watch events and status changes are delivered in order. A response settles a promise,
+ * whose continuation runs later, so an event that follows a response is deferred to the next
+ * iteration.
  */
 import { assert, unreachable } from "../../base/assert.ts";
-import type { Clock, Timer } from "../../base/clock.ts";
+import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../base/clock.ts";
 import type { ByteStream, StreamNetwork } from "../../net/stream.ts";
-import { TICK_LATE_MS } from "../../runtime/core.ts";
-import { PacketDecoder } from "../protocol/packet-decoder.ts";
-import type { EventType } from "../protocol/watch-records.ts";
+import { PacketDecoder } from "../protocol/packets.ts";
+import type { EventType } from "../protocol/records.ts";
 import { stepSession, wakeAtMs } from "./session-core.ts";
 import type {
-  Attempt,
+  AttemptId,
   Outcome,
   RequestId,
   SessionEffect,
@@ -25,17 +25,17 @@ import type {
 import type { Watcher } from "./watch-table.ts";
 
 export interface SessionListener {
-  /** A request was answered or has failed. */
+  /** A request has completed or failed. */
   replied(id: RequestId, outcome: Outcome): void;
   notified(watchers: readonly Watcher[], event: { type: EventType; path: string }): void;
   statusChanged(status: SessionStatus, reason: string): void;
 }
 
 interface Connection {
-  readonly attempt: Attempt;
-  readonly giveUp: AbortController;
+  readonly attempt: AttemptId;
+  readonly abort: AbortController;
   stream: ByteStream | undefined;
-  /** To be written at the end of the round. */
+  /** Packets to write after the current batch of events. */
   chunks: Uint8Array[];
 }
 
@@ -46,11 +46,11 @@ export class SessionShell {
   readonly #network: StreamNetwork;
   readonly #clock: Clock;
   readonly #listener: SessionListener;
-  readonly #responseSizeMax: number;
+  readonly #maxResponseSize: number;
   #events: SessionEvent[] = [];
-  #isRoundPlanned = false;
+  #isProcessingScheduled = false;
   #deliveries: Delivery[] = [];
-  #isDeliveryPlanned = false;
+  #isDeliveryScheduled = false;
   #connection: Connection | undefined;
   #wake: { readonly atMs: number; readonly timer: Timer } | undefined;
 
@@ -59,52 +59,52 @@ export class SessionShell {
     network: StreamNetwork;
     clock: Clock;
     listener: SessionListener;
-    responseSizeMax: number;
+    maxResponseSize: number;
   }) {
     this.#state = options.state;
     this.#network = options.network;
     this.#clock = options.clock;
     this.#listener = options.listener;
-    this.#responseSizeMax = options.responseSizeMax;
-    this.#planRound();
+    this.#maxResponseSize = options.maxResponseSize;
+    this.#scheduleProcessing();
   }
 
   submit(event: SessionEvent): void {
     this.#events.push(event);
-    this.#planRound();
+    this.#scheduleProcessing();
   }
 
-  #planRound(): void {
-    if (this.#isRoundPlanned) return;
-    this.#isRoundPlanned = true;
-    this.#clock.soon(() => this.#round());
+  #scheduleProcessing(): void {
+    if (this.#isProcessingScheduled) return;
+    this.#isProcessingScheduled = true;
+    this.#clock.soon(() => this.#processEvents());
   }
 
-  #round(): void {
-    this.#isRoundPlanned = false;
+  #processEvents(): void {
+    this.#isProcessingScheduled = false;
     const events = this.#events;
     this.#events = [];
     const nowMs = this.#clock.nowMs();
     const lateness = nowMs - (this.#wake?.atMs ?? nowMs);
-    const lateMs = lateness > TICK_LATE_MS ? lateness : 0;
-    // Before events are judged at a time, the core learns how late it is.
+    const lateMs = lateness > STALL_THRESHOLD_MS ? lateness : 0;
+    // Process the tick first, so that a stall extends the timeouts before they are checked.
     if (lateness >= 0) this.#perform(stepSession(this.#state, { type: "tick", lateMs }, nowMs));
     for (const event of events) this.#perform(stepSession(this.#state, event, nowMs));
     this.#write();
-    this.#planWake(nowMs);
-    if (!this.#isDeliveryPlanned) this.#deliver();
+    this.#scheduleWake(nowMs);
+    if (!this.#isDeliveryScheduled) this.#deliver();
   }
 
-  /** A timer that is early does no harm; so it is only replaced by an earlier one, or at the end. */
-  #planWake(nowMs: number): void {
+  /** An early wakeup is harmless, so a pending timer is replaced only by an earlier one. */
+  #scheduleWake(nowMs: number): void {
     const atMs = wakeAtMs(this.#state);
-    const isOver = atMs === Number.POSITIVE_INFINITY;
+    const hasEnded = atMs === Number.POSITIVE_INFINITY;
     const isEarly = this.#wake !== undefined && this.#wake.atMs > nowMs && this.#wake.atMs <= atMs;
-    if (isEarly && !isOver) return;
+    if (isEarly && !hasEnded) return;
     this.#wake?.timer.cancel();
     this.#wake = undefined;
-    if (isOver) return; // A timer that is left would keep the process from ending.
-    const timer = this.#clock.after(Math.max(0, atMs - nowMs), () => this.#planRound());
+    if (hasEnded) return; // Leave no timer that would keep the process alive.
+    const timer = this.#clock.after(Math.max(0, atMs - nowMs), () => this.#scheduleProcessing());
     this.#wake = { atMs, timer };
   }
 
@@ -133,13 +133,13 @@ export class SessionShell {
     }
   }
 
-  #connect(attempt: Attempt, server: string): void {
-    assert(this.#connection === undefined, "one connection at a time");
-    const giveUp = new AbortController();
-    const connection: Connection = { attempt, giveUp, stream: undefined, chunks: [] };
+  #connect(attempt: AttemptId, server: string): void {
+    assert(this.#connection === undefined, "previous connection is still open");
+    const abort = new AbortController();
+    const connection: Connection = { attempt, abort, stream: undefined, chunks: [] };
     this.#connection = connection;
-    this.#network.connect(server, giveUp.signal).then(
-      (stream) => this.#connected(connection, stream),
+    this.#network.connect(server, abort.signal).then(
+      (stream) => this.#onConnected(connection, stream),
       (error: unknown) => {
         const reason = error instanceof Error ? error.message : String(error);
         this.submit({ type: "disconnected", attempt, reason });
@@ -147,23 +147,23 @@ export class SessionShell {
     );
   }
 
-  #connected(connection: Connection, stream: ByteStream): void {
+  #onConnected(connection: Connection, stream: ByteStream): void {
     if (this.#connection !== connection) {
       stream.destroy();
       return;
     }
     const { attempt } = connection;
-    const decoder = new PacketDecoder(this.#responseSizeMax);
+    const decoder = new PacketDecoder(this.#maxResponseSize);
     connection.stream = stream;
     stream.start({
-      data: (chunk) => this.#received(connection, decoder, chunk),
+      data: (chunk) => this.#onData(connection, decoder, chunk),
       drain: () => {},
       close: (reason) => this.submit({ type: "disconnected", attempt, reason }),
     });
     this.submit({ type: "connected", attempt });
   }
 
-  #received(connection: Connection, decoder: PacketDecoder, chunk: Uint8Array): void {
+  #onData(connection: Connection, decoder: PacketDecoder, chunk: Uint8Array): void {
     if (this.#connection !== connection) return;
     const { attempt } = connection;
     try {
@@ -177,11 +177,11 @@ export class SessionShell {
     }
   }
 
-  #disconnect(attempt: Attempt): void {
+  #disconnect(attempt: AttemptId): void {
     if (this.#connection?.attempt !== attempt) return;
-    const { stream, giveUp } = this.#connection;
+    const { stream, abort } = this.#connection;
     this.#connection = undefined;
-    giveUp.abort();
+    abort.abort();
     stream?.destroy();
   }
 
@@ -193,7 +193,7 @@ export class SessionShell {
   }
 
   #deliver(): void {
-    this.#isDeliveryPlanned = false;
+    this.#isDeliveryScheduled = false;
     const deliveries = this.#deliveries;
     let hasReplied = false;
     let count = 0;
@@ -201,15 +201,15 @@ export class SessionShell {
       const delivery = deliveries[count] as Delivery;
       if (delivery.type === "reply") hasReplied = true;
       else if (hasReplied) break;
-      this.#tell(delivery);
+      this.#dispatch(delivery);
     }
     this.#deliveries = deliveries.slice(count);
     if (this.#deliveries.length === 0) return;
-    this.#isDeliveryPlanned = true;
+    this.#isDeliveryScheduled = true;
     this.#clock.soon(() => this.#deliver());
   }
 
-  #tell(delivery: Delivery): void {
+  #dispatch(delivery: Delivery): void {
     switch (delivery.type) {
       case "reply":
         this.#listener.replied(delivery.id, delivery.outcome);

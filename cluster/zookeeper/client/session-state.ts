@@ -1,20 +1,22 @@
-/** What the client's core knows about its session, and the words it exchanges with its shell. */
+/** State, events and effects of the client's session state machine. */
 import { assert } from "../../base/assert.ts";
 import { BoundedQueue } from "../../base/bounded-queue.ts";
 import { type Prng, randomShuffle } from "../../base/prng.ts";
-import { JUTE_MAXBUFFER } from "../protocol/packet-decoder.ts";
-import { NO_SESSION, PASSWORD_SIZE } from "../protocol/session-records.ts";
-import type { EventType } from "../protocol/watch-records.ts";
+import { JUTE_MAXBUFFER } from "../protocol/packets.ts";
+import type { EventType } from "../protocol/records.ts";
+import { NO_SESSION, PASSWORD_SIZE } from "../protocol/records.ts";
 import type { OperationName, RequestOf } from "./operations.ts";
 import { type Watcher, WatchTable } from "./watch-table.ts";
 
 /**
- * connecting     no session yet
- * connected      requests are being answered
- * disconnected   the session may or may not still be there: what rests on it is in doubt
- * expired        it is over, with its ephemeral nodes; a new one follows if the client renews
- * authFailed     the server did not accept the credentials; the client is of no more use
- * closed         by the client
+ * Status of a session:
+ *
+ *   connecting     no session yet
+ *   connected      requests are being served
+ *   disconnected   reconnecting; the session may or may not have survived
+ *   expired        the session and its ephemeral znodes are gone; final unless `renews` is set
+ *   authFailed     the server rejected the credentials; final
+ *   closed         closed by the client; final
  */
 export type SessionStatus =
   | "connecting"
@@ -25,47 +27,47 @@ export type SessionStatus =
   | "closed";
 
 export interface SessionConfig {
-  /** What to ask for; servers keep it between 2 and 20 of their ticks. */
+  /** Requested timeout. The server clamps it to between 2 and 20 of its ticks. */
   readonly sessionTimeoutMs: number;
-  /** After its session expired the client starts a new one. */
+  /** Whether to open a new session after expiry. */
   readonly renews: boolean;
-  /** Requests that are not answered; one more fails with OVERLOADED. */
-  readonly outstandingMax: number;
-  readonly outstandingBytesMax: number;
-  /** The servers' jute.maxbuffer: they close a connection on which a larger request comes. */
-  readonly requestSizeMax: number;
+  /** Maximum queued and in-flight requests. Further ones fail with OVERLOADED. */
+  readonly maxOutstandingRequests: number;
+  readonly maxOutstandingBytes: number;
+  /** The server's jute.maxbuffer. A larger request would make the server close the connection. */
+  readonly maxRequestSize: number;
 }
 
-export const DEFAULT_SESSION_CONFIG: SessionConfig = {
+const DEFAULT_SESSION_CONFIG: SessionConfig = {
   sessionTimeoutMs: 10_000,
   renews: false,
-  outstandingMax: 10_000,
-  outstandingBytesMax: 64 << 20,
-  requestSizeMax: JUTE_MAXBUFFER,
+  maxOutstandingRequests: 10_000,
+  maxOutstandingBytes: 64 << 20,
+  maxRequestSize: JUTE_MAXBUFFER,
 };
 
 export interface Session {
   readonly id: bigint;
   readonly password: Uint8Array;
-  /** As negotiated. */
+  /** The negotiated session timeout. */
   readonly timeoutMs: number;
 }
 
-/** Of a connection attempt; what comes of an earlier one is no longer of interest. */
-export type Attempt = number;
+/** Sequence number of a connection attempt, used to ignore events from earlier connections. */
+export type AttemptId = number;
 
 export type Link =
   | { readonly type: "waiting"; readonly untilMs: number }
-  /** Until the server has answered the ConnectRequest. */
+  /** Lasts until the ConnectResponse arrives. */
   | {
       readonly type: "connecting";
-      readonly attempt: Attempt;
+      readonly attempt: AttemptId;
       readonly server: string;
       deadlineMs: number;
     }
   | {
       readonly type: "live";
-      readonly attempt: Attempt;
+      readonly attempt: AttemptId;
       readonly server: string;
       readonly sinceMs: number;
       lastSentMs: number;
@@ -73,16 +75,16 @@ export type Link =
     }
   | { readonly type: "ended" };
 
-export interface Pending {
+export interface PendingRequest {
   readonly id: RequestId;
   readonly operation: OperationName;
   readonly path: string | undefined;
   readonly xid: number;
   readonly packet: Uint8Array;
   readonly watcher: Watcher | undefined;
-  /** For addWatch its mode, for removeWatches its type. */
+  /** The mode of addWatch, or the watcher type of removeWatches. */
   readonly watchOption: number | undefined;
-  /** When it is given up if it has not been sent by then. */
+  /** The request fails if it has not been sent by this time. */
   readonly deadlineMs: number;
 }
 
@@ -92,49 +94,51 @@ export interface Auth {
   isAccepted: boolean;
 }
 
-/** Given by the shell; OWN_REQUEST for what the core asks for itself. */
+/**
+ * Identifies a caller's request. Requests that the session sends itself use INTERNAL_REQUEST_ID.
+ */
 export type RequestId = number;
-export const OWN_REQUEST = 0;
+export const INTERNAL_REQUEST_ID = 0;
 
 export interface SessionState {
   readonly config: SessionConfig;
   status: SessionStatus;
-  /** In random order, so that clients spread over the servers. */
+  /** Shuffled, to spread clients over the servers. */
   readonly servers: readonly string[];
   nextServer: number;
-  /** Attempts since a connection last held. */
+  /** Failed attempts since the last stable connection. */
   failureCount: number;
   lastFailure: string;
   readonly prng: Prng;
-  attempt: Attempt;
+  attempt: AttemptId;
   link: Link;
   session: Session;
-  /** The last change that an answer has shown: no server that is behind it may serve this client. */
+  /** The highest zxid seen. A server that is behind it must not accept this client. */
   lastZxid: number;
   lastXid: number;
-  /** Waits for a server. */
-  readonly queue: BoundedQueue<Pending>;
-  /** Sent; answers come in this order. */
-  readonly inFlight: BoundedQueue<Pending>;
+  /** Requests waiting for a connection. */
+  readonly queue: BoundedQueue<PendingRequest>;
+  /** Sent requests, in the order in which their responses will arrive. */
+  readonly inFlight: BoundedQueue<PendingRequest>;
   outstandingCount: number;
   outstandingBytes: number;
   readonly watches: WatchTable;
   readonly auths: Auth[];
-  /** Sent on this connection, in this order. */
+  /** Auth packets awaiting a response on this connection, in order. */
   authsInFlight: Auth[];
-  /** The client wants to end; by then it does, whatever the servers say. */
+  /** Set while closing: the time at which to stop waiting for the server's response. */
   closeDeadlineMs: number | undefined;
 }
 
 export type SessionEvent =
-  | { readonly type: "connected"; readonly attempt: Attempt }
-  | { readonly type: "packetReceived"; readonly attempt: Attempt; readonly packet: Uint8Array }
-  | { readonly type: "disconnected"; readonly attempt: Attempt; readonly reason: string }
+  | { readonly type: "connected"; readonly attempt: AttemptId }
+  | { readonly type: "packetReceived"; readonly attempt: AttemptId; readonly packet: Uint8Array }
+  | { readonly type: "disconnected"; readonly attempt: AttemptId; readonly reason: string }
   | {
       readonly type: "requested";
       readonly id: RequestId;
       readonly operation: OperationName;
-      /** What the operation's codec encodes. */
+      /** Input to the operation's request codec. */
       readonly body: unknown;
       readonly path?: string | undefined;
       readonly watcher?: Watcher | undefined;
@@ -148,11 +152,11 @@ export type SessionEvent =
   | { readonly type: "closeRequested" };
 
 export type Outcome =
-  | { readonly type: "answered"; readonly response: unknown; readonly zxid: number }
-  | { readonly type: "refused"; readonly code: number }
+  | { readonly type: "ok"; readonly response: unknown; readonly zxid: number }
+  | { readonly type: "serverError"; readonly code: number }
   | {
       readonly type: "failed";
-      readonly why:
+      readonly kind:
         | "connectionLost"
         | "unreachable"
         | "overloaded"
@@ -164,10 +168,10 @@ export type Outcome =
     };
 
 export type SessionEffect =
-  /** To open a connection: "connected" or "disconnected" follows. An earlier one is over. */
-  | { readonly type: "connect"; readonly attempt: Attempt; readonly server: string }
-  | { readonly type: "disconnect"; readonly attempt: Attempt }
-  | { readonly type: "send"; readonly attempt: Attempt; readonly packet: Uint8Array }
+  /** Opens a connection. The result arrives as a "connected" or "disconnected" event. */
+  | { readonly type: "connect"; readonly attempt: AttemptId; readonly server: string }
+  | { readonly type: "disconnect"; readonly attempt: AttemptId }
+  | { readonly type: "send"; readonly attempt: AttemptId; readonly packet: Uint8Array }
   | { readonly type: "reply"; readonly id: RequestId; readonly outcome: Outcome }
   | {
       readonly type: "notify";
@@ -176,21 +180,21 @@ export type SessionEffect =
     }
   | { readonly type: "statusChanged"; readonly status: SessionStatus; readonly reason: string };
 
-/** As many as memory holds: `outstandingMax` is what bounds these queues. */
+/** Effectively unbounded: `maxOutstandingRequests` limits these queues. */
 const QUEUE_CAPACITY = 2 ** 31;
 
 export function createSessionState(
   options: Partial<SessionConfig> & { readonly servers: readonly string[]; readonly prng: Prng },
 ): SessionState {
   const { servers, prng, ...config } = options;
-  assert(servers.length > 0, "an ensemble has a server");
+  assert(servers.length > 0, "server list must not be empty");
   return {
     config: { ...DEFAULT_SESSION_CONFIG, ...config },
     status: "connecting",
     servers: randomShuffle(prng, [...servers]),
     nextServer: 0,
     failureCount: 0,
-    lastFailure: "no server was asked yet",
+    lastFailure: "no connection attempted yet",
     prng,
     attempt: 0,
     link: { type: "waiting", untilMs: Number.NEGATIVE_INFINITY },

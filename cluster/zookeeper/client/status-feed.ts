@@ -1,4 +1,4 @@
-/** How a client's session stands, for all who want to hear of it. */
+/** Publishes session status changes to listeners. */
 import type { SessionStatus } from "./session-state.ts";
 
 export interface ClientStatus {
@@ -9,34 +9,34 @@ export type StatusListener = (status: ClientStatus) => void;
 
 export class StatusFeed {
   readonly #listeners = new Set<StatusListener>();
-  /** What has been told, which may be behind what the core knows. */
+  /** The last published status, which may lag behind the state machine's. */
   #current: ClientStatus = { status: "connecting", reason: "" };
 
   get current(): ClientStatus {
     return this.#current;
   }
 
-  /** Returns how to stop listening. */
+  /** Returns a function that unsubscribes. */
   listen(listener: StatusListener): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  tell(status: ClientStatus): void {
+  publish(status: ClientStatus): void {
     this.#current = status;
     for (const listener of [...this.#listeners]) listener(status);
   }
 
-  /** The first status for which it holds, from the current one on. */
-  until(holds: (status: SessionStatus) => boolean): Promise<ClientStatus> {
+  /** Resolves with the first status, starting from the current one, that satisfies `predicate`. */
+  until(predicate: (status: SessionStatus) => boolean): Promise<ClientStatus> {
     return new Promise((resolve) => {
-      const look = (current: ClientStatus): void => {
-        if (!holds(current.status)) return;
+      const check = (current: ClientStatus): void => {
+        if (!predicate(current.status)) return;
         stop();
         resolve(current);
       };
-      const stop = this.listen(look);
-      look(this.#current);
+      const stop = this.listen(check);
+      check(this.#current);
     });
   }
 }

@@ -1,17 +1,17 @@
-/** Several operations that happen all or not at all, put together one by one. */
+/** Builder for an atomic multi request. */
 
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { type Acl, OPEN_ACL } from "../protocol/acl.ts";
 import type { MultiOp, MultiResult } from "../protocol/multi-records.ts";
-import { ANY_VERSION, CREATE_FLAGS } from "../protocol/node-records.ts";
+import { ANY_VERSION, CREATE_FLAGS } from "../protocol/records.ts";
 
-/** A way to create a node: TTL nodes need the servers to allow them. */
+/** The TTL modes require extended types to be enabled on the server. */
 export type CreateMode = keyof typeof CREATE_FLAGS;
 
 export interface CreateOptions {
   readonly mode?: CreateMode;
   readonly acl?: readonly Acl[];
-  /** For the two modes with a TTL: how long the node stays without change or children. */
+  /** For TTL modes: the znode is deleted after this long without changes or children. */
   readonly ttlMs?: number;
 }
 
@@ -40,12 +40,12 @@ export class Transaction {
     return this.#add({ type: "setData", path, data, version });
   }
 
-  /** Without effect of its own; all fails if the node is not there in this version. */
+  /** Fails the transaction unless the znode exists with this version. */
   check(path: string, version: number = ANY_VERSION): this {
     return this.#add({ type: "check", path, version });
   }
 
-  /** A result for each operation, in their order; or throws with the first that failed. */
+  /** Returns one result per operation, or throws the error of the first that failed. */
   commit(): Promise<readonly MultiResult[]> {
     return this.#commit(this.#ops);
   }

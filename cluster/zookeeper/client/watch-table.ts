@@ -1,32 +1,33 @@
 /**
- * What a client watches, and who wants to know: enough to tell listeners what an event means to
- * them, and to set the same watches again at another server.
+ * Client-side watch registry. It maps events to listeners and restores the watches after a
+ * reconnect. The kinds of watch are:
  *
- *   data         set by getData, or by exists of a node that was there
- *   exist        set by exists of a node that was not
+ *   data         set by getData, or by exists on an existing znode
+ *   exist        set by exists on a missing znode
  *   child        set by getChildren
- *   persistent   set by addWatch, as is recursive; these two outlive their events
+ *   persistent   set by addWatch; not removed when it fires
+ *   recursive    like persistent, and also covers descendants
  *
- * A listener that is on one path and kind several times is told once.
+ * A listener is notified at most once per event.
  */
 import { parentOf, ROOT_PATH } from "../protocol/path.ts";
-import type { EventType, SetWatches2, WatcherType } from "../protocol/watch-records.ts";
+import type { EventType, SetWatches2, WatcherType } from "../protocol/records.ts";
 
 export type WatchKind = "data" | "exist" | "child" | "persistent" | "recursive";
 
-/** Whom to tell. Only compared here; the shell knows how to call it. */
+/** Opaque listener. The table only compares identities. */
 export type Watcher = object;
 
-export interface Removed {
+export interface RemovedWatch {
   readonly path: string;
   readonly type: EventType;
   readonly watchers: readonly Watcher[];
 }
 
-type Paths = Map<string, Set<Watcher>>;
+type WatchersByPath = Map<string, Set<Watcher>>;
 
-/** Which one-shot watches an event uses up. */
-const USED_UP: Readonly<Partial<Record<EventType, readonly WatchKind[]>>> = {
+/** The one-shot watch kinds that each event type triggers. */
+const TRIGGERED_KINDS: Readonly<Partial<Record<EventType, readonly WatchKind[]>>> = {
   nodeCreated: ["data", "exist"],
   nodeDataChanged: ["data", "exist"],
   nodeDeleted: ["data", "exist", "child"],
@@ -56,13 +57,13 @@ const FIELDS: Readonly<Record<WatchKind, Exclude<keyof SetWatches2, "relativeZxi
 };
 const KINDS = Object.keys(FIELDS) as WatchKind[];
 
-/** Of the paths in one packet that sets watches again, so that no server finds it too large. */
-export const SET_WATCHES_SIZE_MAX = 128 * 1024;
-/** A path in a packet: its size, and at most three bytes for each unit. */
+/** Maximum path bytes per setWatches request, to stay below the server's packet limit. */
+export const MAX_SET_WATCHES_SIZE = 128 * 1024;
+/** Upper bound on a path's encoded size. */
 const pathSize = (path: string): number => 4 + 3 * path.length;
 
 export class WatchTable {
-  readonly #kinds: Readonly<Record<WatchKind, Paths>> = {
+  readonly #kinds: Readonly<Record<WatchKind, WatchersByPath>> = {
     data: new Map(),
     exist: new Map(),
     child: new Map(),
@@ -70,7 +71,7 @@ export class WatchTable {
     recursive: new Map(),
   };
 
-  /** Pairs of a path and a kind. */
+  /** Number of distinct (path, kind) pairs. */
   get size(): number {
     return KINDS.reduce((sum, kind) => sum + this.#kinds[kind].size, 0);
   }
@@ -82,29 +83,29 @@ export class WatchTable {
     else watchers.add(watcher);
   }
 
-  /** Those whom the event is for. What it uses up is gone. */
+  /** Returns the listeners for an event, and removes the one-shot watches that it triggers. */
   fire(type: EventType, path: string): Watcher[] {
-    const told = new Set<Watcher>();
-    for (const kind of USED_UP[type] ?? []) {
-      for (const watcher of this.#kinds[kind].get(path) ?? []) told.add(watcher);
+    const matched = new Set<Watcher>();
+    for (const kind of TRIGGERED_KINDS[type] ?? []) {
+      for (const watcher of this.#kinds[kind].get(path) ?? []) matched.add(watcher);
       this.#kinds[kind].delete(path);
     }
-    for (const watcher of this.#kinds.persistent.get(path) ?? []) told.add(watcher);
-    // A recursive watch is told of every node itself, so news about children would be news twice.
-    if (type !== "nodeChildrenChanged") this.#tellAncestors(path, told);
-    return [...told];
+    for (const watcher of this.#kinds.persistent.get(path) ?? []) matched.add(watcher);
+    // Recursive watches skip nodeChildrenChanged, because they get the child's own event.
+    if (type !== "nodeChildrenChanged") this.#matchRecursive(path, matched);
+    return [...matched];
   }
 
-  #tellAncestors(path: string, told: Set<Watcher>): void {
+  #matchRecursive(path: string, matched: Set<Watcher>): void {
     const { recursive } = this.#kinds;
     if (recursive.size === 0) return;
     for (let at = path; ; at = parentOf(at)) {
-      for (const watcher of recursive.get(at) ?? []) told.add(watcher);
+      for (const watcher of recursive.get(at) ?? []) matched.add(watcher);
       if (at === ROOT_PATH || at === "") return;
     }
   }
 
-  remove(path: string, type: WatcherType): Removed[] {
+  remove(path: string, type: WatcherType): RemovedWatch[] {
     return REMOVED_BY[type].flatMap((kind) => {
       const watchers = this.#kinds[kind].get(path);
       if (watchers === undefined) return [];
@@ -113,8 +114,8 @@ export class WatchTable {
     });
   }
 
-  /** Everything, once for each path that a listener was on. */
-  clear(): Removed[] {
+  /** Removes all watches. Returns one "none" event per watched path. */
+  clear(): RemovedWatch[] {
     const byPath = new Map<string, Set<Watcher>>();
     for (const kind of KINDS) {
       for (const [path, watchers] of this.#kinds[kind]) {
@@ -127,14 +128,14 @@ export class WatchTable {
     return [...byPath].map(([path, all]) => ({ path, type: "none", watchers: [...all] }));
   }
 
-  /** The requests that set all these watches again and tell what changed after `relativeZxid`. */
+  /** Builds the setWatches requests that restore all watches as of `relativeZxid`. */
   replay(relativeZxid: number): SetWatches2[] {
     const requests: SetWatches2[] = [];
     let request = emptyRequest(relativeZxid);
     let size = 0;
     for (const kind of KINDS) {
       for (const path of this.#kinds[kind].keys()) {
-        if (size > 0 && size + pathSize(path) > SET_WATCHES_SIZE_MAX) {
+        if (size > 0 && size + pathSize(path) > MAX_SET_WATCHES_SIZE) {
           requests.push(request);
           request = emptyRequest(relativeZxid);
           size = 0;
@@ -147,9 +148,9 @@ export class WatchTable {
   }
 }
 
-type GrowingRequest = { relativeZxid: number } & Record<(typeof FIELDS)[WatchKind], string[]>;
+type MutableSetWatches = { relativeZxid: number } & Record<(typeof FIELDS)[WatchKind], string[]>;
 
-function emptyRequest(relativeZxid: number): GrowingRequest {
+function emptyRequest(relativeZxid: number): MutableSetWatches {
   return {
     relativeZxid,
     dataWatches: [],

@@ -1,4 +1,4 @@
-/** Who may do what with a node: the records, the usual lists, and the hash of the digest scheme. */
+/** ZooKeeper ACLs: records, predefined lists and the digest scheme. */
 import { createHash } from "node:crypto";
 import { record, type TypeOf } from "../../wire/codec.ts";
 import { int, ustring, vector } from "./jute.ts";
@@ -12,27 +12,24 @@ export const PERMS = {
   ALL: 31,
 } as const;
 
-export const id = record({ scheme: ustring, id: ustring });
+const id = record({ scheme: ustring, id: ustring });
 export type Id = TypeOf<typeof id>;
 
-export const acl = record({ perms: int, id });
+const acl = record({ perms: int, id });
 export type Acl = TypeOf<typeof acl>;
 
 export const aclList = vector(acl);
 
-export const ANYONE: Id = { scheme: "world", id: "anyone" };
+const ANYONE: Id = { scheme: "world", id: "anyone" };
 /** Stands for every identity that the session has authenticated with. */
-export const AUTH_IDS: Id = { scheme: "auth", id: "" };
+const AUTH_IDS: Id = { scheme: "auth", id: "" };
 
-/** Everybody may do everything: what a node has whose creator says nothing else. */
+/** ZooKeeper's OPEN_ACL_UNSAFE: all permissions for everyone. */
 export const OPEN_ACL: readonly Acl[] = [{ perms: PERMS.ALL, id: ANYONE }];
 export const READ_ACL: readonly Acl[] = [{ perms: PERMS.READ, id: ANYONE }];
 export const CREATOR_ALL_ACL: readonly Acl[] = [{ perms: PERMS.ALL, id: AUTH_IDS }];
 
-/**
- * The id under which the digest scheme knows "user:password", the form in which a client sends it:
- * the user, and the hash of both in place of the password.
- */
+/** Converts "user:password" to the digest scheme's id, "user:base64(sha1(user:password))". */
 export function digestId(credentials: string): string {
   const user = credentials.split(":", 1)[0] ?? "";
   const hash = createHash("sha1").update(credentials, "utf8").digest("base64");
@@ -47,12 +44,12 @@ const PERM_LETTERS = [
   ["a", PERMS.ADMIN],
 ] as const;
 
-/** As zkCli prints them: "cdrwa". */
+/** Formats permissions as zkCli does: "cdrwa". */
 export function formatPerms(perms: number): string {
   return PERM_LETTERS.map(([letter, perm]) => ((perms & perm) === 0 ? "" : letter)).join("");
 }
 
-/** Undefined if there is another letter than those of "cdrwa". */
+/** Returns undefined if `letters` has a character outside "cdrwa". */
 export function parsePerms(letters: string): number | undefined {
   let perms = 0;
   for (const letter of letters) {

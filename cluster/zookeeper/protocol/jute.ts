@@ -1,42 +1,43 @@
 /**
- * Jute, the encoding of ZooKeeper's records: big-endian, without names, tags or versions.
+ * Jute, ZooKeeper's record encoding: big-endian, without names, tags or versions.
  *
  *   int       4 bytes
  *   long      8 bytes
- *   boolean   1 byte; whatever is not 0 is true
+ *   boolean   1 byte; nonzero is true
  *   ustring   int size, then UTF-8; size -1 is null
  *   buffer    int size, then the bytes; size -1 is null
  *   vector    int count, then the elements; count -1 is null
  *
- * Types come from `record` of wire/codec.ts. Where Apache ZooKeeper is lenient, so is this: a text
- * that is no UTF-8 gets replacement characters, which no path may have; a null text or vector is
- * read as an empty one, unless that would mean something else than the null. What nothing can be
- * made of throws CodecError. Only where Apache ZooKeeper writes what nobody can read is this not
- * like it: there a character beyond U+FFFF becomes six bytes that are no UTF-8.
+ * Records are composed with `record` from wire/codec.ts. Decoding is as lenient as Apache
+ * ZooKeeper's: invalid UTF-8 becomes U+FFFD, which is illegal in paths, and a null string or vector
+ * reads as empty unless the difference matters. Malformed input throws CodecError.
+ *
+ * One deliberate difference: Apache ZooKeeper writes a character above U+FFFF as six bytes of
+ * invalid UTF-8, whereas this encoder writes valid UTF-8.
  */
 import { assert } from "../../base/assert.ts";
 import type { Codec } from "../../wire/codec.ts";
-import { within } from "../../wire/codec-error.ts";
+import { prependPath } from "../../wire/codec-error.ts";
 import type { Reader } from "../../wire/reader.ts";
 
 const NULL_SIZE = -1;
-/** Far above what fits into a packet, which is what really bounds a vector. */
-export const ELEMENT_COUNT_MAX = 1 << 24;
+/** Maximum elements in a vector. In practice the packet size limit is reached first. */
+const MAX_VECTOR_LENGTH = 1 << 24;
 
 export const int: Codec<number> = {
   encode: (out, value) => out.i32be(value),
   decode: (input) => input.i32be(),
-  sizeMin: 4,
+  minEntrySize: 4,
 };
 
 /**
- * Whole numbers that JavaScript is exact about. One from a peer that is beyond them becomes the
- * nearest that is not: nothing that Kelp counts gets there, and for what others may send (a time to
- * live, the last zxid of another ensemble) "too large" is all that matters.
+ * A long as a JavaScript number, clamped to the safe integer range when decoding. Kelp's counters
+ * never get that large, and a huge value from a client (a TTL, or a zxid from another ensemble)
+ * only needs to be recognized as too large.
  */
 export const long: Codec<number> = {
   encode(out, value) {
-    assert(Number.isSafeInteger(value), `${value} is no exact whole number`);
+    assert(Number.isSafeInteger(value), `${value} is not a safe integer`);
     out.i32be(Math.floor(value / 2 ** 32));
     out.i32be(value | 0); // Takes the value modulo 2^32.
   },
@@ -45,23 +46,23 @@ export const long: Codec<number> = {
     const value = high * 2 ** 32 + (input.i32be() >>> 0);
     return Math.min(Math.max(value, Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
   },
-  sizeMin: 8,
+  minEntrySize: 8,
 };
 
-/** All 64 bits, for what is compared and never counted: session ids use the high ones. */
+/** A long with all 64 bits, for session IDs. */
 export const long64: Codec<bigint> = {
   encode: (out, value) => out.i64be(value),
   decode: (input) => input.i64be(),
-  sizeMin: 8,
+  minEntrySize: 8,
 };
 
 export const bool: Codec<boolean> = {
   encode: (out, value) => out.bool(value),
   decode: (input) => input.u8() !== 0,
-  sizeMin: 1,
+  minEntrySize: 1,
 };
 
-/** Decoded as a view of the input. A null is undefined. */
+/** Decoded as a view of the input. Null is decoded as undefined. */
 export const buffer: Codec<Uint8Array | undefined> = {
   encode(out, value) {
     out.i32be(value === undefined ? NULL_SIZE : value.byteLength);
@@ -71,30 +72,30 @@ export const buffer: Codec<Uint8Array | undefined> = {
     const size = readSize(input);
     return size === NULL_SIZE ? undefined : input.raw(size);
   },
-  sizeMin: 4,
+  minEntrySize: 4,
 };
 
 export const ustring: Codec<string> = {
   encode: (out, value) => out.strBe(value),
   decode: (input) => input.lossyText(Math.max(readSize(input), 0)),
-  sizeMin: 4,
+  minEntrySize: 4,
 };
 
 /**
- * For texts that may be empty but not null. ZooKeeper finds the null only when it looks at the text,
- * and then says what it says of bytes that cannot be read.
+ * A string that may be empty but not null. Apache ZooKeeper reports such a null as a marshalling
+ * error.
  */
-export const presentUstring: Codec<string> = {
+export const nonNullUstring: Codec<string> = {
   encode: ustring.encode,
   decode(input) {
     const size = readSize(input);
-    if (size === NULL_SIZE) throw input.fail("OUT_OF_RANGE", "a null where a text has to be", 4);
+    if (size === NULL_SIZE) throw input.fail("OUT_OF_RANGE", "unexpected null string", 4);
     return input.lossyText(size);
   },
-  sizeMin: 4,
+  minEntrySize: 4,
 };
 
-/** For the few texts of which null means something of its own. */
+/** A string for which null is meaningful. */
 export const nullableUstring: Codec<string | undefined> = {
   encode(out, value) {
     if (value === undefined) out.i32be(NULL_SIZE);
@@ -104,52 +105,52 @@ export const nullableUstring: Codec<string | undefined> = {
     const size = readSize(input);
     return size === NULL_SIZE ? undefined : input.lossyText(size);
   },
-  sizeMin: 4,
+  minEntrySize: 4,
 };
 
 export interface VectorOptions {
   readonly max?: number;
-  /** Refuse a null instead of taking it for an empty one. */
-  readonly isPresent?: boolean;
+  /** Reject null instead of treating it as empty. */
+  readonly nonNull?: boolean;
 }
 
 export function vector<T>(
   element: Codec<T>,
-  { max = ELEMENT_COUNT_MAX, isPresent = false }: VectorOptions = {},
+  { max = MAX_VECTOR_LENGTH, nonNull = false }: VectorOptions = {},
 ): Codec<readonly T[]> {
-  const sizeMin = element.sizeMin ?? 0;
+  const minElementSize = element.minEntrySize ?? 0;
   return {
     encode(out, values) {
-      assert(values.length <= max, `${values.length} elements where ${max} are allowed`);
+      assert(values.length <= max, `${values.length} elements exceed the limit of ${max}`);
       out.i32be(values.length);
       for (let index = 0; index < values.length; index++) element.encode(out, values[index] as T);
     },
     decode(input) {
       const size = readSize(input);
-      if (isPresent && size === NULL_SIZE) {
-        throw input.fail("OUT_OF_RANGE", "a null where a list has to be", 4);
+      if (nonNull && size === NULL_SIZE) {
+        throw input.fail("OUT_OF_RANGE", "unexpected null vector", 4);
       }
       const count = Math.max(size, 0);
       if (count > max) {
-        throw input.fail("TOO_LARGE", `${count} elements where ${max} are allowed`, 4);
+        throw input.fail("TOO_LARGE", `${count} elements exceed the limit of ${max}`, 4);
       }
-      if (count * sizeMin > input.remaining) {
-        throw input.fail("TRUNCATED", `${count} elements cannot be in what is left`, 4);
+      if (count * minElementSize > input.remaining) {
+        throw input.fail("TRUNCATED", `${count} elements cannot fit in the remaining input`, 4);
       }
       const values: T[] = [];
       try {
         for (let index = 0; index < count; index++) values.push(element.decode(input));
       } catch (error) {
-        throw within(error, values.length);
+        throw prependPath(error, values.length);
       }
       return values;
     },
-    sizeMin: 4,
+    minEntrySize: 4,
   };
 }
 
 function readSize(input: Reader): number {
   const size = input.i32be();
-  if (size < NULL_SIZE) throw input.fail("OUT_OF_RANGE", `${size} is no size`, 4);
+  if (size < NULL_SIZE) throw input.fail("OUT_OF_RANGE", `invalid size ${size}`, 4);
   return size;
 }

@@ -1,13 +1,13 @@
 /**
- * Several operations in one request. Each part, and the end, has a header:
+ * Records of multi requests and responses. Each operation, and the terminator, has a header:
  *
  *   ┌──────────┬──────┬─────────┬──────┐  ┌─────────┬────────┬────────┐
  *   │ type int │ done │ err int │ body │  │ type -1 │ done 1 │ err -1 │
  *   └──────────┴──────┴─────────┴──────┘  └─────────┴────────┴────────┘
- *     one for each part, done is 0          the end
+ *     one per operation, done is 0          terminator
  *
- * `err` is -1 in requests; in responses it is the part's error, and a part that failed or was not
- * tried has the type -1 and its error once more as body.
+ * `err` is -1 in requests and the operation's error code in responses. An operation that failed or
+ * was skipped has type -1 and repeats its error code as the body.
  */
 import {
   type Codec,
@@ -16,33 +16,33 @@ import {
   type Variants,
   VariantTable,
 } from "../../wire/codec.ts";
-import { within } from "../../wire/codec-error.ts";
-import { errorResponse } from "./header-records.ts";
-import { bool, buffer, int, presentUstring } from "./jute.ts";
+import { prependPath } from "../../wire/codec-error.ts";
+import { bool, buffer, int, nonNullUstring } from "./jute.ts";
 import {
   create2Response,
   createRequest,
   createResponse,
   createTTLRequest,
   deleteRequest,
+  errorResponse,
   getChildrenRequest,
   getChildrenResponse,
   getDataRequest,
   getDataResponse,
+  OPCODES,
   setDataResponse,
-} from "./node-records.ts";
-import { OPCODES } from "./op-codes.ts";
+} from "./records.ts";
 
 const multiHeader = record({ type: int, done: bool, err: int });
 const END = { type: -1, done: true, err: -1 };
-/** What a request's parts have in place of an error. */
-const NO_ERROR_YET = -1;
+/** The value of `err` in requests. */
+const REQUEST_ERR = -1;
 
-const nothing = record({});
+const emptyBody = record({});
 
-/** In a multi, unlike alone, ZooKeeper tells a null path from an empty one here too. */
-const setDataPart = record({ path: presentUstring, data: buffer, version: int });
-const checkPart = record({ path: presentUstring, version: int });
+/** Inside a multi, ZooKeeper distinguishes null from empty paths for these operations too. */
+const setDataOp = record({ path: nonNullUstring, data: buffer, version: int });
+const checkOp = record({ path: nonNullUstring, version: int });
 
 const requests = {
   create: { id: OPCODES.create, body: createRequest },
@@ -50,33 +50,36 @@ const requests = {
   createContainer: { id: OPCODES.createContainer, body: createRequest },
   createTTL: { id: OPCODES.createTTL, body: createTTLRequest },
   delete: { id: OPCODES.delete, body: deleteRequest },
-  setData: { id: OPCODES.setData, body: setDataPart },
-  check: { id: OPCODES.check, body: checkPart },
+  setData: { id: OPCODES.setData, body: setDataOp },
+  check: { id: OPCODES.check, body: checkOp },
   getData: { id: OPCODES.getData, body: getDataRequest },
   getChildren: { id: OPCODES.getChildren, body: getChildrenRequest },
 } as const;
 export type MultiOp = VariantOf<typeof requests>;
 
-/** Apache ZooKeeper 3.8 answers create2 as create here, and the other two ways to create as create2. */
+/**
+ * Apache ZooKeeper 3.8 returns a create result for create2, and a create2 result for
+ * createContainer and createTTL.
+ */
 const results = {
   create: { id: OPCODES.create, body: createResponse },
   create2: { id: OPCODES.create2, body: create2Response },
-  delete: { id: OPCODES.delete, body: nothing },
+  delete: { id: OPCODES.delete, body: emptyBody },
   setData: { id: OPCODES.setData, body: setDataResponse },
-  check: { id: OPCODES.check, body: nothing },
+  check: { id: OPCODES.check, body: emptyBody },
   getData: { id: OPCODES.getData, body: getDataResponse },
   getChildren: { id: OPCODES.getChildren, body: getChildrenResponse },
   error: { id: OPCODES.error, body: errorResponse },
 } as const;
 export type MultiResult = VariantOf<typeof results>;
 
-/** Of multi, and of multiRead, which has getData and getChildren as its only parts. */
-export const multiRequest: Codec<readonly MultiOp[]> = parts(requests, () => NO_ERROR_YET);
-export const multiResponse: Codec<readonly MultiResult[]> = parts(results, (result) =>
+/** Used by multi and by multiRead, which allows only getData and getChildren. */
+export const multiRequest: Codec<readonly MultiOp[]> = multiCodec(requests, () => REQUEST_ERR);
+export const multiResponse: Codec<readonly MultiResult[]> = multiCodec(results, (result) =>
   result.type === "error" ? result.err : 0,
 );
 
-function parts<V extends Variants>(
+function multiCodec<V extends Variants>(
   variants: V,
   errorOf: (part: VariantOf<V>) => number,
 ): Codec<readonly VariantOf<V>[]> {
@@ -84,13 +87,13 @@ function parts<V extends Variants>(
   return {
     encode(out, values) {
       for (const value of values) {
-        const { id: type, body } = table.of(value);
+        const { id: type, body } = table.lookup(value);
         multiHeader.encode(out, { type, done: false, err: errorOf(value) });
         body.encode(out, value);
       }
       multiHeader.encode(out, END);
     },
-    // Every part takes the nine bytes of its header at least, so the packet's size bounds them.
+    // Each operation has a nine-byte header, so the packet size bounds their number.
     decode(input) {
       const values: VariantOf<V>[] = [];
       try {
@@ -100,9 +103,9 @@ function parts<V extends Variants>(
           values.push(table.decode(type, input) as VariantOf<V>);
         }
       } catch (error) {
-        throw within(error, values.length);
+        throw prependPath(error, values.length);
       }
     },
-    sizeMin: 9,
+    minEntrySize: 9,
   };
 }

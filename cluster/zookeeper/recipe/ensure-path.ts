@@ -1,10 +1,10 @@
-/** Makes a path and all above it, as far as they are not there. */
+/** Creates a znode and any missing ancestors, like `mkdir -p`. */
 
 import type { ZooKeeperClient } from "../client/client.ts";
 import type { Acl } from "../protocol/acl.ts";
+import { isZooKeeperError } from "../protocol/errors.ts";
 import { parentOf, ROOT_PATH } from "../protocol/path.ts";
-import { isZooKeeperError } from "../protocol/zookeeper-error.ts";
-import { unless } from "./retry.ts";
+import { ignoreError } from "./retry.ts";
 
 export async function ensurePath(
   client: ZooKeeperClient,
@@ -15,10 +15,10 @@ export async function ensurePath(
   if ((await client.exists(path)) !== undefined) return;
   const options = acl === undefined ? {} : { acl };
   try {
-    await unless("NODEEXISTS", client.create(path, undefined, options));
+    await ignoreError("NODEEXISTS", client.create(path, undefined, options));
   } catch (error) {
     if (!isZooKeeperError(error, "NONODE")) throw error;
     await ensurePath(client, parentOf(path), acl);
-    await unless("NODEEXISTS", client.create(path, undefined, options));
+    await ignoreError("NODEEXISTS", client.create(path, undefined, options));
   }
 }

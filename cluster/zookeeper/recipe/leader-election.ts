@@ -1,50 +1,49 @@
 /**
- * One of many leads: whoever's node has the lowest number. Each watches only the node before its
- * own, so that a change wakes one and not all.
+ * ZooKeeper's leader election recipe. The candidate with the lowest sequence number leads. Each
+ * candidate watches only its predecessor, which avoids the herd effect.
  *
- * A candidate's role is "leading" only while it is connected and has seen that its node is the
- * lowest. When the connection is lost it is "doubtful": another may lead already, and the candidate
- * cannot know. So a leader adds `check()` to each of its transactions: they are carried out as long
- * as its node exists, and the lowest stays the lowest for as long as that is.
+ * A candidate is "leading" only while connected. After a disconnect it is "suspended", as in
+ * Curator, because another may have taken over. A leader must therefore fence each transaction with
+ * `check()`, which succeeds only while its znode exists (invariant C2).
  */
 import type { ZooKeeperClient } from "../client/client.ts";
 import type { ClientStatus } from "../client/status-feed.ts";
 import type { MultiOp } from "../protocol/multi-records.ts";
-import { ANY_VERSION } from "../protocol/node-records.ts";
 import { childPath, nameOf } from "../protocol/path.ts";
+import { ANY_VERSION } from "../protocol/records.ts";
 import { ensurePath } from "./ensure-path.ts";
-import { abandon, inSequence, ownNode } from "./own-node.ts";
-import { persistently, unless } from "./retry.ts";
-import { Routine } from "./routine.ts";
+import { createProtectedNode, deleteProtectedNode, sortBySequence } from "./protected-node.ts";
+import { Reconciler } from "./reconciler.ts";
+import { ignoreError, withRetries } from "./retry.ts";
 
-/** `ended`: by `stop`, or because the session is over for good or something was refused. */
-export type ElectionRole = "waiting" | "leading" | "doubtful" | "ended";
+/** "ended" follows `stop`, the permanent end of the session, or a non-transient error. */
+export type ElectionRole = "waiting" | "leading" | "suspended" | "ended";
 
 export interface ElectionOptions {
   readonly client: ZooKeeperClient;
-  /** Whose children are the candidates' nodes. */
+  /** Parent of the candidates' znodes. */
   readonly path: string;
-  /** Random, and of this candidate alone. */
+  /** Random ID, unique to this candidate. */
   readonly id: string;
-  /** Where the leader can be reached. */
+  /** Data of the candidate's znode: how to reach it. */
   readonly address: Uint8Array;
   readonly onRole: (role: ElectionRole, error?: unknown) => void;
 }
 
 export class LeaderElection {
   readonly #options: ElectionOptions;
-  readonly #routine: Routine;
+  readonly #reconciler: Reconciler;
   #role: ElectionRole = "waiting";
   #ownPath: string | undefined;
 
-  /** It stands for election at once. */
+  /** Joins the election immediately. */
   constructor(options: ElectionOptions) {
     this.#options = options;
-    this.#routine = new Routine({
+    this.#reconciler = new Reconciler({
       client: options.client,
-      look: () => this.#look(),
-      statusChanged: (status) => this.#statusChanged(status),
-      failed: (error) => this.#become("ended", error),
+      reconcile: () => this.#reconcile(),
+      statusChanged: (status) => this.#onStatusChanged(status),
+      failed: (error) => this.#setRole("ended", error),
     });
   }
 
@@ -52,59 +51,59 @@ export class LeaderElection {
     return this.#role;
   }
 
-  /** The candidate's node, if it has one. */
+  /** Path of this candidate's znode, if it has one. */
   get ownPath(): string | undefined {
     return this.#ownPath;
   }
 
-  /** For a transaction that only the leader may make. Undefined if this is not the leader. */
+  /** Returns the fencing operation for a leader-only transaction, or undefined if not leading. */
   check(): MultiOp | undefined {
     if (this.#role !== "leading" || this.#ownPath === undefined) return undefined;
     return { type: "check", path: this.#ownPath, version: ANY_VERSION };
   }
 
-  /** Steps down, and lets the next one lead. */
+  /** Leaves the election and deletes this candidate's znode. */
   async stop(): Promise<void> {
-    this.#become("ended");
-    this.#routine.stop();
-    await this.#routine.ended;
+    this.#setRole("ended");
+    this.#reconciler.stop();
+    await this.#reconciler.ended;
     const { client, path: directory, id } = this.#options;
-    await abandon(client, { directory, id });
+    await deleteProtectedNode(client, { directory, id });
   }
 
-  async #look(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { client, path, id, address } = this.#options;
     await ensurePath(client, path);
-    const own = await ownNode(client, { directory: path, id, data: address });
-    this.#ownPath = own;
+    const ownPath = await createProtectedNode(client, { directory: path, id, data: address });
+    this.#ownPath = ownPath;
     const { children } = await client.getChildren(path);
-    const order = inSequence(children);
-    const place = order.indexOf(nameOf(own));
-    const before = order[place - 1];
-    const watched = before === undefined ? own : childPath(path, before);
-    const watch = before === undefined ? this.#ownChanged : this.#routine.poke;
-    const isThere = (await client.exists(watched, { watch })) !== undefined;
-    if (!isThere || place < 0) this.#routine.poke();
-    else if (before === undefined) this.#become("leading");
-    else this.#become("waiting");
+    const order = sortBySequence(children);
+    const position = order.indexOf(nameOf(ownPath));
+    const predecessor = order[position - 1];
+    const watched = predecessor === undefined ? ownPath : childPath(path, predecessor);
+    const watch = predecessor === undefined ? this.#onOwnNodeChanged : this.#reconciler.trigger;
+    const exists = (await client.exists(watched, { watch })) !== undefined;
+    if (!exists || position < 0) this.#reconciler.trigger();
+    else if (predecessor === undefined) this.#setRole("leading");
+    else this.#setRole("waiting");
   }
 
-  /** Somebody deleted the leader's node, most likely. */
-  readonly #ownChanged = (): void => {
-    if (this.#role === "leading") this.#become("doubtful");
-    this.#routine.poke();
+  /** The leader's own znode changed, most likely because it was deleted. */
+  readonly #onOwnNodeChanged = (): void => {
+    if (this.#role === "leading") this.#setRole("suspended");
+    this.#reconciler.trigger();
   };
 
-  #statusChanged({ status }: ClientStatus): void {
-    if (status === "disconnected" && this.#role === "leading") this.#become("doubtful");
+  #onStatusChanged({ status }: ClientStatus): void {
+    if (status === "disconnected" && this.#role === "leading") this.#setRole("suspended");
     if (status === "expired" && this.#role !== "ended") {
       this.#ownPath = undefined;
-      this.#become("waiting");
+      this.#setRole("waiting");
     }
   }
 
-  #become(role: ElectionRole, error?: unknown): void {
-    // What was seen while a connection was being lost proves nothing any more.
+  #setRole(role: ElectionRole, error?: unknown): void {
+    // A result read just before a disconnect may be stale.
     if (role === "leading" && this.#options.client.status !== "connected") return;
     if (this.#role === role || this.#role === "ended") return;
     this.#role = role;
@@ -112,18 +111,18 @@ export class LeaderElection {
   }
 }
 
-/** Who leads, as others see it; undefined if nobody does. */
+/** Returns the current leader, or undefined if there are no candidates. */
 export function currentLeader(
   client: ZooKeeperClient,
   path: string,
 ): Promise<{ readonly path: string; readonly address: Uint8Array } | undefined> {
-  return persistently(client, async () => {
+  return withRetries(client, async () => {
     for (;;) {
-      const listing = await unless("NONODE", client.getChildren(path));
-      const [first] = inSequence(listing?.children ?? []);
+      const listing = await ignoreError("NONODE", client.getChildren(path));
+      const [first] = sortBySequence(listing?.children ?? []);
       if (first === undefined) return undefined;
       const leader = childPath(path, first);
-      const read = await unless("NONODE", client.getData(leader));
+      const read = await ignoreError("NONODE", client.getData(leader));
       if (read !== undefined) return { path: leader, address: read.data };
     }
   });

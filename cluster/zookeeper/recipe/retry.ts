@@ -1,16 +1,13 @@
-/**
- * Trying again, for what may be done twice: reads, and writes after which one can see whether they
- * were done. The client itself repeats nothing.
- */
+/** Retry helpers for idempotent operations. The client itself never retries (invariant M9). */
 import { isClusterError } from "../../base/error.ts";
 import type { ZooKeeperClient } from "../client/client.ts";
-import type { ErrorName } from "../protocol/error-codes.ts";
-import { isZooKeeperError } from "../protocol/zookeeper-error.ts";
+import type { ErrorName } from "../protocol/errors.ts";
+import { isZooKeeperError } from "../protocol/errors.ts";
 
-/** Before asking again a server, or a queue, that has too much to do. */
-const PAUSE_MS = 200;
+/** Delay before retrying after a timeout or overload. */
+const RETRY_DELAY_MS = 200;
 
-const PASSING: readonly ErrorName[] = [
+const TRANSIENT_ERRORS: readonly ErrorName[] = [
   "CONNECTIONLOSS",
   "OPERATIONTIMEOUT",
   "REQUESTTIMEOUT",
@@ -18,17 +15,20 @@ const PASSING: readonly ErrorName[] = [
   "THROTTLEDOP",
 ];
 
-/** Another attempt may well succeed. What was asked for may or may not have been done. */
-export function isPassing(error: unknown): boolean {
+/** Whether a retry may succeed. The failed request may or may not have taken effect. */
+export function isTransient(error: unknown): boolean {
   return (
     isClusterError(error, "CONNECTION_LOST") ||
     isClusterError(error, "OVERLOADED") ||
-    (isZooKeeperError(error) && PASSING.includes(error.code))
+    (isZooKeeperError(error) && TRANSIENT_ERRORS.includes(error.code))
   );
 }
 
-/** Until it is done or fails for a reason that stays: no server for a session's time is one. */
-export async function persistently<T>(
+/**
+ * Retries `attempt` on transient errors. UNREACHABLE, which means no connection for a whole session
+ * timeout, is not retried.
+ */
+export async function withRetries<T>(
   client: ZooKeeperClient,
   attempt: () => Promise<T>,
 ): Promise<T> {
@@ -36,22 +36,24 @@ export async function persistently<T>(
     try {
       return await attempt();
     } catch (error) {
-      if (!isPassing(error)) throw error;
-      await pauseAfter(client, error);
+      if (!isTransient(error)) throw error;
+      await delayRetry(client, error);
     }
   }
 }
 
-/** After a lost connection there is nothing to wait for: requests wait for the next by themselves. */
-export async function pauseAfter({ clock }: ZooKeeperClient, error: unknown): Promise<void> {
+/**
+ * Waits before a retry. CONNECTION_LOST needs no delay, because requests queue until reconnected.
+ */
+export async function delayRetry({ clock }: ZooKeeperClient, error: unknown): Promise<void> {
   if (isClusterError(error, "CONNECTION_LOST")) return;
   await new Promise<void>((resolve) => {
-    clock.after(PAUSE_MS, resolve);
+    clock.after(RETRY_DELAY_MS, resolve);
   });
 }
 
-/** The result, or undefined if it failed with this code. */
-export async function unless<T>(code: ErrorName, result: Promise<T>): Promise<T | undefined> {
+/** Resolves with `result`, or with undefined if it fails with `code`. */
+export async function ignoreError<T>(code: ErrorName, result: Promise<T>): Promise<T | undefined> {
   try {
     return await result;
   } catch (error) {

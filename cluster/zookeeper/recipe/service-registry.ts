@@ -1,91 +1,94 @@
 /**
- * Who is there: each member has an ephemeral node with what it says about itself. A registration is
- * made again when the session was renewed or the node is gone; a list is watched, and of it only
- * what has changed is read again.
+ * Service discovery with ephemeral znodes. A Registration recreates its znode after deletion or
+ * session renewal. A MemberList watches the members and rereads only those that changed.
  */
 import { equalBytes } from "../../base/bytes.ts";
 import type { ZooKeeperClient } from "../client/client.ts";
+import { ZooKeeperError } from "../protocol/errors.ts";
 import { childPath } from "../protocol/path.ts";
-import { ZooKeeperError } from "../protocol/zookeeper-error.ts";
 import { ensurePath } from "./ensure-path.ts";
-import { disown } from "./own-node.ts";
-import { unless } from "./retry.ts";
-import { Routine } from "./routine.ts";
+import { deleteIfExists } from "./protected-node.ts";
+import { Reconciler } from "./reconciler.ts";
+import { ignoreError } from "./retry.ts";
 
 export interface RegistrationOptions {
   readonly client: ZooKeeperClient;
   readonly path: string;
-  /** The member's name. One that is registered already, by another session, is taken over. */
+  /** The member's name. By default, registration replaces another session's znode of this name. */
   readonly name: string;
   readonly data: Uint8Array;
-  /** Whether it may be, given what that one says about itself; if not, this one waits until it is gone. */
+  /**
+   * Called with the data of another session's znode of this name. Returns true to replace that
+   * znode, or false to wait until it is deleted.
+   */
   readonly mayTakeOver?: (data: Uint8Array) => boolean;
-  /** It stands in the list, at first or again. */
+  /** Called once per session, when the znode exists. */
   readonly onRegistered?: () => void;
   readonly onFailure: (error: unknown) => void;
 }
 
 export class Registration {
   readonly #options: RegistrationOptions;
-  readonly #routine: Routine;
+  readonly #reconciler: Reconciler;
   #data: Uint8Array;
-  /** The session whose node stood in the list. */
-  #registered: bigint | undefined;
+  /** The last session in which registration succeeded. */
+  #registeredSession: bigint | undefined;
 
   constructor(options: RegistrationOptions) {
     this.#options = options;
     this.#data = options.data;
-    this.#routine = new Routine({
+    this.#reconciler = new Reconciler({
       client: options.client,
-      look: () => this.#look(),
+      reconcile: () => this.#reconcile(),
       failed: options.onFailure,
     });
   }
 
-  /** From now on the member says this about itself. */
+  /** Replaces the member's data. */
   update(data: Uint8Array): void {
     this.#data = data;
-    this.#routine.poke();
+    this.#reconciler.trigger();
   }
 
   async stop(): Promise<void> {
-    this.#routine.stop();
-    await this.#routine.ended;
+    this.#reconciler.stop();
+    await this.#reconciler.ended;
     const { client, path, name } = this.#options;
-    await disown(client, childPath(path, name));
+    await deleteIfExists(client, childPath(path, name));
   }
 
-  async #look(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { client, path, name, mayTakeOver, onRegistered } = this.#options;
-    const own = childPath(path, name);
+    const ownPath = childPath(path, name);
     const data = this.#data;
-    const watch = this.#routine.poke;
+    const watch = this.#reconciler.trigger;
     await ensurePath(client, path);
-    const read = await unless("NONODE", client.getData(own, { watch }));
+    const read = await ignoreError("NONODE", client.getData(ownPath, { watch }));
     if (read?.stat.ephemeralOwner === client.sessionId) {
-      if (this.#registered !== client.sessionId) onRegistered?.();
-      this.#registered = client.sessionId;
-      if (!equalBytes(read.data, data)) await client.setData(own, data);
+      if (this.#registeredSession !== client.sessionId) onRegistered?.();
+      this.#registeredSession = client.sessionId;
+      if (!equalBytes(read.data, data)) await client.setData(ownPath, data);
       return;
     }
     if (read !== undefined) {
       if (mayTakeOver?.(read.data) === false) return;
-      await this.#takeOver(own);
+      await this.#takeOver(ownPath);
     }
-    await unless("NODEEXISTS", client.create(own, data, { mode: "EPHEMERAL" }));
-    // Whoever owns it now, it is watched from the next look on.
-    this.#routine.poke();
+    await ignoreError("NODEEXISTS", client.create(ownPath, data, { mode: "EPHEMERAL" }));
+    // The next pass checks the owner and sets the watch.
+    this.#reconciler.trigger();
   }
 
-  /** Of an earlier session of this member, which is over or will be. */
-  async #takeOver(own: string): Promise<void> {
+  /** Deletes the znode left by an earlier session of this member. */
+  async #takeOver(ownPath: string): Promise<void> {
     const { client } = this.#options;
-    // Two that take the name from each other would do so for ever.
-    if (this.#registered === client.sessionId) {
+    // Another live session replaced our znode. Fail, or the two sessions would replace each other's
+    // znode forever.
+    if (this.#registeredSession === client.sessionId) {
       const hint = "another session has taken this name";
-      throw new ZooKeeperError("NODEEXISTS", { operation: "register", path: own, hint });
+      throw new ZooKeeperError("NODEEXISTS", { operation: "register", path: ownPath, hint });
     }
-    await unless("NONODE", client.delete(own));
+    await ignoreError("NONODE", client.delete(ownPath));
   }
 }
 
@@ -100,57 +103,62 @@ export interface MemberListOptions {
 
 export class MemberList {
   readonly #options: MemberListOptions;
-  readonly #routine: Routine;
-  /** What was read and has not changed since. */
-  readonly #known = new Map<string, Uint8Array>();
-  #told: Members | undefined;
+  readonly #reconciler: Reconciler;
+  /** Member data that has been read and is still being watched. */
+  readonly #cache = new Map<string, Uint8Array>();
+  #reported: Members | undefined;
 
   constructor(options: MemberListOptions) {
     this.#options = options;
-    this.#routine = new Routine({
+    this.#reconciler = new Reconciler({
       client: options.client,
-      look: () => this.#look(),
-      // Watches ended with the session, so what they guarded is no longer known.
+      reconcile: () => this.#reconcile(),
+      // The watches ended with the session, so the cache is no longer valid.
       statusChanged: ({ status }) => {
-        if (status === "expired") this.#known.clear();
+        if (status === "expired") this.#cache.clear();
       },
       failed: options.onFailure,
     });
   }
 
-  /** As of the last look; stale while the client is not connected. */
+  /** The last known members. May be stale while disconnected. */
   get members(): Members {
-    return this.#told ?? new Map();
+    return this.#reported ?? new Map();
   }
 
   async stop(): Promise<void> {
-    this.#routine.stop();
-    await this.#routine.ended;
+    this.#reconciler.stop();
+    await this.#reconciler.ended;
   }
 
-  async #look(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { client, path, onChange } = this.#options;
-    const watch = this.#routine.poke;
-    const listing = await unless("NONODE", client.getChildren(path, { watch }));
-    // Who only looks makes nothing: the list is empty until somebody registers.
+    const watch = this.#reconciler.trigger;
+    const listing = await ignoreError("NONODE", client.getChildren(path, { watch }));
+    // Do not create a missing parent; watch for its creation instead.
     if (listing === undefined && (await client.exists(path, { watch })) !== undefined) watch();
     const children = listing?.children ?? [];
-    for (const name of this.#known.keys()) if (!children.includes(name)) this.#known.delete(name);
+    for (const name of this.#cache.keys()) if (!children.includes(name)) this.#cache.delete(name);
     await Promise.all(children.map((name) => this.#read(name)));
-    if (this.#routine.isStopped || sameMembers(this.#told, this.#known)) return;
-    this.#told = new Map([...this.#known].toSorted(([left], [right]) => (left < right ? -1 : 1)));
-    onChange(this.#told);
+    if (this.#reconciler.isStopped || sameMembers(this.#reported, this.#cache)) return;
+    this.#reported = new Map(
+      [...this.#cache].toSorted(([left], [right]) => (left < right ? -1 : 1)),
+    );
+    onChange(this.#reported);
   }
 
   async #read(name: string): Promise<void> {
-    if (this.#known.has(name)) return;
+    if (this.#cache.has(name)) return;
     const { client, path } = this.#options;
     const changed = (): void => {
-      this.#known.delete(name);
-      this.#routine.poke();
+      this.#cache.delete(name);
+      this.#reconciler.trigger();
     };
-    const read = await unless("NONODE", client.getData(childPath(path, name), { watch: changed }));
-    if (read !== undefined) this.#known.set(name, Uint8Array.from(read.data));
+    const read = await ignoreError(
+      "NONODE",
+      client.getData(childPath(path, name), { watch: changed }),
+    );
+    if (read !== undefined) this.#cache.set(name, Uint8Array.from(read.data));
   }
 }
 

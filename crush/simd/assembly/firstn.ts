@@ -1,13 +1,14 @@
 /**
- * firstn: each replica tries until it has an item that no place before has, then takes the next
- * place. The functions say whether the lane has to choose again; if not, the list is complete.
+ * Ceph's crush_choose_firstn as a resumable state machine for one SIMD lane; mapper/choose.ts has
+ * the scalar version. Each function returns true if the lane needs another item chosen from a
+ * bucket, or false if the output list is complete.
  */
-import { accepts } from "./device";
+import { isDeviceIn } from "./device";
 import { contains, Lane, put } from "./lane";
 import { at, NO_CHOICE, NO_ITEM } from "./map";
 
 export function beginFirstn(lane: Lane): bool {
-  lane.place = 0;
+  lane.position = 0;
   lane.replica = -1;
   lane.stride = 1;
   return nextReplica(lane);
@@ -16,7 +17,7 @@ export function beginFirstn(lane: Lane): bool {
 function nextReplica(lane: Lane): bool {
   const step = lane.step;
   lane.replica++;
-  if (lane.replica == step.replicas || lane.place == lane.end) return false;
+  if (lane.replica == step.replicas || lane.position == lane.end) return false;
   lane.origin = lane.replica;
   return tryAt(lane, 0);
 }
@@ -28,34 +29,34 @@ function tryAt(lane: Lane, attempt: i32): bool {
   return true;
 }
 
-/** `type` is that of the item or says why there is none. */
+/** Handles the item chosen from a bucket. `type` is the item's type, NO_ITEM or NO_CHOICE. */
 // @ts-ignore: decorator
 @inline
-export function settleFirstn(lane: Lane, item: i32, type: i32): bool {
-  if (lane.parent != 0) return settleLeaf(lane, item, type);
+export function handleFirstnChoice(lane: Lane, item: i32, type: i32): bool {
+  if (lane.parent != 0) return handleLeafChoice(lane, item, type);
   if (type == NO_CHOICE) return retry(lane);
   if (type != lane.target) return nextReplica(lane);
-  if (contains(lane.out, lane.start, lane.start + lane.place, item)) return retry(lane);
+  if (contains(lane.out, lane.start, lane.start + lane.position, item)) return retry(lane);
   const step = lane.step;
   if (item >= 0) {
-    if (step.leafTries > 0) put(lane.leaves, lane.start + lane.place, item);
-    return accepts(item, lane.x) ? accept(lane, item) : retry(lane);
+    if (step.leafTries > 0) put(lane.leaves, lane.start + lane.position, item);
+    return isDeviceIn(item, lane.x) ? accept(lane, item) : retry(lane);
   }
   if (step.leafTries == 0) return accept(lane, item);
   lane.parent = item;
   lane.parentAttempt = lane.attempt;
-  lane.origin = (step.varyR > 0 ? lane.r >> (step.varyR - 1) : 0) + (step.stable ? 0 : lane.place);
+  lane.origin = (step.varyR > 0 ? lane.r >> (step.varyR - 1) : 0) + (step.stable ? 0 : lane.position);
   lane.attempt = 0;
   lane.bucket = item;
   lane.target = 0;
   return true;
 }
 
-function settleLeaf(lane: Lane, device: i32, type: i32): bool {
+function handleLeafChoice(lane: Lane, device: i32, type: i32): bool {
   const item = lane.parent;
   const leaves = lane.leaves;
-  const end = lane.start + lane.place;
-  if (type == 0 && !contains(leaves, lane.start, end, device) && accepts(device, lane.x)) {
+  const end = lane.start + lane.position;
+  if (type == 0 && !contains(leaves, lane.start, end, device) && isDeviceIn(device, lane.x)) {
     put(leaves, end, device);
     lane.parent = 0;
     return accept(lane, item);
@@ -72,8 +73,8 @@ function settleLeaf(lane: Lane, device: i32, type: i32): bool {
 }
 
 function accept(lane: Lane, item: i32): bool {
-  put(lane.out, lane.start + lane.place, item);
-  lane.place++;
+  put(lane.out, lane.start + lane.position, item);
+  lane.position++;
   return nextReplica(lane);
 }
 

@@ -1,13 +1,15 @@
 /**
- * Robert Jenkins' mix on vectors. Two chains of operations run side by side, because within one
- * each operation waits for the one before; more than two would not fit into 16 registers.
+ * rjenkins1 on SIMD vectors. Two dependency chains are interleaved for instruction-level
+ * parallelism; a third would not fit in 16 registers.
  */
 
 const SEED: i32 = 1315423911;
 const X: i32 = 231232;
 const Y: i32 = 1232;
 
-/** For one device at a time: few devices take only a part of their data. */
+/**
+ * Ceph's crush_hash32_2. It is not vectorized, because only partially reweighted devices need it.
+ */
 export function hash2(x: i32, device: i32): u32 {
   let h = <u32>SEED ^ x ^ device;
   let p = <u32>x, q = <u32>device, b = q;
@@ -47,8 +49,7 @@ function left(p: v128, q: v128, s: v128, shift: i32): v128 {
 }
 
 /**
- * The low halves of hash3(a, b, c) in the lower halves of the words, and those of hash3(A, B, C) in
- * the upper halves.
+ * Returns the low 16 bits of hash3(a, b, c) in each word, with those of hash3(A, B, C) above them.
  */
 // @ts-ignore: decorator
 @inline

@@ -1,9 +1,10 @@
 /**
- * Maps many x by one rule over one map. Only what is frequent is done here: straw2 by scores. Where
- * these are too close, and in buckets of other algorithms, the host chooses.
+ * WebAssembly SIMD kernel (AssemblyScript) that maps many inputs with one rule. It handles only the
+ * common case, straw2 with approximate scores. For near ties and other bucket algorithms it calls
+ * back into JavaScript (the "host" import). Views and rows are defined in mapper/columns.ts.
  */
-import { settleFirstn } from "./firstn";
-import { settleIndep } from "./indep";
+import { handleFirstnChoice } from "./firstn";
+import { handleIndepChoice } from "./indep";
 import { Lane, LANE_COUNT, put, Step, STEP_FIRSTN, STEP_INDEP } from "./lane";
 import {
   at,
@@ -23,10 +24,10 @@ import {
 } from "./map";
 import { execute, nextRoot, resultMax } from "./rule";
 import {
-  askedCount,
-  askedR,
-  askedStart,
-  askedX,
+  laneRowCount,
+  laneR,
+  laneRowStart,
+  laneX,
   chooseEqual,
   chooseWeighted,
   winner,
@@ -51,33 +52,33 @@ export {
 } from "./map";
 export { resultMax } from "./rule";
 
-/** By the bucket's own algorithm, whatever it is. */
+/** The exact scalar choice in JavaScript, for any bucket algorithm. */
 // @ts-ignore: decorator
 @external("host", "choose")
-declare function chooseExactly(bucket: i32, x: i32, r: i32, place: i32): i32;
+declare function chooseExactly(bucket: i32, x: i32, r: i32, position: i32): i32;
 
-/** Set by the host, as the map's columns are: the steps of the rule. */
+/** Address of the rule's steps. simd-kernel.ts sets this and the following addresses. */
 export let program: usize = 0;
-/** Room for three lists of `resultMax` ids in each lane. */
+/** Three lists of `resultMax` IDs per lane. */
 export let lists: usize = 0;
 export let xs: usize = 0;
 export let results: usize = 0;
 
-/** Where memory is free from: the host places everything above, and grows the memory for it. */
+/** Start of free memory, where simd-kernel.ts puts its arrays. */
 export const free: usize = __heap_base;
 
 const lanes: usize = memory.data(offsetof<Lane>() * LANE_COUNT, 16);
 
-/** In place of the type of what was chosen: the descent has only begun. */
-const ON_THE_WAY: i32 = i32.MAX_VALUE;
+/** Pseudo-type that starts a descent: `advanceLane` treats it as an intermediate bucket. */
+const DESCENDING: i32 = i32.MAX_VALUE;
 
-/** By lane, the view that it asks; -1 once there is no x left for it. */
-const askedView: usize = memory.data(32, 16);
-/** By lane, whether weights matter in that view. */
-const askedWeighted: usize = memory.data(32, 16);
+/** By lane: the view to choose from, or -1 if the lane has no more work. */
+const laneView: usize = memory.data(32, 16);
+/** By lane: whether that view has unequal weights. */
+const laneIsWeighted: usize = memory.data(32, 16);
 
-/** How many of the x have been given to lanes, and how many there are. */
-let begun: i32 = 0;
+/** Inputs assigned to lanes so far, and the total. */
+let started: i32 = 0;
 let count: i32 = 0;
 
 // @ts-ignore: decorator
@@ -86,9 +87,9 @@ function laneAt(index: i32): Lane {
   return changetype<Lane>(lanes + <usize>index * offsetof<Lane>());
 }
 
-/** Maps the first `xCount` of `xs`; every mapping takes `resultMax` words of `results`. */
+/** Maps the first `xCount` of `xs`, writing `resultMax` words of `results` for each. */
 export function map(xCount: i32): void {
-  begun = 0;
+  started = 0;
   count = xCount;
   let busy = 0;
   for (let index = 0; index < LANE_COUNT; index++) {
@@ -98,47 +99,47 @@ export function map(xCount: i32): void {
     lane.out = lane.working + listSize;
     lane.leaves = lane.out + listSize;
     retire(index);
-    if (nextX(lane) && proceed(index, lane, lane.bucket, ON_THE_WAY)) busy++;
+    if (nextX(lane) && advanceLane(index, lane, lane.bucket, DESCENDING)) busy++;
   }
   while (busy > 0) {
-    const doubts = anyWeighted() ? chooseWeighted() : chooseEqual();
+    const ambiguous = anyWeighted() ? chooseWeighted() : chooseEqual();
     for (let index = 0; index < LANE_COUNT; index++) {
-      const view = at(askedView, index);
+      const view = at(laneView, index);
       if (view < 0) continue;
       const lane = laneAt(index);
-      const chosen = (doubts >> index) & 1
+      const chosen = (ambiguous >> index) & 1
         ? chooseExactly(lane.bucket, lane.x, lane.r, positionOf(lane))
         : at(item, at(firstRow, view) + at(winner, index));
-      if (!proceed(index, lane, chosen, typeOf(chosen))) busy--;
+      if (!advanceLane(index, lane, chosen, typeOf(chosen))) busy--;
     }
   }
 }
 
 function retire(index: i32): void {
-  put(askedView, index, -1);
-  put(askedCount, index, 0);
-  put(askedWeighted, index, 0);
+  put(laneView, index, -1);
+  put(laneRowCount, index, 0);
+  put(laneIsWeighted, index, 0);
 }
 
 // @ts-ignore: decorator
 @inline
 function anyWeighted(): bool {
-  return v128.any_true(v128.or(v128.load(askedWeighted), v128.load(askedWeighted, 16)));
+  return v128.any_true(v128.or(v128.load(laneIsWeighted), v128.load(laneIsWeighted, 16)));
 }
 
 /**
- * Follows up what the lane's bucket chose, to the next choice that is one for vectors. False if
- * there is none, because no x is left.
+ * Advances a lane until it needs a vectorized straw2 choice. Returns false if there are no more
+ * inputs to map.
  */
-function proceed(index: i32, lane: Lane, chosen: i32, type: i32): bool {
+function advanceLane(index: i32, lane: Lane, chosen: i32, type: i32): bool {
   while (true) {
     if (type > 0 && type != lane.target) {
       lane.bucket = chosen;
     } else {
-      const goesOn = lane.step.kind == STEP_FIRSTN
-        ? settleFirstn(lane, chosen, type)
-        : settleIndep(lane, chosen, type);
-      if (!goesOn && !nextRoot(lane) && !nextX(lane)) {
+      const needsChoice = lane.step.kind == STEP_FIRSTN
+        ? handleFirstnChoice(lane, chosen, type)
+        : handleIndepChoice(lane, chosen, type);
+      if (!needsChoice && !nextRoot(lane) && !nextX(lane)) {
         retire(index);
         return false;
       }
@@ -146,15 +147,15 @@ function proceed(index: i32, lane: Lane, chosen: i32, type: i32): bool {
     const slot = -1 - lane.bucket;
     const position = positionOf(lane);
     const view = min(at(firstView, slot) + position, at(lastView, slot));
-    const how = at(plan, view);
+    const viewPlan = at(plan, view);
     lane.r = lane.origin + lane.attempt * lane.stride;
-    if (how == PLAN_EQUAL || how == PLAN_WEIGHTED) {
-      put(askedView, index, view);
-      put(askedX, index, lane.x);
-      put(askedR, index, lane.r);
-      put(askedStart, index, at(firstRow, view) << 2);
-      put(askedCount, index, at(rowCount, view));
-      put(askedWeighted, index, how == PLAN_WEIGHTED);
+    if (viewPlan == PLAN_EQUAL || viewPlan == PLAN_WEIGHTED) {
+      put(laneView, index, view);
+      put(laneX, index, lane.x);
+      put(laneR, index, lane.r);
+      put(laneRowStart, index, at(firstRow, view) << 2);
+      put(laneRowCount, index, at(rowCount, view));
+      put(laneIsWeighted, index, viewPlan == PLAN_WEIGHTED);
       return true;
     }
     const itemCount = at(size, slot);
@@ -163,30 +164,30 @@ function proceed(index: i32, lane: Lane, chosen: i32, type: i32): bool {
       type = NO_CHOICE;
       continue;
     }
-    if (how == PLAN_UNIFORM && lane.step.kind == STEP_INDEP && itemCount % lane.stride == 0) {
-      // A permutation of a multiple of `replicas` items would bring each place the same few again.
+    if (viewPlan == PLAN_UNIFORM && lane.step.kind == STEP_INDEP && itemCount % lane.stride == 0) {
+      // If the bucket size is a multiple of the stride, retries would revisit the same few items.
       lane.r += lane.attempt;
     }
-    chosen = how == PLAN_SINGLE
+    chosen = viewPlan == PLAN_SINGLE
       ? at(item, at(firstRow, view))
       : chooseExactly(lane.bucket, lane.x, lane.r, position);
     type = typeOf(chosen);
   }
 }
 
-/** The position whose choose_args count: an indep list as a whole is one place of the result. */
+/** The choose_args position. As in Ceph, it is 0 for all of an indep step's top-level choices. */
 // @ts-ignore: decorator
 @inline
 function positionOf(lane: Lane): i32 {
-  return lane.step.kind == STEP_FIRSTN || lane.parent != 0 ? lane.place : 0;
+  return lane.step.kind == STEP_FIRSTN || lane.parent != 0 ? lane.position : 0;
 }
 
-/** Gives the lane the next x whose mapping takes a choice; false if there is none. */
+/** Starts the lane on the next x that needs a bucket choice. Returns false if there is none. */
 function nextX(lane: Lane): bool {
-  while (begun < count) {
-    lane.x = at(xs, begun);
-    lane.result = results + ((<usize>begun * <usize>resultMax) << 2);
-    begun++;
+  while (started < count) {
+    lane.x = at(xs, started);
+    lane.result = results + ((<usize>started * <usize>resultMax) << 2);
+    started++;
     lane.emitted = 0;
     lane.workingCount = 0;
     lane.step = changetype<Step>(program);

@@ -1,6 +1,6 @@
 /**
- * Eight lanes map eight x at a time, each at its own pace: a lane is the state of one search, which
- * stands still wherever a bucket has to choose. Then all lanes choose at once, on vectors.
+ * The kernel maps eight inputs at a time. A lane holds the state of one search and suspends when it
+ * needs a bucket choice. All lanes then choose together, using vector instructions.
  */
 import { at } from "./map";
 
@@ -12,15 +12,15 @@ export const STEP_FIRSTN: i32 = 2;
 export const STEP_INDEP: i32 = 3;
 export const STEP_END: i32 = 4;
 
-/** A step of the rule with all settings that hold for it; the host writes them. */
+/** A rule step with its effective settings, as encoded by simd-program.ts. */
 @unmanaged
 export class Step {
   kind: i32;
-  /** take: the item. choose: the type. */
+  /** The item for take, or the type for choose. */
   argument: i32;
   replicas: i32;
   tries: i32;
-  /** 0 for choose, else the tries of chooseleaf below an item. */
+  /** Leaf tries for chooseleaf, or 0 for choose. */
   leafTries: i32;
   varyR: i32;
   stable: i32;
@@ -29,37 +29,37 @@ export class Step {
 @unmanaged
 export class Lane {
   x: i32;
-  /** Where the mapping of x goes. */
+  /** Address of this input's result. */
   result: usize;
   emitted: i32;
   step: Step;
 
-  /** The lists of the rule machine, with room for a whole result each. */
+  /** Working set and output lists, of `resultMax` entries each. */
   working: usize;
   out: usize;
   leaves: usize;
   workingCount: i32;
-  /** Which bucket of the working list the step has come to. */
+  /** Index of the current bucket in the working set. */
   root: i32;
-  /** How much of the lists the buckets before it filled; places count from here. */
+  /** Number of output entries filled from earlier buckets. Positions are relative to this. */
   start: i32;
-  place: i32;
+  position: i32;
   end: i32;
-  /** firstn: the replica that looks for a place. indep: how many places are open. */
+  /** firstn: the replica being placed. */
   replica: i32;
-  /** indep: which of its tries each open place has come to. */
+  /** indep: the current retry round. */
   round: i32;
 
-  /** The bucket that is to choose, and the type at which the descent ends. */
+  /** The bucket to choose from, and the type at which the descent ends. */
   bucket: i32;
   target: i32;
-  /** A try's r is origin + attempt * stride. */
+  /** The CRUSH replica number r of an attempt is origin + attempt * stride. */
   origin: i32;
   attempt: i32;
   stride: i32;
   r: i32;
 
-  /** While a leaf is searched: the item it must be below, and which try chose that. */
+  /** During a chooseleaf descent: the bucket being searched, and the attempt that chose it. */
   parent: i32;
   parentAttempt: i32;
 }

@@ -1,6 +1,6 @@
 /**
- * The map in memory: where its columns lie. The host sets these, by name, before anything is
- * mapped. The columns are those of columns.ts, but for the last three, which only the kernel has.
+ * Addresses of the flattened map's columns (see mapper/columns.ts), set by simd-kernel.ts before
+ * mapping. `rowCount`, `reciprocal` and `cost` exist only in the kernel.
  */
 
 export const PLAN_SINGLE: i32 = 0;
@@ -8,19 +8,19 @@ export const PLAN_EQUAL: i32 = 1;
 export const PLAN_WEIGHTED: i32 = 2;
 export const PLAN_UNIFORM: i32 = 3;
 
-/** By slot. */
+/** Columns indexed by bucket slot. */
 export let type: usize = 0;
 export let size: usize = 0;
 export let firstView: usize = 0;
 export let lastView: usize = 0;
-/** By view. */
+/** Columns indexed by view (a bucket at one choose_args position). */
 export let plan: usize = 0;
 export let firstRow: usize = 0;
-/** By row. */
+/** Columns indexed by row (one item of a view). */
 export let item: usize = 0;
 export let hashId: usize = 0;
 
-/** By view: how many rows differ from the one before. */
+/** By view: the number of rows, excluding padding. */
 export let rowCount: usize = 0;
 /** By row, as a float: 1 / weight. */
 export let reciprocal: usize = 0;
@@ -30,11 +30,11 @@ export let cost: usize = 0;
 export let slotCount: i32 = 0;
 export let maxDevices: i32 = 0;
 
-/** By device, 16.16: the share of its data that it takes. */
+/** By device: its reweight in 16.16 fixed point. */
 export let deviceWeight: usize = 0;
 export let deviceCount: i32 = 0;
 
-/** The type of what is no item of the map, and of what an empty bucket chooses. */
+/** Pseudo-types for an unknown item and for a choice from an empty bucket. */
 export const NO_ITEM: i32 = -1;
 export const NO_CHOICE: i32 = -2;
 

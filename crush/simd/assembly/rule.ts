@@ -1,16 +1,16 @@
-/** The steps of a rule, as a lane executes them. */
+/** Rule interpreter (Ceph's crush_do_rule) for one SIMD lane. */
 import { beginFirstn } from "./firstn";
 import { beginIndep } from "./indep";
 import { Lane, put, Step, STEP_EMIT, STEP_END, STEP_FIRSTN, STEP_TAKE } from "./lane";
 import { at, typeOf } from "./map";
 
-/** How many ids a mapping may have; set by the host. */
+/** Maximum IDs per mapping, set by simd-kernel.ts. */
 export let resultMax: i32 = 0;
 
-/** Fills up a mapping that has fewer. */
+/** Padding that fills a short mapping up to `resultMax` entries. */
 const VACANT: i32 = 0x7ffffffe;
 
-/** Executes steps until a bucket has to choose; false if none has to. */
+/** Executes steps until a bucket choice is needed. Returns false if the rule has finished. */
 export function execute(lane: Lane): bool {
   while (true) {
     const step = lane.step;
@@ -34,15 +34,15 @@ export function execute(lane: Lane): bool {
   }
 }
 
-/** Goes to the next bucket of the working list; false if there is none. */
+/** Starts on the next bucket of the working set. Returns false if there is none. */
 function beginRoot(lane: Lane): bool {
   const step = lane.step;
   if (step.replicas <= 0) return false;
   while (++lane.root < lane.workingCount) {
     if (typeOf(at(lane.working, lane.root)) <= 0) continue;
     lane.end = min(step.replicas, resultMax - lane.start);
-    const begun = step.kind == STEP_FIRSTN ? beginFirstn(lane) : beginIndep(lane);
-    if (begun) return true;
+    const started = step.kind == STEP_FIRSTN ? beginFirstn(lane) : beginIndep(lane);
+    if (started) return true;
     lane.start += filled(lane);
   }
   return false;
@@ -51,10 +51,10 @@ function beginRoot(lane: Lane): bool {
 // @ts-ignore: decorator
 @inline
 function filled(lane: Lane): i32 {
-  return lane.step.kind == STEP_FIRSTN ? lane.place : lane.end;
+  return lane.step.kind == STEP_FIRSTN ? lane.position : lane.end;
 }
 
-/** When the list of one bucket is complete: goes on as `execute` does. */
+/** Continues after one bucket's output is complete. Returns the same as `execute`. */
 export function nextRoot(lane: Lane): bool {
   lane.start += filled(lane);
   if (beginRoot(lane)) return true;
@@ -62,7 +62,7 @@ export function nextRoot(lane: Lane): bool {
   return execute(lane);
 }
 
-/** What was chosen becomes what is worked on. */
+/** Makes the step's output the new working set. */
 function finishStep(lane: Lane): void {
   const working = lane.working;
   if (lane.step.leafTries > 0) {

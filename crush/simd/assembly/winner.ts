@@ -1,26 +1,27 @@
 /**
- * Straw2 on vectors: all lanes go through the rows of their buckets in step, one row at a time.
+ * Vectorized straw2: all lanes scan the items of their buckets in lockstep. Each item is one row of
+ * the flattened map (see mapper/columns.ts).
  *
- * What decides is a score that is cheap and nearly as good as the draw: it puts two rows into the
- * order of their draws, unless they are too close to call. So each lane keeps its best score and
- * the second best, and where these are close the lane is in doubt, and the draws must decide.
+ * Items are compared by a cheap score that orders them like the exact draw, except in near ties.
+ * Each lane tracks its best and second-best score. If they are close, the lane is reported as
+ * ambiguous and the scalar mapper computes the exact draws.
  */
 import { hash3x8 } from "./hash";
 import { cost, hashId, reciprocal } from "./map";
 
-/** By lane, the question: x, r, where the rows start (in bytes) and how many they are. */
-export const askedX: usize = memory.data(32, 16);
-export const askedR: usize = memory.data(32, 16);
-export const askedStart: usize = memory.data(32, 16);
-export const askedCount: usize = memory.data(32, 16);
+/** Inputs by lane: x, r, the byte offset of the first row, and the row count. */
+export const laneX: usize = memory.data(32, 16);
+export const laneR: usize = memory.data(32, 16);
+export const laneRowStart: usize = memory.data(32, 16);
+export const laneRowCount: usize = memory.data(32, 16);
 
-/** By lane, the answer: which of the rows. */
+/** Output by lane: the index of the winning row. */
 export const winner: usize = memory.data(32, 16);
 
 // @ts-ignore: decorator
 @inline
-function rowsMax(): i32 {
-  const counts = i32x4.max_s(v128.load(askedCount), v128.load(askedCount, 16));
+function maxRowCount(): i32 {
+  const counts = i32x4.max_s(v128.load(laneRowCount), v128.load(laneRowCount, 16));
   return max(
     max(i32x4.extract_lane(counts, 0), i32x4.extract_lane(counts, 1)),
     max(i32x4.extract_lane(counts, 2), i32x4.extract_lane(counts, 3)),
@@ -37,26 +38,26 @@ function gather(a: usize, b: usize, c: usize, d: usize): v128 {
 }
 
 /**
- * Where the rows of each bucket weigh the same, the score is u. Logarithms grow with u, but for
- * some neighbours that are equal and the last one, which is less than the one before: two u are
- * close if they are neighbours. Returns the lanes in doubt, as bits.
+ * Equal weights: the score is the hash u. The logarithm increases with u, except that some adjacent
+ * values are equal and the last is smaller than its predecessor, so adjacent scores are ambiguous.
+ * Returns a bitmask of the ambiguous lanes.
  */
 export function chooseEqual(): i32 {
-  const x0 = v128.load(askedX), x1 = v128.load(askedX, 16);
-  const r0 = v128.load(askedR), r1 = v128.load(askedR, 16);
+  const x0 = v128.load(laneX), x1 = v128.load(laneX, 16);
+  const r0 = v128.load(laneR), r1 = v128.load(laneR, 16);
   const counts = v128.or(
-    v128.load(askedCount),
-    i32x4.shl(v128.load(askedCount, 16), 16),
+    v128.load(laneRowCount),
+    i32x4.shl(v128.load(laneRowCount, 16), 16),
   );
-  // A lane that is done reads on in what follows, and does not count it.
-  let p0 = hashId + load<u32>(askedStart, 0), p1 = hashId + load<u32>(askedStart, 4);
-  let p2 = hashId + load<u32>(askedStart, 8), p3 = hashId + load<u32>(askedStart, 12);
-  let p4 = hashId + load<u32>(askedStart, 16), p5 = hashId + load<u32>(askedStart, 20);
-  let p6 = hashId + load<u32>(askedStart, 24), p7 = hashId + load<u32>(askedStart, 28);
-  // Scores are u - 2^15, because signed comparisons are the cheaper ones.
+  // A lane with fewer rows reads past its end, and the results are masked out.
+  let p0 = hashId + load<u32>(laneRowStart, 0), p1 = hashId + load<u32>(laneRowStart, 4);
+  let p2 = hashId + load<u32>(laneRowStart, 8), p3 = hashId + load<u32>(laneRowStart, 12);
+  let p4 = hashId + load<u32>(laneRowStart, 16), p5 = hashId + load<u32>(laneRowStart, 20);
+  let p6 = hashId + load<u32>(laneRowStart, 24), p7 = hashId + load<u32>(laneRowStart, 28);
+  // Scores are u - 2^15, because signed comparisons are cheaper.
   const sign = i16x8.splat(-0x8000);
   let best = sign, second = sign, bestRow = i16x8.splat(0);
-  const end = rowsMax();
+  const end = maxRowCount();
   for (let row = 0; row < end; row++) {
     const ids0 = gather(p0, p1, p2, p3), ids1 = gather(p4, p5, p6, p7);
     p0 += 4; p1 += 4; p2 += 4; p3 += 4; p4 += 4; p5 += 4; p6 += 4; p7 += 4;
@@ -69,11 +70,11 @@ export function chooseEqual(): i32 {
   }
   v128.store(winner, v128.and(bestRow, i32x4.splat(0xffff)));
   v128.store(winner, i32x4.shr_u(bestRow, 16), 16);
-  const doubt = i16x8.le_u(i16x8.sub(best, second), i16x8.splat(1));
-  return i32x4.bitmask(i32x4.shl(doubt, 16)) | (i32x4.bitmask(doubt) << 4);
+  const isClose = i16x8.le_u(i16x8.sub(best, second), i16x8.splat(1));
+  return i32x4.bitmask(i32x4.shl(isClose, 16)) | (i32x4.bitmask(isClose) << 4);
 }
 
-/** More than the relative errors of two scores, each of which was rounded three times. */
+/** Upper bound on the combined relative error of two scores, each rounded three times. */
 const ERROR: f32 = 1.0 / 2097152.0;
 const INFINITE: f32 = 1e38;
 
@@ -90,39 +91,39 @@ function costsOf(u: v128): v128 {
 
 // @ts-ignore: decorator
 @inline
-function close(best: v128, second: v128): v128 {
+function isNearTie(best: v128, second: v128): v128 {
   const margin = f32x4.add(f32x4.mul(second, f32x4.splat(ERROR)), f32x4.splat(1));
   return f32x4.le(f32x4.sub(second, best), margin);
 }
 
 /**
- * With weights, the score is the draw as a float, turned positive, so that the least is the best.
- * Draws are cut to integers: two scores are close if they differ by no more than 1 and their
- * errors. Returns the lanes in doubt, as bits.
+ * Unequal weights: the score is the negated draw as a float, so the smallest wins. Exact draws are
+ * truncated to integers, so scores within 1 plus their rounding error are ambiguous. Returns a
+ * bitmask of the ambiguous lanes.
  */
 export function chooseWeighted(): i32 {
-  const x0 = v128.load(askedX), x1 = v128.load(askedX, 16);
-  const r0 = v128.load(askedR), r1 = v128.load(askedR, 16);
-  const counts0 = v128.load(askedCount), counts1 = v128.load(askedCount, 16);
-  let p0 = load<u32>(askedStart, 0), p1 = load<u32>(askedStart, 4);
-  let p2 = load<u32>(askedStart, 8), p3 = load<u32>(askedStart, 12);
-  let p4 = load<u32>(askedStart, 16), p5 = load<u32>(askedStart, 20);
-  let p6 = load<u32>(askedStart, 24), p7 = load<u32>(askedStart, 28);
-  const ids = hashId, shares = reciprocal;
+  const x0 = v128.load(laneX), x1 = v128.load(laneX, 16);
+  const r0 = v128.load(laneR), r1 = v128.load(laneR, 16);
+  const counts0 = v128.load(laneRowCount), counts1 = v128.load(laneRowCount, 16);
+  let p0 = load<u32>(laneRowStart, 0), p1 = load<u32>(laneRowStart, 4);
+  let p2 = load<u32>(laneRowStart, 8), p3 = load<u32>(laneRowStart, 12);
+  let p4 = load<u32>(laneRowStart, 16), p5 = load<u32>(laneRowStart, 20);
+  let p6 = load<u32>(laneRowStart, 24), p7 = load<u32>(laneRowStart, 28);
+  const ids = hashId, inverses = reciprocal;
   const worst = f32x4.splat(INFINITE);
   let best0 = worst, second0 = worst, row0 = i32x4.splat(0);
   let best1 = worst, second1 = worst, row1 = i32x4.splat(0);
-  const end = rowsMax();
+  const end = maxRowCount();
   for (let row = 0; row < end; row++) {
     const ids0 = gather(ids + p0, ids + p1, ids + p2, ids + p3);
     const ids1 = gather(ids + p4, ids + p5, ids + p6, ids + p7);
-    const shares0 = gather(shares + p0, shares + p1, shares + p2, shares + p3);
-    const shares1 = gather(shares + p4, shares + p5, shares + p6, shares + p7);
+    const inverses0 = gather(inverses + p0, inverses + p1, inverses + p2, inverses + p3);
+    const inverses1 = gather(inverses + p4, inverses + p5, inverses + p6, inverses + p7);
     p0 += 4; p1 += 4; p2 += 4; p3 += 4; p4 += 4; p5 += 4; p6 += 4; p7 += 4;
     const here = i32x4.splat(row);
     const u = hash3x8(x0, ids0, r0, x1, ids1, r1);
-    let score0 = f32x4.mul(costsOf(v128.and(u, i32x4.splat(0xffff))), shares0);
-    let score1 = f32x4.mul(costsOf(i32x4.shr_u(u, 16)), shares1);
+    let score0 = f32x4.mul(costsOf(v128.and(u, i32x4.splat(0xffff))), inverses0);
+    let score1 = f32x4.mul(costsOf(i32x4.shr_u(u, 16)), inverses1);
     score0 = v128.bitselect(score0, worst, i32x4.gt_s(counts0, here));
     score1 = v128.bitselect(score1, worst, i32x4.gt_s(counts1, here));
     row0 = v128.bitselect(here, row0, f32x4.lt(score0, best0));
@@ -134,5 +135,5 @@ export function chooseWeighted(): i32 {
   }
   v128.store(winner, row0);
   v128.store(winner, row1, 16);
-  return i32x4.bitmask(close(best0, second0)) | (i32x4.bitmask(close(best1, second1)) << 4);
+  return i32x4.bitmask(isNearTie(best0, second0)) | (i32x4.bitmask(isNearTie(best1, second1)) << 4);
 }

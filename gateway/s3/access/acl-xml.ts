@@ -1,22 +1,32 @@
-/** ACLs as the XML that PutBucketAcl and PutObjectAcl take and their counterparts answer with. */
-import { S3_ERRORS, S3Error } from "../protocol/s3-error.ts";
+/** The AccessControlPolicy XML of bucket and object ACLs. */
+import { S3_ERRORS, S3Error } from "../s3-error.ts";
 import {
-  all,
   checkChildren,
+  childrenNamed,
   malformedXml,
-  only,
-  onlyText,
-  optional,
+  optionalChild,
   readXml,
+  requiredChild,
+  requiredText,
   type XmlElement,
 } from "../xml/xml-reader.ts";
 import type { XmlNode } from "../xml/xml-writer.ts";
-import { type Acl, GROUP_URIS, type Grant, type Grantee, PERMISSIONS } from "./acl.ts";
-import { type Accounts, emailGrantee, grantedAcl, groupGrantee, userGrantee } from "./grantee.ts";
+import {
+  type Accounts,
+  type Acl,
+  createCheckedAcl,
+  emailGrantee,
+  GROUP_URIS,
+  type Grant,
+  type Grantee,
+  groupGrantee,
+  PERMISSIONS,
+  userGrantee,
+} from "./acl.ts";
 
 const ROOT = "AccessControlPolicy";
 
-/** What is not legal XML of an ACL has an error of its own. */
+/** Invalid XML is reported as MalformedACLError instead of MalformedXML. */
 export function readAcl(body: string | Uint8Array, owner: string, accounts: Accounts): Acl {
   try {
     return parse(readXml(body, ROOT), owner, accounts);
@@ -32,37 +42,37 @@ function malformedAcl(cause: S3Error): S3Error {
 
 function parse(root: XmlElement, owner: string, accounts: Accounts): Acl {
   checkChildren(root, "Owner", "AccessControlList");
-  const named = optional(root, "Owner");
-  if (named !== undefined && onlyText(named, "ID") !== owner) {
-    throw new S3Error("AccessDenied", "An ACL cannot change the owner.");
+  const ownerElement = optionalChild(root, "Owner");
+  if (ownerElement !== undefined && requiredText(ownerElement, "ID") !== owner) {
+    throw new S3Error("AccessDenied", "The owner cannot be changed with an ACL.");
   }
-  const list = only(root, "AccessControlList");
+  const list = requiredChild(root, "AccessControlList");
   checkChildren(list, "Grant");
-  return grantedAcl(
+  return createCheckedAcl(
     owner,
-    all(list, "Grant").map((grant) => parseGrant(grant, accounts)),
+    childrenNamed(list, "Grant").map((grant) => parseGrant(grant, accounts)),
   );
 }
 
 function parseGrant(grant: XmlElement, accounts: Accounts): Grant {
   checkChildren(grant, "Grantee", "Permission");
-  const written = onlyText(grant, "Permission").trim();
-  const permission = PERMISSIONS.find((name) => name === written);
-  if (permission === undefined) throw malformedXml(`${written} is no permission.`);
-  return { grantee: parseGrantee(only(grant, "Grantee"), accounts), permission };
+  const text = requiredText(grant, "Permission").trim();
+  const permission = PERMISSIONS.find((name) => name === text);
+  if (permission === undefined) throw malformedXml(`${text} is not a valid permission.`);
+  return { grantee: parseGrantee(requiredChild(grant, "Grantee"), accounts), permission };
 }
 
 function parseGrantee(grantee: XmlElement, accounts: Accounts): Grantee {
   const type = grantee.attributes.get("xsi:type");
   switch (type) {
     case "CanonicalUser":
-      return userGrantee(onlyText(grantee, "ID"), accounts);
+      return userGrantee(requiredText(grantee, "ID"), accounts);
     case "AmazonCustomerByEmail":
-      return emailGrantee(onlyText(grantee, "EmailAddress"), accounts);
+      return emailGrantee(requiredText(grantee, "EmailAddress"), accounts);
     case "Group":
-      return groupGrantee(onlyText(grantee, "URI"));
+      return groupGrantee(requiredText(grantee, "URI"));
     default:
-      throw malformedXml("The xsi:type of a Grantee is missing or not known.");
+      throw malformedXml("The xsi:type of a Grantee is missing or not valid.");
   }
 }
 
@@ -92,7 +102,7 @@ function grantXml({ grantee, permission }: Grant, accounts: Accounts): XmlNode {
   ];
 }
 
-/** Also what listings write as an Owner. A user who is gone has no name any more. */
+/** DisplayName is omitted if the user has been removed. */
 export function userXml(id: string, accounts: Accounts): readonly XmlNode[] {
   const user = accounts.byId(id);
   return user === undefined

@@ -1,6 +1,6 @@
 /**
- * Access control lists: who owns a bucket or an object, and what others were granted. Groups stand in front of users, as S3 shows
- * them and as some clients expect them.
+ * Access control lists: the stored form, canned ACLs, grantees and grant evaluation. Grants to
+ * groups are sorted before grants to users, as in S3, because some clients rely on that order.
  */
 import {
   type Codec,
@@ -11,6 +11,8 @@ import {
   str,
   union,
 } from "../../../cluster/wire/codec.ts";
+import type { User } from "../../users/user.ts";
+import { S3Error } from "../s3-error.ts";
 
 export const PERMISSIONS = ["READ", "WRITE", "READ_ACP", "WRITE_ACP", "FULL_CONTROL"] as const;
 export type Permission = (typeof PERMISSIONS)[number];
@@ -32,12 +34,12 @@ export interface Grant {
 }
 
 export interface Acl {
-  /** A user's id. */
+  /** A user ID. */
   readonly owner: string;
   readonly grants: readonly Grant[];
 }
 
-export const GRANTS_MAX = 100;
+export const MAX_GRANTS = 100;
 
 const grant = record({
   grantee: union({
@@ -49,16 +51,16 @@ const grant = record({
   }),
   permission: oneOf(...PERMISSIONS),
 });
-const stored = record({ owner: str, grants: optional(list(grant, { max: GRANTS_MAX })) });
+const stored = record({ owner: str, grants: optional(list(grant, { max: MAX_GRANTS })) });
 
-/** Every object has one, and nearly all are private: those are stored as their owner alone. */
+/** Nearly all ACLs are private, so those are stored as just the owner. */
 export const aclRecord: Codec<Acl> = {
   encode: (out, acl) => stored.encode(out, isPrivate(acl) ? { owner: acl.owner } : acl),
   decode(input) {
     const { owner, grants } = stored.decode(input);
     return grants === undefined ? privateAcl(owner) : { owner, grants };
   },
-  sizeMin: stored.sizeMin ?? 0,
+  minEntrySize: stored.minEntrySize ?? 0,
 };
 
 export function grantTo(id: string, permission: Permission): Grant {
@@ -79,7 +81,7 @@ export function isPrivate({ owner, grants: [first, ...others] }: Acl): boolean {
   return permission === "FULL_CONTROL" && grantee.type === "user" && grantee.id === owner;
 }
 
-export function aclOf(owner: string, grants: readonly Grant[]): Acl {
+export function createAcl(owner: string, grants: readonly Grant[]): Acl {
   const rank = ({ grantee }: Grant) => (grantee.type === "group" ? 0 : 1);
   return { owner, grants: grants.toSorted((left, right) => rank(left) - rank(right)) };
 }
@@ -106,16 +108,16 @@ function grantToBucketOwner({ owner, bucketOwner }: Owners, permission: Permissi
   return owner === bucketOwner ? [] : [grantTo(bucketOwner, permission)];
 }
 
-/** What a value of x-amz-acl stands for; undefined if nothing. */
+/** Returns undefined if `name` is not a canned ACL. */
 export function cannedAcl(name: string, owners: Owners): Acl | undefined {
   if (!Object.hasOwn(CANNED, name)) return undefined;
   const others = CANNED[name]?.(owners) ?? [];
-  return aclOf(owners.owner, [grantTo(owners.owner, "FULL_CONTROL"), ...others]);
+  return createAcl(owners.owner, [grantTo(owners.owner, "FULL_CONTROL"), ...others]);
 }
 
 export interface GrantCheck {
   readonly permission: Permission;
-  /** Of a user; undefined for anonymous requests. */
+  /** Undefined for anonymous requests. */
   readonly requesterId: string | undefined;
   readonly ignoresPublic: boolean;
 }
@@ -123,17 +125,55 @@ export interface GrantCheck {
 export function isGranted({ grants }: Acl, check: GrantCheck): boolean {
   return grants.some(
     ({ grantee, permission }) =>
-      (permission === check.permission || permission === "FULL_CONTROL") && isFor(grantee, check),
+      (permission === check.permission || permission === "FULL_CONTROL") &&
+      matchesGrantee(grantee, check),
   );
 }
 
-function isFor(grantee: Grantee, { requesterId, ignoresPublic }: GrantCheck): boolean {
+function matchesGrantee(grantee: Grantee, { requesterId, ignoresPublic }: GrantCheck): boolean {
   if (grantee.type === "user") return grantee.id === requesterId;
   if (ignoresPublic || grantee.group === "LogDelivery") return false;
   return grantee.group === "AllUsers" || requesterId !== undefined;
 }
 
-/** Anybody can become an authenticated user of S3, so AWS counts them as the public. */
+/** As on AWS, a grant to AuthenticatedUsers also counts as public. */
 export function isPublicAcl({ grants }: Acl): boolean {
   return grants.some(({ grantee }) => grantee.type === "group" && grantee.group !== "LogDelivery");
+}
+
+/** Looks up the users that grants refer to. */
+export interface Accounts {
+  byId(id: string): Pick<User, "id" | "displayName"> | undefined;
+  byEmail(email: string): Pick<User, "id" | "displayName"> | undefined;
+}
+
+export function userGrantee(id: string, accounts: Accounts): Grantee {
+  if (accounts.byId(id) !== undefined) return { type: "user", id };
+  throw new S3Error("InvalidArgument", "Invalid id", {
+    details: { ArgumentName: "CanonicalUser/ID", ArgumentValue: id },
+  });
+}
+
+/** Resolves the address to a user ID, because email addresses can change. */
+export function emailGrantee(email: string, accounts: Accounts): Grantee {
+  const user = accounts.byEmail(email);
+  if (user !== undefined) return { type: "user", id: user.id };
+  throw new S3Error("UnresolvableGrantByEmailAddress");
+}
+
+const GROUPS: ReadonlyMap<string, Group> = new Map(
+  Object.entries(GROUP_URIS).map(([group, uri]) => [uri, group as Group]),
+);
+
+export function groupGrantee(uri: string): Grantee {
+  const group = GROUPS.get(uri);
+  if (group !== undefined) return { type: "group", group };
+  throw new S3Error("InvalidArgument", "Invalid group uri", {
+    details: { ArgumentName: "Group/URI", ArgumentValue: uri },
+  });
+}
+
+export function createCheckedAcl(owner: string, grants: readonly Grant[]): Acl {
+  if (grants.length <= MAX_GRANTS) return createAcl(owner, grants);
+  throw new S3Error("InvalidArgument", `An ACL can have at most ${MAX_GRANTS} grants.`);
 }

@@ -1,118 +1,121 @@
 /**
- * What policies call the things that one can do to a bucket and its objects, which of them each operation of the API needs, and
- * who may do them where no policy says anything: the owner, and whoever an ACL grants the permission that stands here.
+ * The S3 policy actions, who may perform each in the absence of a policy, and the action that each
+ * API operation requires.
  */
-import type { Operation } from "../protocol/operation.ts";
+import type { Operation } from "../protocol/route.ts";
 import type { Permission } from "./acl.ts";
 
 export interface ActionRule {
-  /** A bucket's owner may fill and empty it, but what others wrote into it is theirs. */
+  /**
+   * The resource whose owner may always perform the action. Owning a bucket does not grant read
+   * access to other users' objects in it.
+   */
   readonly owner: "bucket" | "object";
-  /** None where only a policy can let others do it. */
+  /** The ACL permission that allows the action. Undefined if only a policy can grant it. */
   readonly acl?: { readonly of: "bucket" | "object"; readonly permission: Permission };
 }
 
-const OF_BUCKET: ActionRule = { owner: "bucket" };
-const OF_OBJECT: ActionRule = { owner: "object" };
+const BUCKET_OWNER: ActionRule = { owner: "bucket" };
+const OBJECT_OWNER: ActionRule = { owner: "object" };
 const LIST: ActionRule = { owner: "bucket", acl: { of: "bucket", permission: "READ" } };
-const FILL: ActionRule = { owner: "bucket", acl: { of: "bucket", permission: "WRITE" } };
+const WRITE: ActionRule = { owner: "bucket", acl: { of: "bucket", permission: "WRITE" } };
 const READ: ActionRule = { owner: "object", acl: { of: "object", permission: "READ" } };
 const READ_ACP: ActionRule = { owner: "object", acl: { of: "object", permission: "READ_ACP" } };
 const WRITE_ACP: ActionRule = { owner: "object", acl: { of: "object", permission: "WRITE_ACP" } };
 
-/** Those that no operation here needs are there because policies from elsewhere name them. */
+/** The rule for each action. Unused actions are included so that policies written for AWS load. */
 export const ACTIONS = {
-  "s3:AbortMultipartUpload": FILL,
-  "s3:BypassGovernanceRetention": OF_BUCKET,
-  "s3:CreateBucket": OF_BUCKET,
-  "s3:DeleteBucket": OF_BUCKET,
-  "s3:DeleteBucketPolicy": OF_BUCKET,
-  "s3:DeleteBucketWebsite": OF_BUCKET,
-  "s3:DeleteObject": FILL,
-  "s3:DeleteObjectTagging": OF_OBJECT,
-  // Versions are kept against those who may write, so writing is not enough to remove them.
-  "s3:DeleteObjectVersion": OF_BUCKET,
-  "s3:DeleteObjectVersionTagging": OF_OBJECT,
-  "s3:GetAccelerateConfiguration": OF_BUCKET,
-  "s3:GetAnalyticsConfiguration": OF_BUCKET,
+  "s3:AbortMultipartUpload": WRITE,
+  "s3:BypassGovernanceRetention": BUCKET_OWNER,
+  "s3:CreateBucket": BUCKET_OWNER,
+  "s3:DeleteBucket": BUCKET_OWNER,
+  "s3:DeleteBucketPolicy": BUCKET_OWNER,
+  "s3:DeleteBucketWebsite": BUCKET_OWNER,
+  "s3:DeleteObject": WRITE,
+  "s3:DeleteObjectTagging": OBJECT_OWNER,
+  // Versioning protects data from writers, so WRITE is not enough to delete a version.
+  "s3:DeleteObjectVersion": BUCKET_OWNER,
+  "s3:DeleteObjectVersionTagging": OBJECT_OWNER,
+  "s3:GetAccelerateConfiguration": BUCKET_OWNER,
+  "s3:GetAnalyticsConfiguration": BUCKET_OWNER,
   "s3:GetBucketAcl": { owner: "bucket", acl: { of: "bucket", permission: "READ_ACP" } },
-  "s3:GetBucketCORS": OF_BUCKET,
-  // Clients ask for it first, and who may list a bucket gets the region with every answer anyway.
+  "s3:GetBucketCORS": BUCKET_OWNER,
+  // Clients call this first, and HeadBucket already shows the region to anyone who can list.
   "s3:GetBucketLocation": LIST,
-  "s3:GetBucketLogging": OF_BUCKET,
-  "s3:GetBucketNotification": OF_BUCKET,
-  "s3:GetBucketObjectLockConfiguration": OF_BUCKET,
-  "s3:GetBucketOwnershipControls": OF_BUCKET,
-  "s3:GetBucketPolicy": OF_BUCKET,
-  "s3:GetBucketPolicyStatus": OF_BUCKET,
-  "s3:GetBucketPublicAccessBlock": OF_BUCKET,
-  "s3:GetBucketRequestPayment": OF_BUCKET,
-  "s3:GetBucketTagging": OF_BUCKET,
-  "s3:GetBucketVersioning": OF_BUCKET,
-  "s3:GetBucketWebsite": OF_BUCKET,
-  "s3:GetEncryptionConfiguration": OF_BUCKET,
-  "s3:GetIntelligentTieringConfiguration": OF_BUCKET,
-  "s3:GetInventoryConfiguration": OF_BUCKET,
-  "s3:GetLifecycleConfiguration": OF_BUCKET,
-  "s3:GetMetricsConfiguration": OF_BUCKET,
+  "s3:GetBucketLogging": BUCKET_OWNER,
+  "s3:GetBucketNotification": BUCKET_OWNER,
+  "s3:GetBucketObjectLockConfiguration": BUCKET_OWNER,
+  "s3:GetBucketOwnershipControls": BUCKET_OWNER,
+  "s3:GetBucketPolicy": BUCKET_OWNER,
+  "s3:GetBucketPolicyStatus": BUCKET_OWNER,
+  "s3:GetBucketPublicAccessBlock": BUCKET_OWNER,
+  "s3:GetBucketRequestPayment": BUCKET_OWNER,
+  "s3:GetBucketTagging": BUCKET_OWNER,
+  "s3:GetBucketVersioning": BUCKET_OWNER,
+  "s3:GetBucketWebsite": BUCKET_OWNER,
+  "s3:GetEncryptionConfiguration": BUCKET_OWNER,
+  "s3:GetIntelligentTieringConfiguration": BUCKET_OWNER,
+  "s3:GetInventoryConfiguration": BUCKET_OWNER,
+  "s3:GetLifecycleConfiguration": BUCKET_OWNER,
+  "s3:GetMetricsConfiguration": BUCKET_OWNER,
   "s3:GetObject": READ,
   "s3:GetObjectAcl": READ_ACP,
   "s3:GetObjectAttributes": READ,
-  "s3:GetObjectLegalHold": OF_BUCKET,
-  "s3:GetObjectRetention": OF_BUCKET,
-  "s3:GetObjectTagging": OF_OBJECT,
+  "s3:GetObjectLegalHold": BUCKET_OWNER,
+  "s3:GetObjectRetention": BUCKET_OWNER,
+  "s3:GetObjectTagging": OBJECT_OWNER,
   "s3:GetObjectTorrent": READ,
   "s3:GetObjectVersion": READ,
   "s3:GetObjectVersionAcl": READ_ACP,
   "s3:GetObjectVersionAttributes": READ,
-  "s3:GetObjectVersionForReplication": OF_BUCKET,
-  "s3:GetObjectVersionTagging": OF_OBJECT,
+  "s3:GetObjectVersionForReplication": BUCKET_OWNER,
+  "s3:GetObjectVersionTagging": OBJECT_OWNER,
   "s3:GetObjectVersionTorrent": READ,
-  "s3:GetReplicationConfiguration": OF_BUCKET,
-  "s3:InitiateReplication": OF_BUCKET,
+  "s3:GetReplicationConfiguration": BUCKET_OWNER,
+  "s3:InitiateReplication": BUCKET_OWNER,
   "s3:ListBucket": LIST,
   "s3:ListBucketMultipartUploads": LIST,
   "s3:ListBucketVersions": LIST,
-  "s3:ListMultipartUploadParts": FILL,
-  "s3:ObjectOwnerOverrideToBucketOwner": OF_BUCKET,
-  "s3:PutAccelerateConfiguration": OF_BUCKET,
-  "s3:PutAnalyticsConfiguration": OF_BUCKET,
+  "s3:ListMultipartUploadParts": WRITE,
+  "s3:ObjectOwnerOverrideToBucketOwner": BUCKET_OWNER,
+  "s3:PutAccelerateConfiguration": BUCKET_OWNER,
+  "s3:PutAnalyticsConfiguration": BUCKET_OWNER,
   "s3:PutBucketAcl": { owner: "bucket", acl: { of: "bucket", permission: "WRITE_ACP" } },
-  "s3:PutBucketCORS": OF_BUCKET,
-  "s3:PutBucketLogging": OF_BUCKET,
-  "s3:PutBucketNotification": OF_BUCKET,
-  "s3:PutBucketObjectLockConfiguration": OF_BUCKET,
-  "s3:PutBucketOwnershipControls": OF_BUCKET,
-  "s3:PutBucketPolicy": OF_BUCKET,
-  "s3:PutBucketPublicAccessBlock": OF_BUCKET,
-  "s3:PutBucketRequestPayment": OF_BUCKET,
-  "s3:PutBucketTagging": OF_BUCKET,
-  "s3:PutBucketVersioning": OF_BUCKET,
-  "s3:PutBucketWebsite": OF_BUCKET,
-  "s3:PutEncryptionConfiguration": OF_BUCKET,
-  "s3:PutIntelligentTieringConfiguration": OF_BUCKET,
-  "s3:PutInventoryConfiguration": OF_BUCKET,
-  "s3:PutLifecycleConfiguration": OF_BUCKET,
-  "s3:PutMetricsConfiguration": OF_BUCKET,
-  "s3:PutObject": FILL,
+  "s3:PutBucketCORS": BUCKET_OWNER,
+  "s3:PutBucketLogging": BUCKET_OWNER,
+  "s3:PutBucketNotification": BUCKET_OWNER,
+  "s3:PutBucketObjectLockConfiguration": BUCKET_OWNER,
+  "s3:PutBucketOwnershipControls": BUCKET_OWNER,
+  "s3:PutBucketPolicy": BUCKET_OWNER,
+  "s3:PutBucketPublicAccessBlock": BUCKET_OWNER,
+  "s3:PutBucketRequestPayment": BUCKET_OWNER,
+  "s3:PutBucketTagging": BUCKET_OWNER,
+  "s3:PutBucketVersioning": BUCKET_OWNER,
+  "s3:PutBucketWebsite": BUCKET_OWNER,
+  "s3:PutEncryptionConfiguration": BUCKET_OWNER,
+  "s3:PutIntelligentTieringConfiguration": BUCKET_OWNER,
+  "s3:PutInventoryConfiguration": BUCKET_OWNER,
+  "s3:PutLifecycleConfiguration": BUCKET_OWNER,
+  "s3:PutMetricsConfiguration": BUCKET_OWNER,
+  "s3:PutObject": WRITE,
   "s3:PutObjectAcl": WRITE_ACP,
-  "s3:PutObjectLegalHold": OF_BUCKET,
-  "s3:PutObjectRetention": OF_BUCKET,
-  "s3:PutObjectTagging": OF_OBJECT,
+  "s3:PutObjectLegalHold": BUCKET_OWNER,
+  "s3:PutObjectRetention": BUCKET_OWNER,
+  "s3:PutObjectTagging": OBJECT_OWNER,
   "s3:PutObjectVersionAcl": WRITE_ACP,
-  "s3:PutObjectVersionTagging": OF_OBJECT,
-  "s3:PutReplicationConfiguration": OF_BUCKET,
-  "s3:ReplicateDelete": OF_BUCKET,
-  "s3:ReplicateObject": OF_BUCKET,
-  "s3:ReplicateTags": OF_BUCKET,
-  "s3:RestoreObject": OF_BUCKET,
+  "s3:PutObjectVersionTagging": OBJECT_OWNER,
+  "s3:PutReplicationConfiguration": BUCKET_OWNER,
+  "s3:ReplicateDelete": BUCKET_OWNER,
+  "s3:ReplicateObject": BUCKET_OWNER,
+  "s3:ReplicateTags": BUCKET_OWNER,
+  "s3:RestoreObject": BUCKET_OWNER,
 } as const satisfies Readonly<Record<string, ActionRule>>;
 
 export type S3Action = keyof typeof ACTIONS;
 
 /**
- * Of each operation its action and, where another one counts for a version that the request names, that one. Copies also need
- * GetObject on what they read. DeleteObjects needs DeleteObject for each of its keys.
+ * The action of each operation, followed by the action to use if the request has a version ID.
+ * Copies also need GetObject on their source, and DeleteObjects needs DeleteObject on each key.
  */
 const OPERATION_ACTIONS = {
   AbortMultipartUpload: ["s3:AbortMultipartUpload"],
@@ -208,13 +211,13 @@ const OPERATION_ACTIONS = {
 
 export type AuthorizedOperation = keyof typeof OPERATION_ACTIONS;
 
-/** Those that are not built, and that no policy speaks of, have none. */
+/** False for operations that have no single action, such as DeleteObjects and CreateBucket. */
 export function hasAction(operation: Operation): operation is AuthorizedOperation {
   return Object.hasOwn(OPERATION_ACTIONS, operation);
 }
 
 export function actionOf(operation: AuthorizedOperation, versionId?: string): S3Action {
-  const [action, ofNamedVersion = action]: readonly [S3Action, S3Action?] =
+  const [action, versionAction = action]: readonly [S3Action, S3Action?] =
     OPERATION_ACTIONS[operation];
-  return versionId === undefined ? action : ofNamedVersion;
+  return versionId === undefined ? action : versionAction;
 }

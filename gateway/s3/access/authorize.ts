@@ -1,34 +1,34 @@
 /**
- * Who may do what. In this order, as on AWS: what the bucket's policy denies, nobody may; what it allows, those may; the owner may
- * everything else; an ACL lets others in. Whoever may not list a bucket does not learn either which keys it has.
+ * Authorization. As on AWS, the first of these that applies decides: an explicit Deny in the bucket
+ * policy, an Allow in the policy, ownership, an ACL grant. Otherwise the request is denied. A
+ * requester who may not list a bucket cannot find out which keys exist.
  */
-import { S3Error } from "../protocol/s3-error.ts";
+import { S3Error } from "../s3-error.ts";
 import { type Acl, isGranted, isPublicAcl, privateAcl } from "./acl.ts";
 import { ACTIONS, type ActionRule, type S3Action } from "./actions.ts";
-import type { ConditionFacts, Requester } from "./condition-keys.ts";
-import type { Ownership } from "./ownership.ts";
+import type { Ownership, PublicAccessBlock } from "./bucket-controls.ts";
+import type { ConditionContext, Requester } from "./condition-keys.ts";
 import { type BucketPolicy, evaluatePolicy } from "./policy.ts";
-import type { PublicAccessBlock } from "./public-access-block.ts";
 
-export interface BucketFacts {
-  /** Without a tenant. */
+export interface BucketAccessSettings {
+  /** The bucket name, without the tenant. */
   readonly name: string;
-  /** Its owner is that of the bucket. */
+  /** The ACL also records the bucket's owner. */
   readonly acl: Acl;
   readonly policy?: BucketPolicy | undefined;
   readonly publicAccessBlock?: PublicAccessBlock | undefined;
   readonly ownership?: Ownership | undefined;
 }
 
-/** Nobody is asked about ListBuckets and CreateBucket, which are about no bucket yet: every user may, anonymous requests may not. */
-export interface AccessQuestion extends ConditionFacts {
+/** Not used for ListBuckets and CreateBucket, which any authenticated user may call. */
+export interface AccessRequest extends ConditionContext {
   readonly action: S3Action;
-  readonly bucket: BucketFacts;
-  /** Where it is about an object or an upload. */
+  readonly bucket: BucketAccessSettings;
+  /** Set for operations on an object or a multipart upload. */
   readonly key?: string | undefined;
-  /** Of the object at hand. Writing a new one needs none, also where it takes an old one's place. */
+  /** The ACL of the existing object. Not needed for writing or overwriting an object. */
   readonly objectAcl?: Acl | undefined;
-  /** Who began the upload that it is about: they may list its parts and abort it. */
+  /** The initiator of the multipart upload, who may list its parts and abort it. */
   readonly uploaderId?: string | undefined;
 }
 
@@ -39,37 +39,43 @@ export type Verdict =
   | "allowed by ACL"
   | "not allowed by anything";
 
-export function authorize(question: AccessQuestion): void {
-  if (!isAllowed(question)) throw accessDenied(question);
+export function authorize(access: AccessRequest): void {
+  if (!isAllowed(access)) throw accessDenied(access);
 }
 
-/** For an action that another, authorized action implies: only an explicit Deny forbids it. */
-export function checkNotDenied(question: AccessQuestion): void {
-  if (decide(question) === "denied by policy") throw accessDenied(question);
+/**
+ * Throws only on an explicit Deny. Use it for an action that an authorized action implies, such as
+ * PutObjectTagging for a PutObject with tags.
+ */
+export function checkNotDenied(access: AccessRequest): void {
+  if (decide(access) === "denied by policy") throw accessDenied(access);
 }
 
-export function isAllowed(question: AccessQuestion): boolean {
-  return decide(question).startsWith("allowed");
+export function isAllowed(access: AccessRequest): boolean {
+  return decide(access).startsWith("allowed");
 }
 
-/** Why, for operators; what clients are told must not differ by it, or it tells them about objects that they may not see. */
-export function decide(question: AccessQuestion): Verdict {
-  const { action, bucket, requester } = question;
+/**
+ * Returns the decision and its reason. The reason must not be sent to clients, because it could
+ * reveal objects that they cannot access.
+ */
+export function decide(access: AccessRequest): Verdict {
+  const { action, bucket, requester } = access;
   const { policy, publicAccessBlock } = bucket;
-  const isOwner = ownsIt(question);
-  // Checked first, because the evaluation throws if it exceeds its budget.
+  const isOwner = isResourceOwner(access);
+  // Check this before evaluating the policy, which throws if it exceeds its budget.
   if (isOwner && POLICY_ACTIONS.includes(action)) return "allowed as owner";
-  const effect = policy && evaluatePolicy(policy, { ...question, resource: resourceOf(question) });
+  const effect = policy && evaluatePolicy(policy, { ...access, resource: resourceOf(access) });
   if (effect === "Deny") return "denied by policy";
   const isRestricted = publicAccessBlock?.restrictPublicBuckets === true && policy?.isPublic;
-  if (effect === "Allow" && !(isRestricted && !isOfAccount(requester, bucket.acl.owner))) {
+  if (effect === "Allow" && !(isRestricted && !isInAccount(requester, bucket.acl.owner))) {
     return "allowed by policy";
   }
   if (isOwner) return "allowed as owner";
-  return isAllowedByAcl(question) ? "allowed by ACL" : "not allowed by anything";
+  return isAllowedByAcl(access) ? "allowed by ACL" : "not allowed by anything";
 }
 
-/** No policy keeps an owner from them: with them they get out of one that denies everything. */
+/** Actions that a policy cannot deny to the owner, who needs them to recover from a lockout. */
 const POLICY_ACTIONS: readonly S3Action[] = [
   "s3:GetBucketPolicy",
   "s3:PutBucketPolicy",
@@ -80,7 +86,13 @@ const UPLOAD_ACTIONS: readonly S3Action[] = [
   "s3:ListMultipartUploadParts",
 ];
 
-function ownsIt({ action, requester, bucket, objectAcl, uploaderId }: AccessQuestion): boolean {
+function isResourceOwner({
+  action,
+  requester,
+  bucket,
+  objectAcl,
+  uploaderId,
+}: AccessRequest): boolean {
   if (requester === undefined) return false;
   if (UPLOAD_ACTIONS.includes(action) && requester.id === uploaderId) return true;
   const rule: ActionRule = ACTIONS[action];
@@ -88,7 +100,7 @@ function ownsIt({ action, requester, bucket, objectAcl, uploaderId }: AccessQues
   return requester.id === acl?.owner;
 }
 
-function isAllowedByAcl({ action, requester, bucket, objectAcl }: AccessQuestion): boolean {
+function isAllowedByAcl({ action, requester, bucket, objectAcl }: AccessRequest): boolean {
   const { acl: rule }: ActionRule = ACTIONS[action];
   const acl = rule?.of === "bucket" ? bucket.acl : objectAcl;
   if (rule === undefined || acl === undefined) return false;
@@ -99,45 +111,48 @@ function isAllowedByAcl({ action, requester, bucket, objectAcl }: AccessQuestion
   });
 }
 
-/** What an ACL means in this bucket, which is also what GetBucketAcl and GetObjectAcl answer. */
-export function effectiveAcl(acl: Acl, bucket: BucketFacts): Acl {
+/**
+ * Returns the ACL in effect: a private one if BucketOwnerEnforced has disabled ACLs. GetBucketAcl
+ * and GetObjectAcl also report this ACL.
+ */
+export function effectiveAcl(acl: Acl, bucket: BucketAccessSettings): Acl {
   return bucket.ownership === "BucketOwnerEnforced" ? privateAcl(bucket.acl.owner) : acl;
 }
 
-function isOfAccount(requester: Requester | undefined, owner: string): boolean {
+function isInAccount(requester: Requester | undefined, owner: string): boolean {
   if (requester === undefined) return false;
   const { id, tenant } = requester;
   return id === owner || (tenant !== "" && owner.startsWith(`${tenant}$`));
 }
 
-function resourceOf({ bucket, key }: AccessQuestion): string {
+function resourceOf({ bucket, key }: AccessRequest): string {
   return key === undefined ? bucket.name : `${bucket.name}/${key}`;
 }
 
-function accessDenied(question: AccessQuestion): S3Error {
-  return new S3Error(
-    "AccessDenied",
-    `Access Denied: ${question.action} on ${resourceOf(question)}`,
-  );
+function accessDenied(access: AccessRequest): S3Error {
+  return new S3Error("AccessDenied", `Access Denied: ${access.action} on ${resourceOf(access)}`);
 }
 
 /**
- * Instead of `authorize` where the object or its version is not there, before the client is told so. Only who may list the bucket
- * as far as this key is told. The others get what they would get for an object that they may not see.
+ * Replaces `authorize` when the object or version does not exist. Only a requester who may list the
+ * key gets a 404; all others get the same AccessDenied as for an existing object.
  */
-export function authorizeMissing(question: AccessQuestion): void {
-  const { key = "", request } = question;
-  const listing: AccessQuestion = {
-    ...question,
+export function authorizeMissing(access: AccessRequest): void {
+  const { key = "", request } = access;
+  const listing: AccessRequest = {
+    ...access,
     action: "s3:ListBucket",
     key: undefined,
     request: { ...request, query: new Map([["prefix", key]]) },
   };
-  if (decide(question) === "denied by policy" || !isAllowed(listing)) throw accessDenied(question);
+  if (decide(access) === "denied by policy" || !isAllowed(listing)) throw accessDenied(access);
 }
 
-/** Of GetBucketPolicyStatus. That a policy is not there is no error: the ACL can make a bucket public as well. */
-export function isPublicBucket(bucket: BucketFacts): boolean {
+/**
+ * Computes GetBucketPolicyStatus. A missing policy is not an error, because the ACL can also make a
+ * bucket public.
+ */
+export function isPublicBucket(bucket: BucketAccessSettings): boolean {
   const { acl, policy, publicAccessBlock } = bucket;
   const countsAcl = publicAccessBlock?.ignorePublicAcls !== true;
   const countsPolicy = publicAccessBlock?.restrictPublicBuckets !== true;
@@ -147,8 +162,11 @@ export function isPublicBucket(bucket: BucketFacts): boolean {
   );
 }
 
-/** Who names the owner they expect, in x-amz-expected-bucket-owner, does not want another's bucket of that name. */
-export function checkExpectedOwner(bucket: BucketFacts, expected: string | undefined): void {
+/** Enforces x-amz-expected-bucket-owner. */
+export function checkExpectedOwner(
+  bucket: BucketAccessSettings,
+  expected: string | undefined,
+): void {
   if (expected === undefined || expected === bucket.acl.owner) return;
-  throw new S3Error("AccessDenied", "The bucket has another owner than the request expects.");
+  throw new S3Error("AccessDenied", "The bucket is not owned by the expected bucket owner.");
 }

@@ -1,44 +1,44 @@
 /**
- * What conditions of policies can ask about a request. Each key gives the values that it has in this request: none where the
- * request does not say, several for the keys of tags.
+ * The condition keys of bucket policies. Each key yields its values for a request: none if it does
+ * not apply, and possibly several for a multivalued key.
  */
 
 import type { User } from "../../users/user.ts";
-import { readCopySource } from "../protocol/copy-source.ts";
-import { type Query, readQuery } from "../protocol/uri.ts";
-import type { PolicyBudget } from "./policy-budget.ts";
+import { readCopySource } from "../protocol/names.ts";
+import { type Query, readQuery } from "../protocol/request.ts";
+import type { PolicyBudget } from "./wildcard.ts";
 
 export type Requester = Pick<User, "id" | "name" | "tenant">;
 
-export interface SignatureFacts {
+export interface SignatureInfo {
   readonly scheme: "v4" | "v2" | "anonymous";
   readonly via: "header" | "query" | "form";
-  /** When the client signed, by its own account; undefined for anonymous requests. */
+  /** The signed request time. Undefined for anonymous requests. */
   readonly signedMs: number | undefined;
 }
 
-export interface RequestFacts {
-  /** As HttpRequest has them; the fields of a POST form stand for the headers of the same meaning. */
+export interface RequestContext {
+  /** Names are lowercase. For PostObject, these are the form fields. */
   readonly headers: Readonly<Record<string, string | undefined>>;
   readonly query: Query;
   readonly remoteAddress: string;
   readonly isSecure: boolean;
   readonly nowMs: number;
-  readonly signature: SignatureFacts;
-  /** Those that a body or a form puts on the object; a header is read here. */
+  readonly signature: SignatureInfo;
+  /** Tags from the request body or form. If undefined, x-amz-tagging is used. */
   readonly tags?: ReadonlyMap<string, string>;
 }
 
-export interface ConditionFacts {
+export interface ConditionContext {
   readonly requester: Requester | undefined;
-  readonly request: RequestFacts;
+  readonly request: RequestContext;
   /** Set by evaluatePolicy for the duration of one evaluation. */
   readonly budget?: PolicyBudget;
-  /** Asked for only by conditions on them. */
+  /** Evaluated lazily, only for s3:ExistingObjectTag. */
   readonly objectTags?: (() => ReadonlyMap<string, string>) | undefined;
 }
 
-export type KeyValues = (facts: ConditionFacts) => readonly string[];
+export type KeyValues = (context: ConditionContext) => readonly string[];
 
 const AUTH_TYPES = { header: "REST-HEADER", query: "REST-QUERY-STRING", form: "POST" } as const;
 const SIGNATURE_VERSIONS = { v4: ["AWS4-HMAC-SHA256"], v2: ["AWS"], anonymous: [] } as const;
@@ -56,8 +56,8 @@ const KEYS: Readonly<Record<string, KeyValues>> = {
   "aws:securetransport": ({ request }) => [String(request.isSecure)],
   "aws:sourceip": ({ request }) => [request.remoteAddress],
   "aws:useragent": header("user-agent"),
-  "aws:userid": ({ requester }) => present(requester?.id),
-  "aws:username": ({ requester }) => present(requester?.name),
+  "aws:userid": ({ requester }) => toValueList(requester?.id),
+  "aws:username": ({ requester }) => toValueList(requester?.name),
   "s3:authtype": ({ request: { signature } }) =>
     signature.scheme === "anonymous" ? [] : [AUTH_TYPES[signature.via]],
   "s3:delimiter": parameter("delimiter"),
@@ -68,13 +68,13 @@ const KEYS: Readonly<Record<string, KeyValues>> = {
   "s3:object-lock-mode": header("x-amz-object-lock-mode"),
   "s3:object-lock-retain-until-date": header("x-amz-object-lock-retain-until-date"),
   "s3:prefix": parameter("prefix"),
-  "s3:requestobjecttagkeys": (facts) => [...requestTags(facts).keys()],
+  "s3:requestobjecttagkeys": (context) => [...requestTags(context).keys()],
   "s3:signatureage": ({ request: { signature, nowMs } }) =>
-    present(signature.signedMs).map((signedMs) => String(nowMs - signedMs)),
+    toValueList(signature.signedMs).map((signedMs) => String(nowMs - signedMs)),
   "s3:signatureversion": ({ request }) => SIGNATURE_VERSIONS[request.signature.scheme],
   "s3:versionid": parameter("versionId"),
-  "s3:x-amz-copy-source": (facts) =>
-    present(headerToParse(facts, "x-amz-copy-source")).map(copySourceOf),
+  "s3:x-amz-copy-source": (context) =>
+    toValueList(headerToParse(context, "x-amz-copy-source")).map(normalizeCopySource),
 };
 
 const HEADERS = [
@@ -94,8 +94,8 @@ const HEADERS = [
   "x-amz-website-redirect-location",
 ];
 
-/** They are about things that are not here, such as a VPC, and so no request has them: just what AWS finds without such a thing. */
-const ABSENT = [
+/** Keys for AWS features such as VPCs. They are valid in a policy but absent from every request. */
+const ALWAYS_ABSENT_KEYS = [
   "aws:multifactorauthage",
   "aws:multifactorauthpresent",
   "aws:principalisawsservice",
@@ -115,19 +115,19 @@ const ABSENT = [
   "s3:dataaccesspointarn",
 ];
 
-/** Undefined if there is no such key. Capitals do not matter, but in tags. */
+/** Returns undefined for an unknown key. Names are case-insensitive, except for the tag key. */
 export function conditionKey(name: string): KeyValues | undefined {
   const [, tag] = /^[^/]*\/(.+)$/s.exec(name) ?? [];
   const plain = tag === undefined ? name.toLowerCase() : name.slice(0, -tag.length).toLowerCase();
   if (tag !== undefined) {
     if (plain === "s3:existingobjecttag/")
-      return ({ objectTags }) => present(objectTags?.().get(tag));
+      return ({ objectTags }) => toValueList(objectTags?.().get(tag));
     if (plain === "s3:requestobjecttag/") {
-      return (facts) => present(requestTags(facts).get(tag));
+      return (context) => toValueList(requestTags(context).get(tag));
     }
     return undefined;
   }
-  if (ABSENT.includes(plain)) return NONE;
+  if (ALWAYS_ABSENT_KEYS.includes(plain)) return NONE;
   const headerName = plain.slice("s3:".length);
   if (plain.startsWith("s3:") && HEADERS.includes(headerName)) return header(headerName);
   return Object.hasOwn(KEYS, plain) ? KEYS[plain] : undefined;
@@ -137,33 +137,36 @@ export function arnOf({ id, tenant }: Requester): string {
   return `arn:aws:iam::${tenant}:user/${tenant === "" ? id : id.slice(tenant.length + 1)}`;
 }
 
-function present<T>(value: T | undefined): readonly T[] {
+function toValueList<T>(value: T | undefined): readonly T[] {
   return value === undefined ? [] : [value];
 }
 
 function header(name: string): KeyValues {
-  return ({ request }) => present(request.headers[name]);
+  return ({ request }) => toValueList(request.headers[name]);
 }
 
 function parameter(name: string): KeyValues {
-  return ({ request }) => present(request.query.get(name));
+  return ({ request }) => toValueList(request.query.get(name));
 }
 
-function requestTags(facts: ConditionFacts): ReadonlyMap<string, string> {
-  return facts.request.tags ?? readQuery(headerToParse(facts, "x-amz-tagging") ?? "");
+function requestTags(context: ConditionContext): ReadonlyMap<string, string> {
+  return context.request.tags ?? readQuery(headerToParse(context, "x-amz-tagging") ?? "");
 }
 
 const PARSE_STEPS_PER_BYTE = 4;
 
-/** Returns a header that is parsed on every lookup, and charges the policy budget for that. */
-function headerToParse({ request, budget }: ConditionFacts, name: string): string | undefined {
+/**
+ * Returns a header that the caller parses on every lookup, and charges the parsing to the policy
+ * budget.
+ */
+function headerToParse({ request, budget }: ConditionContext, name: string): string | undefined {
   const value = request.headers[name];
   budget?.spend((value?.length ?? 0) * PARSE_STEPS_PER_BYTE);
   return value;
 }
 
-/** Clients write it with and without a slash in front, and encoded as they like: policies say bucket/key. */
-function copySourceOf(value: string): string {
+/** Normalizes x-amz-copy-source to the `bucket/key` form that policies use. */
+function normalizeCopySource(value: string): string {
   const { bucket, key, tenant } = readCopySource(value);
   return tenant === undefined ? `${bucket}/${key}` : `${tenant}:${bucket}/${key}`;
 }

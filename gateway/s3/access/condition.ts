@@ -1,19 +1,22 @@
-/** Conditions of policies: operators of IAM over the keys of condition-keys.ts. A statement counts if all of its conditions hold. */
-import { S3Error } from "../protocol/s3-error.ts";
-import { readTime } from "../protocol/timestamp.ts";
-import { type ConditionFacts, conditionKey, type KeyValues } from "./condition-keys.ts";
-import { isBroad, isInRange, parseIpRange } from "./ip-range.ts";
-import { listIn, malformedPolicy, objectIn } from "./policy-json.ts";
-import { isFixed, matchesText, parsePolicyText, textFor } from "./policy-text.ts";
+/**
+ * The Condition element of policies: IAM operators applied to the keys in condition-keys.ts. A
+ * statement applies only if all its conditions hold.
+ */
 
-/** Of what a client says: the time that comparing takes grows with it and with the size of the policy. */
-const VALUE_SIZE_MAX = 2048;
+import { parseTime } from "../protocol/timestamp.ts";
+import { S3Error } from "../s3-error.ts";
+import { type ConditionContext, conditionKey, type KeyValues } from "./condition-keys.ts";
+import { asList, asObject, malformedPolicy } from "./policy-json.ts";
+import { expandText, isFixed, matchesText, parsePolicyText } from "./policy-text.ts";
+
+/** Maximum length of a request value, which bounds the cost of comparing it with the policy. */
+const MAX_VALUE_LENGTH = 2048;
 /** Fixed charge against the policy budget for comparing two values. */
 const COMPARISON_STEPS = 50;
 
-interface Test {
-  holds(actual: string, facts: ConditionFacts): boolean;
-  /** Few requests can pass it; see isNarrow. */
+interface ValueMatcher {
+  holds(actual: string, context: ConditionContext): boolean;
+  /** True if the value has no wildcard or variable and is not a broad IP range. */
   readonly isFixed: boolean;
 }
 
@@ -21,46 +24,52 @@ interface Dialect {
   readonly hasVariables: boolean;
 }
 
-/** Undefined if the operator cannot compare with that. */
-type Operator = (value: string, dialect: Dialect) => Test | undefined;
+/** Compiles one policy value. Returns undefined if it is not valid for the operator. */
+type Operator = (value: string, dialect: Dialect) => ValueMatcher | undefined;
 
 const equals: Operator = (value, { hasVariables }) => {
   const text = parsePolicyText(value, { hasWildcards: false, hasVariables });
-  return { holds: (actual, facts) => textFor(text, facts) === actual, isFixed: isFixed(text) };
+  return {
+    holds: (actual, context) => expandText(text, context) === actual,
+    isFixed: isFixed(text),
+  };
 };
 
 const equalsIgnoreCase: Operator = (value, { hasVariables }) => {
   const text = parsePolicyText(value, { hasWildcards: false, hasVariables });
-  const holds = (actual: string, facts: ConditionFacts) =>
-    textFor(text, facts)?.toLowerCase() === actual.toLowerCase();
+  const holds = (actual: string, context: ConditionContext) =>
+    expandText(text, context)?.toLowerCase() === actual.toLowerCase();
   return { holds, isFixed: isFixed(text) };
 };
 
 const like: Operator = (value, { hasVariables }) => {
   const text = parsePolicyText(value, { hasWildcards: true, hasVariables });
-  return { holds: (actual, facts) => matchesText(text, actual, facts), isFixed: isFixed(text) };
+  return { holds: (actual, context) => matchesText(text, actual, context), isFixed: isFixed(text) };
 };
 
-const isInside: Operator = (value) => {
+const inIpRange: Operator = (value) => {
   const range = parseIpRange(value);
   return range && { holds: (actual) => isInRange(actual, range), isFixed: !isBroad(range) };
 };
 
-const isBoolean: Operator = (value) => {
-  const wanted = value.toLowerCase();
-  if (wanted !== "true" && wanted !== "false") return undefined;
-  return { holds: (actual) => actual.toLowerCase() === wanted, isFixed: false };
+const equalsBoolean: Operator = (value) => {
+  const expected = value.toLowerCase();
+  if (expected !== "true" && expected !== "false") return undefined;
+  return { holds: (actual) => actual.toLowerCase() === expected, isFixed: false };
 };
 
-type Comparison = (actual: number, wanted: number) => boolean;
+type Comparison = (actual: number, expected: number) => boolean;
 
-function comparing(parse: (text: string) => number | undefined, compare: Comparison): Operator {
+function numericOperator(
+  parse: (text: string) => number | undefined,
+  compare: Comparison,
+): Operator {
   return (value) => {
-    const wanted = parse(value);
-    if (wanted === undefined) return undefined;
+    const expected = parse(value);
+    if (expected === undefined) return undefined;
     const holds = (text: string) => {
       const actual = parse(text);
-      return actual !== undefined && compare(actual, wanted);
+      return actual !== undefined && compare(actual, expected);
     };
     return { holds, isFixed: false };
   };
@@ -70,37 +79,38 @@ function parseNumber(text: string): number | undefined {
   return /^-?\d{1,15}(?:\.\d{1,15})?$/.test(text) ? Number(text) : undefined;
 }
 
-/** A time of day or seconds since 1970: policies have both. */
+/** Accepts a date or epoch seconds. */
 function parseSeconds(text: string): number | undefined {
-  const ms = readTime(text);
+  const ms = parseTime(text);
   return ms === undefined ? parseNumber(text) : ms / 1000;
 }
 
 const COMPARISONS = {
-  Equals: (actual, wanted) => actual === wanted,
-  LessThan: (actual, wanted) => actual < wanted,
-  LessThanEquals: (actual, wanted) => actual <= wanted,
-  GreaterThan: (actual, wanted) => actual > wanted,
-  GreaterThanEquals: (actual, wanted) => actual >= wanted,
+  Equals: (actual, expected) => actual === expected,
+  LessThan: (actual, expected) => actual < expected,
+  LessThanEquals: (actual, expected) => actual <= expected,
+  GreaterThan: (actual, expected) => actual > expected,
+  GreaterThanEquals: (actual, expected) => actual >= expected,
 } as const satisfies Readonly<Record<string, Comparison>>;
 
 const OPERATORS: ReadonlyMap<string, Operator> = new Map([
   ["StringEquals", equals],
   ["StringEqualsIgnoreCase", equalsIgnoreCase],
   ["StringLike", like],
-  // Both take wildcards. No ARN that a request has here has a colon where * could reach over it.
+  // ArnEquals and ArnLike both accept wildcards. AWS matches each ARN field separately, which gives
+  // the same result for the ARNs that a request can contain.
   ["ArnEquals", like],
   ["ArnLike", like],
-  ["IpAddress", isInside],
-  ["Bool", isBoolean],
+  ["IpAddress", inIpRange],
+  ["Bool", equalsBoolean],
   ...Object.entries(COMPARISONS).flatMap(([name, compare]): [string, Operator][] => [
-    [`Numeric${name}`, comparing(parseNumber, compare)],
-    [`Date${name}`, comparing(parseSeconds, compare)],
+    [`Numeric${name}`, numericOperator(parseNumber, compare)],
+    [`Date${name}`, numericOperator(parseSeconds, compare)],
   ]),
 ]);
 
-/** They hold where the operator of the other name does not. */
-const OPPOSITES: ReadonlyMap<string, string> = new Map([
+/** Maps each negated operator to its positive form. */
+const NEGATED_OPERATORS: ReadonlyMap<string, string> = new Map([
   ["StringNotEquals", "StringEquals"],
   ["StringNotEqualsIgnoreCase", "StringEqualsIgnoreCase"],
   ["StringNotLike", "StringLike"],
@@ -111,8 +121,11 @@ const OPPOSITES: ReadonlyMap<string, string> = new Map([
   ["DateNotEquals", "DateEquals"],
 ]);
 
-/** By these a policy for everybody is public no more, says AWS, if they are compared with what is fixed. */
-const NARROWING = [
+/**
+ * Condition keys that make a statement non-public, by AWS's definition, if they are compared with
+ * fixed values.
+ */
+const NARROWING_KEYS = [
   "aws:principalaccount",
   "aws:principalarn",
   "aws:principalorgid",
@@ -130,87 +143,177 @@ const NARROWING = [
 ];
 
 export interface Condition {
-  holds(facts: ConditionFacts): boolean;
-  /** Whoever passes it is one of a few, so a statement for everybody is not for the public. */
+  holds(context: ConditionContext): boolean;
+  /** Whether this condition makes a statement with Principal "*" non-public. */
   readonly isNarrow: boolean;
 }
 
 export function parseConditions(value: unknown, dialect: Dialect): readonly Condition[] {
-  const conditions = value === undefined ? {} : objectIn(value, "Condition");
+  const conditions = value === undefined ? {} : asObject(value, "Condition");
   return Object.entries(conditions).flatMap(([operator, keys]) =>
-    Object.entries(objectIn(keys, operator)).map(([key, values]) =>
-      parseCondition({ operator, key, values: valuesIn(key, values) }, dialect),
+    Object.entries(asObject(keys, operator)).map(([key, values]) =>
+      parseCondition({ operator, key, values: readValues(key, values) }, dialect),
     ),
   );
 }
 
-interface Written {
+interface RawCondition {
   readonly operator: string;
   readonly key: string;
   readonly values: readonly string[];
 }
 
-function parseCondition({ operator, key, values }: Written, dialect: Dialect): Condition {
-  const actualOf = conditionKey(key);
-  if (actualOf === undefined) throw malformedPolicy(`The condition key ${key} is not known.`);
-  if (operator === "Null") return isAbsent(actualOf, values);
+function parseCondition({ operator, key, values }: RawCondition, dialect: Dialect): Condition {
+  const getRequestValues = conditionKey(key);
+  if (getRequestValues === undefined)
+    throw malformedPolicy(`Policy has an invalid condition key: ${key}`);
+  if (operator === "Null") return nullCondition(getRequestValues, values);
   const [, set, name = "", ifExists] =
     /^(?:(ForAnyValue|ForAllValues):)?(\w+?)(IfExists)?$/.exec(operator) ?? [];
-  const isNegated = OPPOSITES.has(name);
-  const tests = parseTests({ operator, key, values }, OPPOSITES.get(name) ?? name, dialect);
-  // "Not this one" must be true of every value, unless the policy says otherwise.
+  const isNegated = NEGATED_OPERATORS.has(name);
+  const matchers = parseMatchers(
+    { operator, key, values },
+    NEGATED_OPERATORS.get(name) ?? name,
+    dialect,
+  );
+  // Without a set qualifier, a negated operator must hold for every value.
   const isForAll = set === undefined ? isNegated : set === "ForAllValues";
-  const passesWithout = isForAll || ifExists !== undefined;
+  const holdsIfAbsent = isForAll || ifExists !== undefined;
   return {
-    holds(facts) {
-      const actual = actualOf(facts);
-      if (actual.length === 0) return passesWithout;
+    holds(context) {
+      const actual = getRequestValues(context);
+      if (actual.length === 0) return holdsIfAbsent;
       checkSizes(key, actual);
       const passes = (value: string) => {
-        facts.budget?.spend(tests.length * COMPARISON_STEPS);
-        return tests.some((test) => test.holds(value, facts)) !== isNegated;
+        context.budget?.spend(matchers.length * COMPARISON_STEPS);
+        return matchers.some((matcher) => matcher.holds(value, context)) !== isNegated;
       };
       return isForAll ? actual.every(passes) : actual.some(passes);
     },
     isNarrow:
-      !passesWithout &&
+      !holdsIfAbsent &&
       !isNegated &&
-      NARROWING.includes(key.toLowerCase()) &&
-      tests.every((test) => test.isFixed),
+      NARROWING_KEYS.includes(key.toLowerCase()) &&
+      matchers.every((matcher) => matcher.isFixed),
   };
 }
 
-function parseTests({ operator, key, values }: Written, name: string, dialect: Dialect): Test[] {
+function parseMatchers(
+  { operator, key, values }: RawCondition,
+  name: string,
+  dialect: Dialect,
+): ValueMatcher[] {
   const parse = OPERATORS.get(name);
-  if (parse === undefined) throw malformedPolicy(`The operator ${operator} is not known.`);
+  if (parse === undefined) throw malformedPolicy(`Invalid Condition type: ${operator}`);
   return values.map((value) => {
-    // Copies name their source with a slash in front or without one.
-    const wanted = key.toLowerCase() === "s3:x-amz-copy-source" ? value.replace(/^\//, "") : value;
-    const test = parse(wanted, dialect);
-    if (test === undefined) throw malformedPolicy(`${operator} cannot compare with "${value}".`);
-    return test;
+    // The request value is normalized to have no leading slash.
+    const expected =
+      key.toLowerCase() === "s3:x-amz-copy-source" ? value.replace(/^\//, "") : value;
+    const matcher = parse(expected, dialect);
+    if (matcher === undefined)
+      throw malformedPolicy(`"${value}" is not a valid value for ${operator}.`);
+    return matcher;
   });
 }
 
-function isAbsent(actualOf: KeyValues, values: readonly string[]): Condition {
-  const [wanted] = values;
-  if (values.length !== 1 || (wanted !== "true" && wanted !== "false")) {
-    throw malformedPolicy("Null is compared with either true or false.");
+function nullCondition(getRequestValues: KeyValues, values: readonly string[]): Condition {
+  const [expected] = values;
+  if (values.length !== 1 || (expected !== "true" && expected !== "false")) {
+    throw malformedPolicy("The value of a Null condition must be either true or false.");
   }
   return {
-    holds: (facts) => (actualOf(facts).length === 0) === (wanted === "true"),
+    holds: (context) => (getRequestValues(context).length === 0) === (expected === "true"),
     isNarrow: false,
   };
 }
 
 function checkSizes(key: string, actual: readonly string[]): void {
-  if (actual.every(({ length }) => length <= VALUE_SIZE_MAX)) return;
-  throw new S3Error("AccessDenied", `${key} is too long for the conditions of the bucket policy.`);
+  if (actual.every(({ length }) => length <= MAX_VALUE_LENGTH)) return;
+  throw new S3Error(
+    "AccessDenied",
+    `The value of ${key} is too long to evaluate against the bucket policy.`,
+  );
 }
 
-function valuesIn(key: string, values: unknown): readonly string[] {
-  const list = listIn(values);
-  const isLegal = (value: unknown) => ["string", "number", "boolean"].includes(typeof value);
-  if (list.length > 0 && list.every(isLegal)) return list.map(String);
-  throw malformedPolicy(`${key} must be compared with a text, a number or a list of them.`);
+function readValues(key: string, values: unknown): readonly string[] {
+  const list = asList(values);
+  const isScalar = (value: unknown) => ["string", "number", "boolean"].includes(typeof value);
+  if (list.length > 0 && list.every(isScalar)) return list.map(String);
+  throw malformedPolicy(
+    `The value of ${key} must be a string, number or boolean, or a list of them.`,
+  );
+}
+
+/** A CIDR range or a single address, such as 203.0.113.0/24 or 2001:db8::/32. */
+export interface IpRange {
+  /** IPv4 addresses are mapped to ::ffff:a.b.c.d, as dual-stack sockets report them. */
+  readonly start: bigint;
+  /** The prefix length, out of 128 bits. */
+  readonly bits: number;
+}
+
+const BITS = 128;
+const MAPPED = 0xffffn << 32n;
+const MAPPED_BITS = 96;
+
+export function parseIpRange(text: string): IpRange | undefined {
+  const [address = "", size, ...more] = text.split("/");
+  const start = parseIp(address);
+  if (start === undefined || more.length > 0) return undefined;
+  const isV4 = !address.includes(":");
+  const maxBits = isV4 ? BITS - MAPPED_BITS : BITS;
+  if (size !== undefined && !/^\d{1,3}$/.test(size)) return undefined;
+  const bits = size === undefined ? maxBits : Number(size);
+  if (bits > maxBits) return undefined;
+  return { start, bits: isV4 ? MAPPED_BITS + bits : bits };
+}
+
+export function isInRange(address: string, { start, bits }: IpRange): boolean {
+  const ip = parseIp(address);
+  const hostBits = BigInt(BITS - bits);
+  return ip !== undefined && ip >> hostBits === start >> hostBits;
+}
+
+/** AWS considers a range public if it is wider than /8 for IPv4 or /32 for IPv6. */
+export function isBroad({ start, bits }: IpRange): boolean {
+  const isV4 = bits >= MAPPED_BITS && start >> 32n === MAPPED >> 32n;
+  return bits < (isV4 ? MAPPED_BITS + 8 : 32);
+}
+
+function parseIp(text: string): bigint | undefined {
+  if (!text.includes(":")) {
+    const v4 = parseV4(text);
+    return v4 === undefined ? undefined : MAPPED | v4;
+  }
+  // Strip the zone ID, as in fe80::1%eth0.
+  const [address = ""] = text.split("%", 1);
+  const halves = address.split("::");
+  if (halves.length > 2) return undefined;
+  const [left, right] = halves.map(parseGroups);
+  if (left === undefined || (halves.length === 2 && right === undefined)) return undefined;
+  const missing = 8 - left.length - (right?.length ?? 0);
+  if (halves.length === 2 ? missing < 1 : missing !== 0) return undefined;
+  const groups = [...left, ...new Array<number>(missing).fill(0), ...(right ?? [])];
+  return groups.reduce((sum, group) => (sum << 16n) | BigInt(group), 0n);
+}
+
+function parseGroups(half: string): readonly number[] | undefined {
+  if (half === "") return [];
+  const groups: number[] = [];
+  const parts = half.split(":");
+  for (const [index, part] of parts.entries()) {
+    const v4 = index === parts.length - 1 ? parseV4(part) : undefined;
+    if (v4 !== undefined) groups.push(Number(v4 >> 16n), Number(v4 & 0xffffn));
+    else if (/^[\da-f]{1,4}$/i.test(part)) groups.push(Number.parseInt(part, 16));
+    else return undefined;
+  }
+  return groups;
+}
+
+function parseV4(text: string): bigint | undefined {
+  const parts = text.split(".");
+  if (parts.length !== 4 || !parts.every((part) => /^\d{1,3}$/.test(part) && Number(part) < 256)) {
+    return undefined;
+  }
+  return parts.reduce((sum, part) => (sum << 8n) | BigInt(part), 0n);
 }

@@ -1,8 +1,10 @@
-/** The JSON of a policy, read so that nothing in it is passed over: a condition that does not count opens a bucket. */
+/**
+ * Strict parsing of policy JSON. Nothing may be dropped: an ignored condition can expose a bucket.
+ */
 import { utf8Size } from "../../../cluster/base/bytes.ts";
-import { S3Error } from "../protocol/s3-error.ts";
+import { S3Error } from "../s3-error.ts";
 
-export const POLICY_SIZE_MAX = 20 * 1024;
+export const MAX_POLICY_BYTES = 20 * 1024;
 
 export type JsonObject = Readonly<Record<string, unknown>>;
 
@@ -11,8 +13,8 @@ export function malformedPolicy(reason: string, cause?: unknown): S3Error {
 }
 
 export function readPolicyJson(text: string): JsonObject {
-  if (utf8Size(text) > POLICY_SIZE_MAX) {
-    throw malformedPolicy(`A policy has at most ${POLICY_SIZE_MAX} bytes.`);
+  if (utf8Size(text) > MAX_POLICY_BYTES) {
+    throw malformedPolicy(`Policies must not be larger than ${MAX_POLICY_BYTES} bytes.`);
   }
   let value: unknown;
   try {
@@ -20,40 +22,43 @@ export function readPolicyJson(text: string): JsonObject {
   } catch (cause) {
     throw malformedPolicy("The policy is not valid JSON.", cause);
   }
-  checkKeysOccurOnce(text);
-  return objectIn(value, "The policy");
+  checkNoDuplicateKeys(text);
+  return asObject(value, "The policy");
 }
 
 const TOKENS = /"((?:[^"\\]|\\.)*)"(\s*:)?|[{}]|[^"{}]+/gy;
 
-/** Of two conditions with the same operator, JSON.parse drops the first one. The text is valid JSON. */
-function checkKeysOccurOnce(text: string): void {
+/**
+ * Rejects duplicate keys, because JSON.parse keeps only the last one and could drop a condition.
+ * `text` must be valid JSON.
+ */
+function checkNoDuplicateKeys(text: string): void {
   const open: Set<unknown>[] = [];
-  for (const [token, written, colon] of text.matchAll(TOKENS)) {
+  for (const [token, rawKey, colon] of text.matchAll(TOKENS)) {
     if (token === "{") open.push(new Set());
     else if (token === "}") open.pop();
     else if (colon !== undefined) {
-      const key: unknown = JSON.parse(`"${written}"`);
+      const key: unknown = JSON.parse(`"${rawKey}"`);
       if (open.at(-1)?.has(key)) throw malformedPolicy(`"${key}" occurs twice in one object.`);
       open.at(-1)?.add(key);
     }
   }
 }
 
-export function objectIn(value: unknown, what: string): JsonObject {
+export function asObject(value: unknown, field: string): JsonObject {
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as JsonObject;
   }
-  throw malformedPolicy(`${what} must be a JSON object.`);
+  throw malformedPolicy(`${field} must be a JSON object.`);
 }
 
-/** One value may stand without its brackets. */
-export function listIn(value: unknown): readonly unknown[] {
+/** A single value is equivalent to a list that contains it. */
+export function asList(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value : [value];
 }
 
-export function textsIn(value: unknown, what: string): readonly string[] {
-  const texts = listIn(value);
+export function asStrings(value: unknown, field: string): readonly string[] {
+  const texts = asList(value);
   if (texts.length > 0 && texts.every((text) => typeof text === "string")) return texts;
-  throw malformedPolicy(`${what} must be a text or a list of texts.`);
+  throw malformedPolicy(`${field} must be a string or a list of strings.`);
 }

@@ -1,10 +1,10 @@
 /**
- * Texts of policies that are compared with what a request says: with wildcards where these count, and with variables such as
- * ${aws:username}, which stand for what the request has under that key, taken literally.
+ * Policy strings that contain wildcards and variables such as ${aws:username}. The value
+ * substituted for a variable is always literal, never a pattern.
  */
-import { type ConditionFacts, conditionKey, type KeyValues } from "./condition-keys.ts";
+import { type ConditionContext, conditionKey, type KeyValues } from "./condition-keys.ts";
 import { malformedPolicy } from "./policy-json.ts";
-import { hasWildcards, matchesWildcards, withWildcards } from "./wildcard.ts";
+import { encodeWildcards, hasWildcards, matchesWildcards } from "./wildcard.ts";
 
 interface Variable {
   readonly values: KeyValues;
@@ -15,15 +15,15 @@ export type PolicyText = readonly (string | Variable)[];
 
 export interface TextRules {
   readonly hasWildcards: boolean;
-  /** Policies of the version of 2008 have none. */
+  /** False for policy version 2008-10-17. */
   readonly hasVariables: boolean;
 }
 
-/** How a policy writes the characters themselves. */
-const CHARACTERS = ["*", "?", "$"];
+/** Characters that a policy can escape as ${*}, ${?} and ${$}. */
+const ESCAPABLE_CHARACTERS = ["*", "?", "$"];
 
 export function parsePolicyText(text: string, rules: TextRules): PolicyText {
-  const plain = (part: string) => (rules.hasWildcards ? withWildcards(part) : part);
+  const plain = (part: string) => (rules.hasWildcards ? encodeWildcards(part) : part);
   if (!rules.hasVariables) return [plain(text)];
   const parts: (string | Variable)[] = [];
   let offset = 0;
@@ -32,7 +32,10 @@ export function parsePolicyText(text: string, rules: TextRules): PolicyText {
     const end = start < 0 ? -1 : text.indexOf("}", start);
     if (end < 0) break;
     const name = text.slice(start + 2, end);
-    parts.push(plain(text.slice(offset, start)), CHARACTERS.includes(name) ? name : variable(name));
+    parts.push(
+      plain(text.slice(offset, start)),
+      ESCAPABLE_CHARACTERS.includes(name) ? name : variable(name),
+    );
     offset = end + 1;
   }
   parts.push(plain(text.slice(offset)));
@@ -42,28 +45,28 @@ export function parsePolicyText(text: string, rules: TextRules): PolicyText {
 function variable(text: string): Variable {
   const [, name = "", fallback] = /^([^,]*)(?:,\s*'([^']*)'\s*)?$/.exec(text) ?? [];
   const values = conditionKey(name.trim());
-  if (values === undefined) throw malformedPolicy(`The variable \${${text}} is not known.`);
+  if (values === undefined) throw malformedPolicy(`Invalid policy variable: \${${text}}`);
   return { values, fallback };
 }
 
-/** What it says to this request; undefined if that does not have a variable, and then nothing matches. */
-export function textFor(text: PolicyText, facts: ConditionFacts): string | undefined {
-  let whole = "";
+/** Substitutes the variables. Returns undefined, which matches nothing, if one has no value. */
+export function expandText(text: PolicyText, context: ConditionContext): string | undefined {
+  let expanded = "";
   for (const part of text) {
-    const value = typeof part === "string" ? part : (part.values(facts)[0] ?? part.fallback);
+    const value = typeof part === "string" ? part : (part.values(context)[0] ?? part.fallback);
     if (value === undefined) return undefined;
-    facts.budget?.spend(value.length);
-    whole += value;
+    context.budget?.spend(value.length);
+    expanded += value;
   }
-  return whole;
+  return expanded;
 }
 
-export function matchesText(text: PolicyText, actual: string, facts: ConditionFacts): boolean {
-  const pattern = textFor(text, facts);
-  return pattern !== undefined && matchesWildcards(pattern, actual, facts.budget);
+export function matchesText(text: PolicyText, actual: string, context: ConditionContext): boolean {
+  const pattern = expandText(text, context);
+  return pattern !== undefined && matchesWildcards(pattern, actual, context.budget);
 }
 
-/** It means one thing, whoever asks. */
+/** True if the text has no wildcards or variables. */
 export function isFixed(text: PolicyText): boolean {
   return text.every((part) => typeof part === "string" && !hasWildcards(part));
 }

@@ -1,12 +1,29 @@
-/** The ACL that a new bucket or object gets, or an old one instead of its own: what the client asks for, if the bucket lets it. */
-import { S3Error } from "../protocol/s3-error.ts";
-import { type Acl, isPublicAcl, type Owners, privateAcl } from "./acl.ts";
-import { aclFromHeaders } from "./acl-headers.ts";
+/**
+ * Determines the ACL that a request sets on a bucket or object, from its headers or body, subject
+ * to the bucket's ownership controls and public access block.
+ */
+import { S3Error } from "../s3-error.ts";
+import {
+  type Accounts,
+  type Acl,
+  cannedAcl,
+  createCheckedAcl,
+  emailGrantee,
+  type Grant,
+  type Grantee,
+  groupGrantee,
+  isPublicAcl,
+  type Owners,
+  type Permission,
+  privateAcl,
+  userGrantee,
+} from "./acl.ts";
 import { readAcl } from "./acl-xml.ts";
-import type { BucketFacts } from "./authorize.ts";
-import type { Accounts } from "./grantee.ts";
-import { checkOwnershipFits, type Ownership } from "./ownership.ts";
+import type { BucketAccessSettings } from "./authorize.ts";
+import { checkAclAllowsOwnership, type Ownership } from "./bucket-controls.ts";
 import type { BucketPolicy } from "./policy.ts";
+
+type Headers = Readonly<Record<string, string | undefined>>;
 
 interface AclRequest {
   readonly headers: Readonly<Record<string, string | undefined>>;
@@ -20,72 +37,143 @@ export interface NewBucket extends AclRequest {
 
 export function newBucketAcl({ headers, accounts, owner, ownership }: NewBucket): Acl {
   const acl = aclFromHeaders(headers, { owner, bucketOwner: owner }, accounts) ?? privateAcl(owner);
-  checkOwnershipFits(ownership, acl);
+  checkAclAllowsOwnership(ownership, acl);
   return acl;
 }
 
 export interface NewObject extends AclRequest {
-  readonly bucket: BucketFacts;
-  /** Undefined for anonymous requests: what they write is the bucket owner's, or anybody could take it back. */
+  readonly bucket: BucketAccessSettings;
+  /** The requester's user ID. Undefined if anonymous; the bucket owner then owns the object. */
   readonly writerId: string | undefined;
 }
 
-/** Also of a copy and of an upload. It says whose the object is. */
+/**
+ * Returns the ACL of a new object, including a copy or a multipart upload. The ACL also records the
+ * object's owner.
+ */
 export function newObjectAcl({ headers, accounts, bucket, writerId }: NewObject): Acl {
   const { ownership, acl: bucketAcl } = bucket;
   const bucketOwner = bucketAcl.owner;
   const owners: Owners = { owner: writerId ?? bucketOwner, bucketOwner };
   const acl = aclFromHeaders(headers, owners, accounts);
-  const isHandedOver = headers["x-amz-acl"] === "bucket-owner-full-control";
+  const isBucketOwnerFullControl = headers["x-amz-acl"] === "bucket-owner-full-control";
   if (ownership === "BucketOwnerEnforced") {
-    if (acl === undefined || isHandedOver || isAllBucketOwners(acl, bucketOwner)) {
+    if (acl === undefined || isBucketOwnerFullControl || grantsOnlyBucketOwner(acl, bucketOwner)) {
       return privateAcl(bucketOwner);
     }
     throw new S3Error("AccessControlListNotSupported");
   }
-  if (ownership === "BucketOwnerPreferred" && isHandedOver) return privateAcl(bucketOwner);
+  if (ownership === "BucketOwnerPreferred" && isBucketOwnerFullControl)
+    return privateAcl(bucketOwner);
   return checkNotBlocked(acl ?? privateAcl(owners.owner), bucket);
 }
 
-/** The same as bucket-owner-full-control, in grants. */
-function isAllBucketOwners({ grants }: Acl, bucketOwner: string): boolean {
+/** Whether explicit grants are equivalent to bucket-owner-full-control. */
+function grantsOnlyBucketOwner({ grants }: Acl, bucketOwner: string): boolean {
   return grants.every(
     ({ grantee, permission }) =>
       permission === "FULL_CONTROL" && grantee.type === "user" && grantee.id === bucketOwner,
   );
 }
 
-export interface ChangedAcl extends AclRequest {
-  readonly bucket: BucketFacts;
-  /** That of the bucket or of an object in it. Its owner stays. */
+export interface AclUpdate extends AclRequest {
+  readonly bucket: BucketAccessSettings;
+  /** The current ACL of the bucket or object. Its owner does not change. */
   readonly current: Acl;
   readonly body: string | Uint8Array;
 }
 
-export function changedAcl({ headers, accounts, bucket, current, body }: ChangedAcl): Acl {
+export function resolveAclUpdate({ headers, accounts, bucket, current, body }: AclUpdate): Acl {
   if (bucket.ownership === "BucketOwnerEnforced")
     throw new S3Error("AccessControlListNotSupported");
   const { owner } = current;
   const fromHeaders = aclFromHeaders(headers, { owner, bucketOwner: bucket.acl.owner }, accounts);
   if (fromHeaders !== undefined && body.length > 0) {
-    throw new S3Error("UnexpectedContent", "An ACL is either in headers or in the body.");
+    throw new S3Error(
+      "UnexpectedContent",
+      "The ACL cannot be specified in both the headers and the request body.",
+    );
   }
   if (fromHeaders === undefined && body.length === 0) {
-    throw new S3Error("MissingSecurityHeader", "The request has no ACL, in x-amz-acl or its body.");
+    throw new S3Error(
+      "MissingSecurityHeader",
+      "Your request must specify an ACL in its headers or its body.",
+    );
   }
   return checkNotBlocked(fromHeaders ?? readAcl(body, owner, accounts), bucket);
 }
 
-export function checkNotBlocked(acl: Acl, { publicAccessBlock }: BucketFacts): Acl {
+export function checkNotBlocked(acl: Acl, { publicAccessBlock }: BucketAccessSettings): Acl {
   if (publicAccessBlock?.blockPublicAcls !== true || !isPublicAcl(acl)) return acl;
-  throw new S3Error("AccessDenied", "The public access block of the bucket forbids public ACLs.");
+  throw new S3Error(
+    "AccessDenied",
+    "Public ACLs are blocked by the BlockPublicAcls block public access setting.",
+  );
 }
 
-/** For PutBucketPolicy. */
-export function checkPolicyNotBlocked(policy: BucketPolicy, bucket: BucketFacts): void {
+/** Rejects a public policy in PutBucketPolicy if BlockPublicPolicy is set. */
+export function checkPolicyNotBlocked(policy: BucketPolicy, bucket: BucketAccessSettings): void {
   if (bucket.publicAccessBlock?.blockPublicPolicy !== true || !policy.isPublic) return;
   throw new S3Error(
     "AccessDenied",
-    "The public access block of the bucket forbids public policies.",
+    "Public policies are blocked by the BlockPublicPolicy block public access setting.",
   );
+}
+
+const GRANT_HEADERS: readonly (readonly [name: string, permission: Permission])[] = [
+  ["x-amz-grant-read", "READ"],
+  ["x-amz-grant-write", "WRITE"],
+  ["x-amz-grant-read-acp", "READ_ACP"],
+  ["x-amz-grant-write-acp", "WRITE_ACP"],
+  ["x-amz-grant-full-control", "FULL_CONTROL"],
+];
+
+/** Parses x-amz-acl or x-amz-grant-*. Explicit grants do not implicitly include the owner. */
+export function aclFromHeaders(
+  headers: Headers,
+  owners: Owners,
+  accounts: Accounts,
+): Acl | undefined {
+  const canned = headers["x-amz-acl"];
+  const present = GRANT_HEADERS.filter(([name]) => headers[name] !== undefined);
+  if (present.length === 0) return canned === undefined ? undefined : parseCanned(canned, owners);
+  if (canned !== undefined) {
+    throw new S3Error(
+      "InvalidRequest",
+      "Specifying both Canned ACLs and Header Grants is not allowed",
+    );
+  }
+  const grants = present.flatMap(([name, permission]) =>
+    parseGrantees(name, headers[name] ?? "", accounts).map(
+      (grantee): Grant => ({ grantee, permission }),
+    ),
+  );
+  return createCheckedAcl(owners.owner, grants);
+}
+
+function parseCanned(name: string, owners: Owners): Acl {
+  const acl = cannedAcl(name, owners);
+  if (acl !== undefined) return acl;
+  throw new S3Error("InvalidArgument", "x-amz-acl is not a valid canned ACL.", {
+    details: { ArgumentName: "x-amz-acl", ArgumentValue: name },
+  });
+}
+
+/** One grantee in a list such as `id="a1b2", uri="http://..."`. The quotes are optional. */
+const GRANTEE = /\s*(id|uri|emailAddress)\s*=\s*(?:"([^"]*)"|([^\s",]+))\s*(?:,|$)/iy;
+
+function parseGrantees(name: string, value: string, accounts: Accounts): Grantee[] {
+  const grantees: Grantee[] = [];
+  GRANTEE.lastIndex = 0;
+  do {
+    const [, kind = "", quoted, bare = ""] = GRANTEE.exec(value) ?? [];
+    const identifier = quoted ?? bare;
+    if (kind === "") {
+      throw new S3Error("InvalidArgument", `${name} must be a list of id=, uri= or emailAddress=.`);
+    }
+    if (kind.toLowerCase() === "id") grantees.push(userGrantee(identifier, accounts));
+    else if (kind.toLowerCase() === "uri") grantees.push(groupGrantee(identifier));
+    else grantees.push(emailGrantee(identifier, accounts));
+  } while (GRANTEE.lastIndex < value.length);
+  return grantees;
 }

@@ -1,16 +1,41 @@
 /**
- * Texts in which * stands for any characters and ? for one. They come from users, so no regular expression is made of them: the
- * last * alone is tried again, which takes at most the product of both sizes and nearly always their sum.
+ * Matches the wildcards * and ?, and bounds the CPU time of a policy evaluation.
+ *
+ * Patterns come from users, so they are not compiled to regular expressions. Only the most recent *
+ * backtracks, which takes O(pattern × text) steps at worst and is usually linear.
  */
-import type { PolicyBudget } from "./policy-budget.ts";
+import { S3Error } from "../s3-error.ts";
 
-/** Halves of characters, which no text that was sent has: what a client sends is never taken for a wildcard. */
+/** Budget of one evaluation, roughly 10 ms. A step is about one character comparison. */
+const MAX_STEPS = 1_000_000;
+
+/**
+ * Bounds the CPU time of one policy evaluation.
+ *
+ * Wildcards, variables and multivalued keys make the cost the product of the sizes of the policy
+ * and the request, and one user can choose both. An evaluation that exceeds its budget denies the
+ * request, because a statement that was not evaluated might be a Deny.
+ */
+export class PolicyBudget {
+  #steps = 0;
+
+  spend(steps: number): void {
+    this.#steps += steps;
+    if (this.#steps <= MAX_STEPS) return;
+    throw new S3Error(
+      "AccessDenied",
+      "The bucket policy is too expensive to evaluate for this request. Simplify its wildcards and conditions, or shorten the key and headers.",
+    );
+  }
+}
+
+/** Wildcards are encoded as lone surrogates, which cannot occur in text from a request. */
 const ANY = "\udc00";
 const ONE = "\udc01";
 const ANY_CODE = ANY.charCodeAt(0);
 const ONE_CODE = ONE.charCodeAt(0);
 
-export function withWildcards(text: string): string {
+export function encodeWildcards(text: string): string {
   return text.replaceAll("*", ANY).replaceAll("?", ONE);
 }
 
@@ -18,23 +43,23 @@ export function hasWildcards(pattern: string): boolean {
   return pattern.includes(ANY) || pattern.includes(ONE);
 }
 
-/** The pattern is what withWildcards made, perhaps with other texts in it that are meant as they are. */
+/** `pattern` is the output of `encodeWildcards`, possibly concatenated with literal text. */
 export function matchesWildcards(pattern: string, text: string, budget?: PolicyBudget): boolean {
   let at = 0;
   let next = 0;
   let retryAt = 0;
   let retryNext = -1;
   while (at < text.length) {
-    const wanted = pattern.charCodeAt(next);
-    if (wanted === ANY_CODE) {
+    const expected = pattern.charCodeAt(next);
+    if (expected === ANY_CODE) {
       next += 1;
       retryAt = at;
       retryNext = next;
-    } else if (wanted === text.charCodeAt(at)) {
+    } else if (expected === text.charCodeAt(at)) {
       at += 1;
       next += 1;
-    } else if (wanted === ONE_CODE) {
-      at += isPair(text, at) ? 2 : 1;
+    } else if (expected === ONE_CODE) {
+      at += isSurrogatePair(text, at) ? 2 : 1;
       next += 1;
     } else if (retryNext >= 0) {
       budget?.spend(next - retryNext + 1);
@@ -49,7 +74,7 @@ export function matchesWildcards(pattern: string, text: string, budget?: PolicyB
   return next === pattern.length;
 }
 
-/** A character beyond the first 65,536 is two of a JavaScript string. */
-function isPair(text: string, at: number): boolean {
+/** Characters outside the BMP take two UTF-16 code units. */
+function isSurrogatePair(text: string, at: number): boolean {
   return (text.codePointAt(at) ?? 0) > 0xffff;
 }

@@ -1,52 +1,62 @@
-/** Who sent a request, and how its body is to be believed. Nothing here says what the sender may do. */
+/**
+ * Authenticates requests that are signed with SigV4 or SigV2, in a header, a presigned URL or a
+ * POST form, and determines how the body must be verified. Authorization is in ../access.
+ */
 import type { Secret } from "../../../cluster/config/config-value.ts";
-import type { HttpRequest } from "../protocol/http-request.ts";
-import type { PublicUrl } from "../protocol/public-url.ts";
-import { S3Error } from "../protocol/s3-error.ts";
+import type { HttpRequest, PublicUrl } from "../protocol/request.ts";
+import { parseBasic } from "../protocol/timestamp.ts";
+import { S3Error } from "../s3-error.ts";
+import {
+  inferPayloadHash,
+  type PayloadMode,
+  parsePayloadMode,
+  UNSIGNED_PAYLOAD,
+} from "./payload-mode.ts";
+import { authenticateForm, type FormIdentity, type PostForm } from "./post-policy.ts";
+import { type AuthorizationV2, parseHeaderV2, parseQueryV2, verifyV2 } from "./signature-v2.ts";
 import {
   ALGORITHM,
   type AuthorizationV4,
   checkAlgorithm,
-  fromAuthorizationHeader,
-  fromQuery,
   type Headers,
-} from "./authorization-v4.ts";
-import { assumedPayload, type BodyForm, bodyForm, UNSIGNED_PAYLOAD } from "./body-form.ts";
-import { hoistedHeaders } from "./hoisted-headers.ts";
-import { authenticateForm, type FormIdentity, type PostForm } from "./post-form.ts";
-import { type AuthorizationV2, fromHeaderV2, fromQueryV2, verifyV2 } from "./signature-v2.ts";
-import { verifyV4 } from "./signature-v4.ts";
+  parseHeaderV4,
+  parseQuery,
+  parseQueryV4,
+  type QueryParameter,
+  verifyV4,
+} from "./signature-v4.ts";
 import { EMPTY_SHA256, SigningKeys } from "./signing-keys.ts";
-import { parseBasic } from "./timestamp.ts";
-import { parseQuery, type QueryParameter } from "./uri-encoding.ts";
 
 export interface Identity {
-  /** Undefined for who did not sign. */
+  /** Undefined for anonymous requests. */
   readonly accessKey: string | undefined;
   readonly scheme: "v4" | "v2" | "anonymous";
   readonly via: "header" | "query";
-  /** When the client signed, by its own account and under its signature. URLs of version 2 do not say it. */
+  /** The signed request time. Undefined for anonymous requests and SigV2 presigned URLs. */
   readonly signedMs: number | undefined;
-  readonly body: BodyForm;
-  /** Those of the request with those that a presigned URL has in its query. Operations read these. */
+  readonly body: PayloadMode;
+  /**
+   * The request headers, plus headers that a presigned URL carries in its query (see
+   * `hoistHeaders`). Handlers must use these instead of the raw headers.
+   */
   readonly headers: Headers;
 }
 
 export interface AuthenticatorOptions {
-  /** Undefined for keys that do not exist or whose user is suspended. */
-  keyOf(accessKey: string): { readonly secretKey: Secret } | undefined;
+  /** Returns undefined if the key does not exist or its user is suspended. */
+  findKey(accessKey: string): { readonly secretKey: Secret } | undefined;
   readonly publicUrls?: readonly PublicUrl[];
 }
 
-export interface Arrival {
-  /** When the headers came, by the calendar: a long upload does not make its request old. */
+export interface AuthContext {
+  /** Wall-clock time at which the headers arrived. A long upload does not expire its signature. */
   readonly nowMs: number;
-  /** The bucket that the host names, in virtual-host style. */
+  /** The bucket name of a virtual-hosted-style request. */
   readonly hostBucket: string | undefined;
 }
 
-interface Received {
-  readonly arrival: Arrival;
+interface SignedRequest {
+  readonly context: AuthContext;
   readonly request: HttpRequest;
   readonly parameters: readonly QueryParameter[];
   readonly via: "header" | "query";
@@ -54,85 +64,88 @@ interface Received {
 }
 
 export class Authenticator {
-  readonly #keyOf: AuthenticatorOptions["keyOf"];
+  readonly #findKey: AuthenticatorOptions["findKey"];
   readonly #publicUrls: readonly PublicUrl[];
   readonly #keys = new SigningKeys();
 
-  constructor({ keyOf, publicUrls = [] }: AuthenticatorOptions) {
-    this.#keyOf = keyOf;
+  constructor({ findKey, publicUrls = [] }: AuthenticatorOptions) {
+    this.#findKey = findKey;
     this.#publicUrls = publicUrls;
   }
 
-  /** Throws an S3Error unless the request is signed right or not at all. */
-  authenticate(request: HttpRequest, arrival: Arrival): Identity {
-    const { nowMs } = arrival;
+  /** Throws an S3Error unless the request is correctly signed or anonymous. */
+  authenticate(request: HttpRequest, context: AuthContext): Identity {
+    const { nowMs } = context;
     const parameters = parseQuery(request.rawQuery);
     const { authorization = "" } = request.headers;
     const inQuery = schemeInQuery(parameters);
     if (inQuery !== undefined) {
       if (authorization !== "") {
-        throw new S3Error("InvalidArgument", "A request is signed in its headers or in its query.");
+        throw new S3Error(
+          "InvalidArgument",
+          "Only one auth mechanism allowed; specify either the signature query parameters or the Authorization header.",
+        );
       }
-      const headers = hoistedHeaders(request.headers, parameters);
-      const received: Received = { arrival, request, parameters, via: "query", headers };
-      if (inQuery === "v4") return this.#v4(received, fromQuery(parameters, nowMs));
-      return this.#v2(received, fromQueryV2(parameters, nowMs));
+      const headers = hoistHeaders(request.headers, parameters);
+      const received: SignedRequest = { context, request, parameters, via: "query", headers };
+      if (inQuery === "v4") return this.#verifyV4(received, parseQueryV4(parameters, nowMs));
+      return this.#verifyV2(received, parseQueryV2(parameters, nowMs));
     }
     if (authorization === "") return anonymous(request.headers);
     const { headers } = request;
-    const received: Received = { arrival, request, parameters, via: "header", headers };
+    const received: SignedRequest = { context, request, parameters, via: "header", headers };
     const space = authorization.indexOf(" ");
     const scheme = authorization.slice(0, space);
     const text = authorization.slice(space + 1);
-    if (scheme === "AWS") return this.#v2(received, fromHeaderV2(headers, text, nowMs));
+    if (scheme === "AWS") return this.#verifyV2(received, parseHeaderV2(headers, text, nowMs));
     checkAlgorithm(scheme, () => unknownScheme(authorization));
-    return this.#v4(received, fromAuthorizationHeader(headers, text, nowMs));
+    return this.#verifyV4(received, parseHeaderV4(headers, text, nowMs));
   }
 
-  /** A form from a browser, whose request is anonymous: the signature is among the fields. */
+  /** Authenticates a POST upload, whose signature is in its form fields. */
   authenticateForm(form: PostForm): FormIdentity {
-    return authenticateForm(form, (accessKey) => this.#secretOf(accessKey), this.#keys);
+    return authenticateForm(form, (accessKey) => this.#getSecret(accessKey), this.#keys);
   }
 
-  #secretOf(accessKey: string): string {
-    const key = this.#keyOf(accessKey);
+  #getSecret(accessKey: string): string {
+    const key = this.#findKey(accessKey);
     if (key !== undefined) return key.secretKey.reveal();
     throw new S3Error("InvalidAccessKeyId", undefined, { details: { AWSAccessKeyId: accessKey } });
   }
 
-  #v4(received: Received, authorization: AuthorizationV4): Identity {
-    const { arrival, request, parameters, via, headers } = received;
+  #verifyV4(received: SignedRequest, authorization: AuthorizationV4): Identity {
+    const { context, request, parameters, via, headers } = received;
     const { accessKey, scope, timestamp, signature } = authorization;
-    const payload = payloadOf(received);
+    const payload = resolvePayloadHash(received);
     checkSignedHeaders(request.headers, authorization.signedHeaders, {
       "x-amz-content-sha256": payload,
       "x-amz-date": via === "query" ? timestamp : headers["x-amz-date"],
     });
     const key = verifyV4({ request, parameters, payload }, authorization, {
-      secretKey: this.#secretOf(accessKey),
+      secretKey: this.#getSecret(accessKey),
       keys: this.#keys,
-      // Under another name, a path could be that of another bucket.
-      publicUrls: arrival.hostBucket === undefined ? this.#publicUrls : [],
+      // With another host name, the same path could refer to a different bucket.
+      publicUrls: context.hostBucket === undefined ? this.#publicUrls : [],
     });
     const signing = { key, scope, timestamp, seedSignature: signature };
-    const body = bodyForm(payload, headers, signing);
+    const body = parsePayloadMode(payload, headers, signing);
     return { accessKey, scheme: "v4", via, signedMs: parseBasic(timestamp), body, headers };
   }
 
-  #v2(received: Received, authorization: AuthorizationV2): Identity {
-    const { arrival, request, parameters, via, headers } = received;
+  #verifyV2(received: SignedRequest, authorization: AuthorizationV2): Identity {
+    const { context, request, parameters, via, headers } = received;
     const { method, rawPath } = request;
-    const { hostBucket } = arrival;
+    const { hostBucket } = context;
     const { accessKey, signedMs } = authorization;
     const resource = { method, rawPath, headers, parameters, hostBucket };
-    verifyV2(resource, authorization, this.#secretOf(accessKey));
-    const body = bodyForm(assumedPayload(headers), headers, undefined);
+    verifyV2(resource, authorization, this.#getSecret(accessKey));
+    const body = parsePayloadMode(inferPayloadHash(headers), headers, undefined);
     return { accessKey, scheme: "v2", via, signedMs, body, headers };
   }
 }
 
 function anonymous(headers: Headers): Identity {
-  const body = bodyForm(assumedPayload(headers), headers, undefined);
+  const body = parsePayloadMode(inferPayloadHash(headers), headers, undefined);
   const signedMs = undefined;
   return { accessKey: undefined, scheme: "anonymous", via: "header", signedMs, body, headers };
 }
@@ -153,8 +166,8 @@ function unknownScheme(authorization: string): S3Error {
   );
 }
 
-/** The last line of what is signed. */
-function payloadOf({ request, parameters, via }: Received): string {
+/** Returns the payload hash, which is the last line of the canonical request. */
+function resolvePayloadHash({ request, parameters, via }: SignedRequest): string {
   const {
     "x-amz-content-sha256": header,
     "content-length": length = "0",
@@ -165,14 +178,18 @@ function payloadOf({ request, parameters, via }: Received): string {
     return parameter?.value ?? header ?? UNSIGNED_PAYLOAD;
   }
   if (header !== undefined) return header;
-  // Older releases of curl do not send it, and without a body it says nothing new.
+  // Older versions of curl omit the header, which is redundant without a body.
   if (length === "0" && encoding === undefined) return EMPTY_SHA256;
-  throw new S3Error("InvalidRequest", "A signed body needs the header x-amz-content-sha256.");
+  throw new S3Error(
+    "InvalidRequest",
+    "Missing required header for this request: x-amz-content-sha256",
+  );
 }
 
 /**
- * The host and every x-amz-* header that came must be signed. Else whoever has a presigned URL could send it to another bucket,
- * or add what changes its meaning, as a source to copy from. The covered values are in each signature, so headers may repeat them.
+ * The host and all x-amz-* headers must be signed. Otherwise the holder of a presigned URL could
+ * redirect it to another bucket or add a header such as x-amz-copy-source. Headers that repeat a
+ * value in `covered` are exempt, because the signature includes those values anyway.
  */
 function checkSignedHeaders(
   headers: Headers,
@@ -186,7 +203,41 @@ function checkSignedHeaders(
   });
   if (missing.length === 0) return;
   const names = missing.join(", ");
-  throw new S3Error("AccessDenied", `There are headers that are not signed: ${names}`, {
-    details: { HeadersNotSigned: names },
-  });
+  throw new S3Error(
+    "AccessDenied",
+    `There were headers present in the request which were not signed: ${names}`,
+    {
+      details: { HeadersNotSigned: names },
+    },
+  );
+}
+
+/** Query parameters that belong to the signature and are not hoisted. */
+const SIGNATURE_PARAMETERS = new Set([
+  ...["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires"],
+  ...["x-amz-signature", "x-amz-signedheaders"],
+]);
+const HOISTED_CONTENT_HEADERS = new Set(["content-type", "content-md5"]);
+/**
+ * Checksum parameters that are not hoisted. SDKs put the checksum of an empty body into presigned
+ * upload URLs, and S3 ignores it.
+ */
+const CHECKSUM_PARAMETER = /^x-amz-(?:sdk-checksum-|checksum-(?!(?:algorithm|mode|type)$))/;
+
+/**
+ * Presigned URLs carry headers such as x-amz-acl and x-amz-meta-* as signed query parameters, and
+ * SigV2 also carries Content-Type and Content-MD5. This adds them to the headers. A real header
+ * takes precedence.
+ */
+export function hoistHeaders(headers: Headers, parameters: readonly QueryParameter[]): Headers {
+  const all: Record<string, string | undefined> = { ...headers };
+  for (const { name: original, value = "" } of parameters) {
+    const name = original.toLowerCase();
+    const isAmazon =
+      name.startsWith("x-amz-") &&
+      !SIGNATURE_PARAMETERS.has(name) &&
+      !CHECKSUM_PARAMETER.test(name);
+    if (isAmazon || HOISTED_CONTENT_HEADERS.has(name)) all[name] ??= value;
+  }
+  return all;
 }

@@ -1,93 +1,100 @@
 /**
- * Takes the chunks off a body of the form aws-chunked:
+ * Decodes an aws-chunked body and verifies its chain of chunk signatures.
  *
- *   <size in hex>;chunk-signature=<signature> CR LF <data> CR LF    ... and again, the last one with size 0 and no data
- *   <name>:<value> CR LF                                            the trailer, in the forms that have one
- *   x-amz-trailer-signature:<signature> CR LF
- *   CR LF
+ *   <hex size>;chunk-signature=<signature> CRLF <data> CRLF   repeated; the last has size 0
+ *   <name>:<value> CRLF                                       trailer, in modes that have one
+ *   x-amz-trailer-signature:<signature> CRLF
+ *   CRLF
  *
- * Clients choose the size of a chunk, so data is handed on before its chunk is whole, and is hashed meanwhile: a chunk's last bytes
- * come only when its signature was right. Nothing may be made of the data, therefore, before end() has returned.
+ * Clients choose the chunk size, so data is passed on before its chunk is complete and verified.
+ * The caller must not commit any of it until `end` has returned.
  */
 import { createHash, type Hash } from "node:crypto";
 import { assert } from "../../../cluster/base/assert.ts";
-import { S3Error } from "../protocol/s3-error.ts";
-import type { ChunkedForm } from "./body-form.ts";
-import { ChunkSignatures } from "./chunk-signatures.ts";
+import { S3Error } from "../s3-error.ts";
+import type { ChunkedPayload, ChunkSigning } from "./payload-mode.ts";
+import {
+  EMPTY_SHA256,
+  hmacHex,
+  isSameSignature,
+  sha256Hex,
+  signatureDoesNotMatch,
+} from "./signing-keys.ts";
 
-const LINE_SIZE_MAX = 256;
-const TRAILER_SIZE_MAX = 8192;
-/** Smaller slices than this on average are copied together: else a list of them takes more memory than what they hold. */
-const SLICE_SIZE_MIN = 512;
+const MAX_LINE_BYTES = 256;
+const MAX_TRAILER_BYTES = 8192;
+/** Slices that average less than this are concatenated, to limit their memory overhead. */
+const MIN_SLICE_BYTES = 512;
 const SIZE_LINE = /^([0-9a-fA-F]{1,16})(?:;chunk-signature=([0-9a-f]{64}))?\r\n$/;
 const TRAILER_SIGNATURE = "x-amz-trailer-signature";
 
-export class ChunkedBody {
-  readonly #form: ChunkedForm;
+export class ChunkDecoder {
+  readonly #payload: ChunkedPayload;
   readonly #signatures: ChunkSignatures | undefined;
-  #reads: "size" | "data" | "data end" | "trailer" = "size";
-  /** What came of a line, or of the whole trailer. */
+  #state: "size" | "data" | "data end" | "trailer" = "size";
+  /** The partial line, or the trailer so far. */
   #text = "";
   #chunkLeft = 0;
   #bodyLeft: number;
   #signature = "";
   #hash: Hash | undefined;
 
-  constructor(form: ChunkedForm) {
-    this.#form = form;
-    this.#bodyLeft = form.decodedLength;
-    this.#signatures = form.signing && new ChunkSignatures(form.signing);
+  constructor(payload: ChunkedPayload) {
+    this.#payload = payload;
+    this.#bodyLeft = payload.decodedLength;
+    this.#signatures = payload.signing && new ChunkSignatures(payload.signing);
   }
 
-  /** The data in these bytes, as slices of them. After an error the decoder is of no more use. */
+  /** Returns the decoded data as slices of `bytes`. The decoder must not be used after an error. */
   push(bytes: Uint8Array): Uint8Array[] {
     const slices: Uint8Array[] = [];
     let from = 0;
     while (from < bytes.byteLength) {
-      if (this.#reads === "data") {
+      if (this.#state === "data") {
         const slice = bytes.subarray(from, from + this.#chunkLeft);
         slices.push(slice);
         this.#readData(slice);
         from += slice.byteLength;
-      } else if (this.#reads === "trailer") {
-        this.#addText(bytes.subarray(from), TRAILER_SIZE_MAX);
+      } else if (this.#state === "trailer") {
+        this.#addText(bytes.subarray(from), MAX_TRAILER_BYTES);
         break;
       } else {
         const lineFeed = bytes.indexOf(0x0a, from);
         const to = lineFeed < 0 ? bytes.byteLength : lineFeed + 1;
-        this.#addText(bytes.subarray(from, to), LINE_SIZE_MAX);
+        this.#addText(bytes.subarray(from, to), MAX_LINE_BYTES);
         if (lineFeed >= 0) this.#readLine();
         from = to;
       }
     }
-    return joinSmall(slices);
+    return coalesceSmallSlices(slices);
   }
 
-  /** There are no more bytes. The headers of the trailer, by names in lower case. */
+  /** Call at the end of the body. Returns the trailing headers, with lowercase names. */
   end(): ReadonlyMap<string, string> {
-    if (this.#reads !== "trailer") throw incomplete("It ends before its last chunk.");
+    if (this.#state !== "trailer") throw incomplete("The final chunk is missing.");
     const lines = this.#trailerLines();
-    if (this.#form.trailerNames === undefined) {
-      if (lines.length > 0) throw malformedTrailer("The request announced no trailer.");
+    if (this.#payload.trailerNames === undefined) {
+      if (lines.length > 0) throw malformedTrailer("The request did not declare a trailer.");
       return new Map();
     }
     const signature = this.#signatures && lines.pop();
     const trailer = new Map(lines);
-    const names = this.#form.trailerNames;
+    const names = this.#payload.trailerNames;
     if (lines.length !== names.length || names.some((name) => !trailer.has(name))) {
-      throw malformedTrailer("It has other headers than x-amz-trailer says.");
+      throw malformedTrailer("The trailing headers do not match x-amz-trailer.");
     }
     if (this.#signatures !== undefined) {
-      if (signature?.[0] !== TRAILER_SIGNATURE) throw malformedTrailer("It is not signed.");
+      if (signature?.[0] !== TRAILER_SIGNATURE)
+        throw malformedTrailer("The trailer signature is missing.");
       const text = lines.map(([name, value]) => `${name}:${value}\n`).join("");
       this.#signatures.checkTrailer(signature[1], text);
     }
     return trailer;
   }
 
-  #addText(bytes: Uint8Array, sizeMax: number): void {
-    if (this.#text.length + bytes.byteLength > sizeMax) {
-      throw incomplete("A line between its chunks, or its trailer, is too long.");
+  #addText(bytes: Uint8Array, maxBytes: number): void {
+    if (this.#text.length + bytes.byteLength > maxBytes) {
+      throw incomplete("A chunk header or the trailer is too long.");
     }
     this.#text += Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
   }
@@ -95,72 +102,102 @@ export class ChunkedBody {
   #readLine(): void {
     const line = this.#text;
     this.#text = "";
-    if (this.#reads === "data end") {
-      if (line !== "\r\n") throw incomplete("A chunk is longer than its size says.");
-      this.#reads = "size";
+    if (this.#state === "data end") {
+      if (line !== "\r\n") throw incomplete("A chunk is longer than its declared size.");
+      this.#state = "size";
       return;
     }
     const [, digits, signature] = SIZE_LINE.exec(line) ?? [];
     if (digits === undefined || (signature === undefined) !== (this.#signatures === undefined)) {
-      throw incomplete("What should be the size of a chunk is not.");
+      throw incomplete("A chunk header is not valid.");
     }
     this.#beginChunk(Number.parseInt(digits, 16), signature);
   }
 
   #beginChunk(size: number, signature = ""): void {
-    const { decodedLength } = this.#form;
+    const { decodedLength } = this.#payload;
     if (size > this.#bodyLeft || (size === 0 && this.#bodyLeft > 0)) {
-      const than = size === 0 ? "less" : "more";
-      throw incomplete(`It has ${than} data than the ${decodedLength} bytes that were announced.`);
+      const comparison = size === 0 ? "less" : "more";
+      throw incomplete(`Received ${comparison} data than the declared ${decodedLength} bytes.`);
     }
     this.#bodyLeft -= size;
     this.#chunkLeft = size;
     this.#signature = signature;
     this.#hash = this.#signatures && createHash("sha256");
-    this.#reads = "data";
+    this.#state = "data";
     if (size === 0) this.#endChunk("trailer");
   }
 
   #readData(slice: Uint8Array): void {
     this.#hash?.update(slice);
     this.#chunkLeft -= slice.byteLength;
-    assert(this.#chunkLeft >= 0, "a slice ends with its chunk");
+    assert(this.#chunkLeft >= 0, "a slice must not extend past the end of its chunk");
     if (this.#chunkLeft === 0) this.#endChunk("data end");
   }
 
   #endChunk(next: "data end" | "trailer"): void {
     if (this.#hash) this.#signatures?.checkChunk(this.#signature, this.#hash.digest("hex"));
-    this.#reads = next;
+    this.#state = next;
   }
 
   /**
-   * Without the empty lines, of which the last ends the body. One between the headers and their signature is what AWS's
-   * documentation shows, behind a bare line feed, and what some clients send.
+   * Parses the trailer, skipping empty lines. The AWS documentation shows one before the trailer
+   * signature, after a bare line feed, and some clients send that.
    */
   #trailerLines(): [name: string, value: string][] {
     const lines = this.#text.split("\n");
-    if (lines.pop() !== "" || lines.pop() !== "\r") throw incomplete("Its last line is missing.");
+    if (lines.pop() !== "" || lines.pop() !== "\r") throw incomplete("The final CRLF is missing.");
     return lines
       .filter((line) => line !== "\r")
       .map((line) => {
         const [, name, value] = /^([\w-]+): ?([^\s]+)\r?$/.exec(line) ?? [];
         if (name === undefined || value === undefined)
-          throw malformedTrailer("A line is no header.");
+          throw malformedTrailer("A line is not a valid header.");
         return [name.toLowerCase(), value];
       });
   }
 }
 
-function joinSmall(slices: Uint8Array[]): Uint8Array[] {
+function coalesceSmallSlices(slices: Uint8Array[]): Uint8Array[] {
   if (slices.length < 2) return slices;
   const size = slices.reduce((sum, slice) => sum + slice.byteLength, 0);
-  return size / slices.length >= SLICE_SIZE_MIN ? slices : [Buffer.concat(slices)];
+  return size / slices.length >= MIN_SLICE_BYTES ? slices : [Buffer.concat(slices)];
 }
 
 function incomplete(reason: string): S3Error {
-  return new S3Error("IncompleteBody", `The body is not what its headers announced. ${reason}`);
+  return new S3Error("IncompleteBody", `The request body is incomplete or malformed. ${reason}`);
 }
 
 function malformedTrailer(reason: string): S3Error {
   return new S3Error("MalformedTrailerError", `The trailer is malformed. ${reason}`);
+}
+
+/** Each signature covers its chunk and the previous signature, starting with the request's. */
+export class ChunkSignatures {
+  readonly #signing: ChunkSigning;
+  #previous: string;
+
+  constructor(signing: ChunkSigning) {
+    this.#signing = signing;
+    this.#previous = signing.seedSignature;
+  }
+
+  /** `sha256` is the hash of the chunk's data. Throws SignatureDoesNotMatch. */
+  checkChunk(signature: string, sha256: string): void {
+    this.#check(signature, "AWS4-HMAC-SHA256-PAYLOAD", [EMPTY_SHA256, sha256]);
+  }
+
+  /** `lines` has one "name:value\n" line for each trailing header. */
+  checkTrailer(signature: string, lines: string): void {
+    this.#check(signature, "AWS4-HMAC-SHA256-TRAILER", [sha256Hex(lines)]);
+  }
+
+  #check(signature: string, algorithm: string, hashes: readonly string[]): void {
+    const { key, scope, timestamp } = this.#signing;
+    const stringToSign = [algorithm, timestamp, scope, this.#previous, ...hashes].join("\n");
+    if (!isSameSignature(signature, hmacHex(key, stringToSign))) {
+      throw signatureDoesNotMatch({ signature, stringToSign });
+    }
+    this.#previous = signature;
+  }
 }

@@ -1,14 +1,23 @@
 /**
- * The policy of a form that a browser posts: whoever signed it says what may be in the form. Every field must be in a condition, and
- * every condition must hold.
+ * Authenticates browser-based POST uploads. The form contains a policy document and its signature.
+ * Every field must be covered by a condition of the policy, and every condition must hold.
  */
-import { S3Error } from "../protocol/s3-error.ts";
-import { parseExtended } from "./timestamp.ts";
 
-/** By names in lower case: as nobody tells them apart by case, so neither do conditions. */
+import { parseBasic, parseExtended } from "../protocol/timestamp.ts";
+import { S3Error } from "../s3-error.ts";
+import { hmacSha1 } from "./signature-v2.ts";
+import { checkAlgorithm, parseCredential } from "./signature-v4.ts";
+import {
+  hmacHex,
+  isSameSignature,
+  type SigningKeys,
+  signatureDoesNotMatch,
+} from "./signing-keys.ts";
+
+/** Names are lowercase, because conditions match them case-insensitively. */
 export type FormFields = ReadonlyMap<string, string>;
 
-/** Both ends included. */
+/** Both ends are inclusive. */
 export interface SizeRange {
   readonly min: number;
   readonly max: number;
@@ -28,32 +37,32 @@ interface Policy {
   readonly sizes: SizeRange;
 }
 
-/** What a signature is, and what it is over, and what only adds a check of the file. */
-const FREE = new Set(["awsaccesskeyid", "file", "policy", "signature", "x-amz-signature"]);
-const FREE_PREFIXES = ["x-ignore-", "x-amz-checksum-"];
+/** Fields that need no condition: the signature, the policy, the file and its checksums. */
+const EXEMPT_FIELDS = new Set(["awsaccesskeyid", "file", "policy", "signature", "x-amz-signature"]);
+const EXEMPT_PREFIXES = ["x-ignore-", "x-amz-checksum-"];
 
-/** Among the fields is the bucket, and it is that of the request. Returns how long the file may be. */
+/** `fields` must include the request's bucket. Returns the allowed file sizes. */
 export function checkPolicy(encoded: string, fields: FormFields, nowMs: number): SizeRange {
   const { expiresMs, conditions, sizes } = parsePolicy(encoded);
-  if (expiresMs < nowMs) throw violation("The policy has expired.");
+  if (expiresMs < nowMs) throw violation("Policy expired.");
   for (const condition of conditions) {
     if (holds(condition, fields)) continue;
     const { operator, field, value } = condition;
-    const shown = [operator, `$${field}`, value].map((part) => JSON.stringify(part)).join(", ");
-    throw violation(`Policy Condition failed: [${shown}]`);
+    const formatted = [operator, `$${field}`, value].map((part) => JSON.stringify(part)).join(", ");
+    throw violation(`Policy Condition failed: [${formatted}]`);
   }
   const covered = new Set(conditions.map(({ field }) => field));
   const extra = [...fields.keys()].filter(
     (name) =>
       !covered.has(name) &&
-      !FREE.has(name) &&
-      !FREE_PREFIXES.some((prefix) => name.startsWith(prefix)),
+      !EXEMPT_FIELDS.has(name) &&
+      !EXEMPT_PREFIXES.some((prefix) => name.startsWith(prefix)),
   );
   if (extra.length > 0) throw violation(`Extra input fields: ${extra.join(", ")}`);
   return sizes;
 }
 
-/** To be called with the size of the whole file, and as soon as it is too long. */
+/** Checks the size of the complete file against the policy. */
 export function checkFileSize(size: number, { min, max }: SizeRange): void {
   if (size > max) {
     const details = { ProposedSize: String(size), MaxSizeAllowed: String(max) };
@@ -66,10 +75,10 @@ export function checkFileSize(size: number, { min, max }: SizeRange): void {
 }
 
 function holds({ operator, field, value }: Condition, fields: FormFields): boolean {
-  // One that is not in the form is as one that is empty.
-  const given = fields.get(field) ?? "";
-  if (operator === "eq") return given === value;
-  const parts = field === "content-type" ? given.split(",") : [given];
+  // A missing field is treated as empty.
+  const actual = fields.get(field) ?? "";
+  if (operator === "eq") return actual === value;
+  const parts = field === "content-type" ? actual.split(",") : [actual];
   return parts.every((part) => part.trimStart().startsWith(value));
 }
 
@@ -78,15 +87,15 @@ function parsePolicy(encoded: string): Policy {
   try {
     document = JSON.parse(Buffer.from(encoded, "base64").toString());
   } catch (cause) {
-    throw malformed("It is not JSON in base64.", cause);
+    throw malformed("The policy is not base64-encoded JSON.", cause);
   }
-  if (!isObject(document)) throw malformed("It is no object.");
+  if (!isObject(document)) throw malformed("The policy must be a JSON object.");
   const { expiration, conditions } = document;
   const expiresMs = typeof expiration === "string" ? parseExtended(expiration) : undefined;
   if (expiresMs === undefined) {
-    throw malformed('It must have an expiration such as "2013-05-24T00:00:00Z".');
+    throw malformed('The policy must have an expiration such as "2013-05-24T00:00:00Z".');
   }
-  if (!Array.isArray(conditions)) throw malformed("It must have a list of conditions.");
+  if (!Array.isArray(conditions)) throw malformed("The policy must have a list of conditions.");
   const ranges = conditions.filter(isRange).map(parseRange);
   return {
     expiresMs,
@@ -118,7 +127,7 @@ function parseRange(condition: readonly unknown[]): SizeRange {
     .slice(1)
     .map((bound) => (/^\d{1,15}$/.test(scalarText(bound)) ? Number(bound) : -1));
   if (condition.length !== 3 || min < 0 || max < 0) {
-    throw malformed("A content-length-range must have two sizes.");
+    throw malformed("content-length-range must have a minimum and a maximum.");
   }
   return { min, max };
 }
@@ -127,7 +136,7 @@ function parseCondition(condition: unknown): Condition {
   if (isObject(condition)) {
     const [entry, ...others] = Object.entries(condition);
     if (entry === undefined || others.length > 0) {
-      throw malformed("A condition that is an object must have exactly one property.");
+      throw malformed("An exact-match condition must have exactly one property.");
     }
     const [field, value] = entry;
     if (typeof value !== "string") throw malformed("The value of a condition must be a string.");
@@ -137,10 +146,10 @@ function parseCondition(condition: unknown): Condition {
   const [operator, field, value] = parts.map((part) => (typeof part === "string" ? part : ""));
   const name = operator?.toLowerCase();
   if (parts.length !== 3 || (name !== "eq" && name !== "starts-with")) {
-    throw malformed("A condition that is a list must be eq, starts-with or content-length-range.");
+    throw malformed("The operator of a condition must be eq, starts-with or content-length-range.");
   }
   if (!field?.startsWith("$") || typeof parts[2] !== "string") {
-    throw malformed(`${name} needs a field such as "$key" and a string.`);
+    throw malformed(`${name} requires a field such as "$key" and a string value.`);
   }
   return { operator: name, field: field.slice(1).toLowerCase(), value: value ?? "" };
 }
@@ -151,4 +160,102 @@ function violation(reason: string): S3Error {
 
 function malformed(reason: string, cause?: unknown): S3Error {
   return new S3Error("InvalidPolicyDocument", `Invalid Policy: ${reason}`, { cause });
+}
+
+export interface PostForm {
+  /**
+   * The fields before the file, with lowercase names and with ${filename} substituted in the key.
+   */
+  readonly fields: FormFields;
+  /** The bucket in the request URL. It overrides a "bucket" field. */
+  readonly bucket: string;
+  readonly nowMs: number;
+}
+
+export interface FormIdentity {
+  /** Undefined for anonymous uploads. */
+  readonly accessKey: string | undefined;
+  readonly scheme: "v4" | "v2" | "anonymous";
+  readonly via: "form";
+  /** From x-amz-date, which the signed policy covers. Undefined for SigV2. */
+  readonly signedMs: number | undefined;
+  /** The allowed file sizes, for `checkFileSize`. */
+  readonly sizes: SizeRange;
+}
+
+const FIELDS_V4 = ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
+const FIELDS_V2 = ["awsaccesskeyid", "signature"];
+
+/** Throws an S3Error unless the form is correctly signed or anonymous. */
+export function authenticateForm(
+  { fields, bucket, nowMs }: PostForm,
+  getSecret: (accessKey: string) => string,
+  keys: SigningKeys,
+): FormIdentity {
+  const isV4 = FIELDS_V4.some((name) => fields.has(name));
+  if (!isV4 && !FIELDS_V2.some((name) => fields.has(name))) {
+    const [accessKey, signedMs] = [undefined, undefined];
+    return { accessKey, scheme: "anonymous", via: "form", signedMs, sizes: ANY_SIZE };
+  }
+  const [policy = "", ...others] = requireFields(fields, [
+    "policy",
+    ...(isV4 ? FIELDS_V4 : FIELDS_V2),
+  ]);
+  const accessKey = isV4
+    ? checkV4(policy, others, getSecret, keys)
+    : checkV2(policy, others, getSecret);
+  const sizes = checkPolicy(policy, new Map([...fields, ["bucket", bucket]]), nowMs);
+  const signedMs = isV4 ? parseBasic(fields.get("x-amz-date") ?? "") : undefined;
+  return { accessKey, scheme: isV4 ? "v4" : "v2", via: "form", signedMs, sizes };
+}
+
+function requireFields(fields: FormFields, names: readonly string[]): string[] {
+  return names.map((name) => {
+    const value = fields.get(name);
+    if (value !== undefined) return value;
+    const message = `Bucket POST must contain a field named '${name}'. If it is specified, please check the order of the fields.`;
+    const details = { ArgumentName: name, ArgumentValue: "" };
+    throw new S3Error("InvalidArgument", message, { details });
+  });
+}
+
+function checkV4(
+  policy: string,
+  [algorithm = "", credential = "", , signature = ""]: readonly string[],
+  getSecret: (accessKey: string) => string,
+  keys: SigningKeys,
+): string {
+  const invalid = (reason: string) =>
+    new S3Error("InvalidArgument", `The form signature is not valid; ${reason}`);
+  checkAlgorithm(algorithm, invalid);
+  const { accessKey, scope } = parseCredential(credential, invalid);
+  const key = keys.getOrDerive(getSecret(accessKey), scope);
+  checkSignature({ accessKey, signature, policy, computed: hmacHex(key, policy) });
+  return accessKey;
+}
+
+function checkV2(
+  policy: string,
+  [accessKey = "", signature = ""]: readonly string[],
+  getSecret: (accessKey: string) => string,
+): string {
+  checkSignature({
+    accessKey,
+    signature,
+    policy,
+    computed: hmacSha1(getSecret(accessKey), policy),
+  });
+  return accessKey;
+}
+
+interface SignedPolicy {
+  readonly accessKey: string;
+  readonly signature: string;
+  readonly policy: string;
+  readonly computed: string;
+}
+
+function checkSignature({ accessKey, signature, policy, computed }: SignedPolicy): void {
+  if (isSameSignature(signature, computed)) return;
+  throw signatureDoesNotMatch({ accessKey, signature, stringToSign: policy });
 }

@@ -1,22 +1,30 @@
-/** AWS Signature Version 2, for old clients: of the query it covers only what names a part of the resource. */
+/** AWS Signature Version 2, for old clients. It signs only some query parameters. */
 import { createHmac } from "node:crypto";
-import { S3Error } from "../protocol/s3-error.ts";
-import { checkExpiry, type Headers, requestTime } from "./authorization-v4.ts";
-import { signatureDoesNotMatch } from "./signature-mismatch.ts";
-import { withoutPadding } from "./signature-v4.ts";
-import { isSameSignature } from "./signing-keys.ts";
-import type { QueryParameter } from "./uri-encoding.ts";
+import { S3Error } from "../s3-error.ts";
+import {
+  checkExpiry,
+  type Headers,
+  type QueryParameter,
+  requestTime,
+  withoutPadding,
+} from "./signature-v4.ts";
+import { isSameSignature, signatureDoesNotMatch } from "./signing-keys.ts";
 
 export interface AuthorizationV2 {
   readonly accessKey: string;
   readonly signature: string;
-  /** What stands in the place of the date: nothing where x-amz-date is among the headers, the end of validity in a URL. */
+  /**
+   * The date line of the string to sign: the Date header, "" if x-amz-date is set, or the Expires
+   * parameter of a presigned URL.
+   */
   readonly date: string;
-  /** Undefined for URLs. */
+  /** Undefined for presigned URLs. */
   readonly signedMs: number | undefined;
 }
 
-/** These are in the signature. One that is missing here could be added to a URL that was signed for something else. */
+/**
+ * The signed query parameters. Any other parameter can be added to a URL without invalidating it.
+ */
 const SUBRESOURCES = new Set([
   ...["accelerate", "acl", "analytics", "attributes", "cors", "defaultObjectAcl", "delete"],
   ...["encryption", "intelligent-tiering", "inventory", "legal-hold", "lifecycle", "location"],
@@ -28,13 +36,13 @@ const SUBRESOURCES = new Set([
   ...["versionId", "versioning", "versions", "website"],
 ]);
 
-/** The text behind "AWS ". */
-export function fromHeaderV2(headers: Headers, text: string, nowMs: number): AuthorizationV2 {
+/** `text` is the Authorization header after "AWS ". */
+export function parseHeaderV2(headers: Headers, text: string, nowMs: number): AuthorizationV2 {
   const colon = text.lastIndexOf(":");
   if (colon < 1 || colon === text.length - 1) {
     throw new S3Error(
       "InvalidArgument",
-      'The Authorization header must look like "AWS <access key>:<signature>".',
+      "AWS authorization header is invalid. Expected AwsAccessKeyId:signature",
       { details: { ArgumentName: "Authorization", ArgumentValue: `AWS ${text}` } },
     );
   }
@@ -48,14 +56,18 @@ export function fromHeaderV2(headers: Headers, text: string, nowMs: number): Aut
   };
 }
 
-export function fromQueryV2(parameters: readonly QueryParameter[], nowMs: number): AuthorizationV2 {
-  const parameter = (name: string) => parameters.find((one) => one.name === name)?.value;
+export function parseQueryV2(
+  parameters: readonly QueryParameter[],
+  nowMs: number,
+): AuthorizationV2 {
+  const parameter = (name: string) =>
+    parameters.find((candidate) => candidate.name === name)?.value;
   const [accessKey, signature] = [parameter("AWSAccessKeyId"), parameter("Signature")];
   const date = parameter("Expires");
   if (!accessKey || !signature || date === undefined || !/^\d{1,11}$/.test(date)) {
     throw new S3Error(
       "AccessDenied",
-      "A presigned URL of version 2 needs AWSAccessKeyId, Expires and Signature.",
+      "Query-string authentication requires the Signature, Expires and AWSAccessKeyId parameters",
     );
   }
   checkExpiry(Number(date) * 1000, nowMs);
@@ -67,7 +79,7 @@ export interface ResourceV2 {
   readonly rawPath: string;
   readonly headers: Headers;
   readonly parameters: readonly QueryParameter[];
-  /** Where the host names it: the signature is over the path that has it. */
+  /** The bucket of a virtual-hosted-style request, which is signed as part of the path. */
   readonly hostBucket: string | undefined;
 }
 
@@ -78,11 +90,11 @@ export function verifyV2(
   secretKey: string,
 ): void {
   const { rawPath } = resource;
-  // For a bucket's path some clients sign a slash at the end that they do not send.
+  // Some clients sign a bucket path with a trailing slash that they do not send.
   const rawPaths = /^\/[^/]+$/.test(rawPath) ? [rawPath, `${rawPath}/`] : [rawPath];
-  // The client joins the values of a repeated header without a space, and the HTTP library with one.
+  // Clients join the values of a repeated header with ",", but Node joins them with ", ".
   const texts = rawPaths.flatMap((path) =>
-    [", ", ","].map((joint) => stringToSign({ ...resource, rawPath: path }, date, joint)),
+    [", ", ","].map((separator) => stringToSign({ ...resource, rawPath: path }, date, separator)),
   );
   if (texts.some((text) => isSameSignature(signature, hmacSha1(secretKey, text)))) return;
   throw signatureDoesNotMatch({ accessKey, signature, stringToSign: texts[0] ?? "" });
@@ -92,13 +104,13 @@ export function hmacSha1(secretKey: string, text: string): string {
   return createHmac("sha1", secretKey).update(text, "latin1").digest("base64");
 }
 
-function stringToSign(resource: ResourceV2, date: string, joint: string): string {
+function stringToSign(resource: ResourceV2, date: string, separator: string): string {
   const { method, rawPath, headers, parameters, hostBucket } = resource;
   const header = (name: string) => withoutPadding(headers[name] ?? "");
-  const amazon = Object.keys(headers)
+  const amzHeaders = Object.keys(headers)
     .filter((name) => name.startsWith("x-amz-") && headers[name] !== undefined)
     .sort()
-    .map((name) => `${name}:${header(name).replaceAll(", ", joint)}`);
+    .map((name) => `${name}:${header(name).replaceAll(", ", separator)}`);
   const subresources = parameters
     .filter(({ name }) => SUBRESOURCES.has(name))
     .sort((a, b) => (a.name < b.name ? -1 : 1))
@@ -108,7 +120,7 @@ function stringToSign(resource: ResourceV2, date: string, joint: string): string
     header("content-md5"),
     header("content-type"),
     date,
-    ...amazon,
+    ...amzHeaders,
     (hostBucket === undefined ? "" : `/${hostBucket}`) +
       rawPath +
       (subresources.length === 0 ? "" : `?${subresources.join("&")}`),

@@ -1,17 +1,204 @@
-/** AWS Signature Version 4: whether a request is what its signature was made for. */
+/**
+ * AWS Signature Version 4: parses the Authorization header or presigned URL, builds the canonical
+ * request and verifies the signature.
+ *
+ * Any region is accepted. The keys are valid only in this cluster, so there is no other region to
+ * protect, and unconfigured clients send "us-east-1" whatever the cluster's region is.
+ *
+ * Paths and queries are decoded and re-encoded, so the client's choice of escapes does not matter.
+ * Strings have one character per byte, as Node delivers them.
+ */
 
-import { trimTrailing } from "../../../cluster/base/trim.ts";
-import type { HttpRequest } from "../protocol/http-request.ts";
-import type { PublicUrl } from "../protocol/public-url.ts";
-import { ALGORITHM, type AuthorizationV4, type Headers } from "./authorization-v4.ts";
-import { signatureDoesNotMatch } from "./signature-mismatch.ts";
-import { hmacHex, isSameSignature, type SigningKeys, sha256Hex } from "./signing-keys.ts";
-import { canonicalPath, canonicalQuery, type QueryParameter } from "./uri-encoding.ts";
+import { trimTrailing } from "../../../cluster/base/bytes.ts";
+import type { HttpRequest, PublicUrl } from "../protocol/request.ts";
+import {
+  formatBasic,
+  formatExtended,
+  isBasic,
+  parseBasic,
+  parseRequestTime,
+} from "../protocol/timestamp.ts";
+import { S3Error, type S3ErrorCode } from "../s3-error.ts";
+import {
+  type CredentialScope,
+  hmacHex,
+  isSameSignature,
+  type SigningKeys,
+  sha256Hex,
+  signatureDoesNotMatch,
+} from "./signing-keys.ts";
 
-/** How the client may have seen the request that came. */
-interface Appearance extends Pick<PublicUrl, "host" | "pathPrefix"> {
-  /** Between the values of a header that came several times. */
-  readonly joint: string;
+export const ALGORITHM = "AWS4-HMAC-SHA256";
+const ALGORITHM_ECDSA = "AWS4-ECDSA-P256-SHA256";
+const MAX_SKEW_MS = 15 * 60 * 1000;
+const MAX_EXPIRES_SECONDS = 7 * 24 * 3600;
+
+export interface Credential {
+  readonly accessKey: string;
+  readonly scope: CredentialScope;
+}
+
+export interface AuthorizationV4 extends Credential {
+  /** Lowercase, in the client's order. */
+  readonly signedHeaders: readonly string[];
+  readonly signature: string;
+  /** "20130524T000000Z" */
+  readonly timestamp: string;
+}
+
+export type Headers = Readonly<Record<string, string | undefined>>;
+
+/**
+ * Parses and checks everything but the signature. `text` is the header after the algorithm name.
+ */
+export function parseHeaderV4(headers: Headers, text: string, nowMs: number): AuthorizationV4 {
+  const invalid = (reason: string) =>
+    new S3Error("AuthorizationHeaderMalformed", `The authorization header is malformed; ${reason}`);
+  const parts = new Map<string, string>();
+  for (const part of text.split(",")) {
+    const equals = part.indexOf("=");
+    parts.set(part.slice(0, Math.max(equals, 0)).trim(), part.slice(equals + 1).trim());
+  }
+  const partOf = (name: string): string => {
+    const part = parts.get(name);
+    if (part === undefined || part === "") throw invalid(`missing ${name}.`);
+    return part;
+  };
+  const { accessKey, scope } = parseCredential(partOf("Credential"), invalid);
+  const signedHeaders = partOf("SignedHeaders").toLowerCase().split(";");
+  const signature = partOf("Signature");
+  const requestMs = requestTime(headers, nowMs);
+  const { "x-amz-date": amazonDate = "" } = headers;
+  const timestamp = isBasic(amazonDate) ? amazonDate : formatBasic(requestMs);
+  checkScopeDate(scope, timestamp, invalid);
+  return { accessKey, scope, signedHeaders, signature, timestamp };
+}
+
+/**
+ * Parses a presigned URL. An invalid expiry is AccessDenied, as ceph/s3-tests expects; AWS returns
+ * 400.
+ */
+export function parseQueryV4(
+  parameters: readonly QueryParameter[],
+  nowMs: number,
+): AuthorizationV4 {
+  const invalid = (reason: string, code: S3ErrorCode = "AuthorizationQueryParametersError") =>
+    new S3Error(code, `Error parsing the presigned URL; ${reason}`);
+  const required = (name: string): string => {
+    const found = parameters.filter(
+      (parameter) => parameter.name.toLowerCase() === name.toLowerCase(),
+    );
+    const [value] = found.map((parameter) => parameter.value);
+    if (found.length !== 1 || value === undefined || value === "") {
+      throw invalid(`${name} must be specified exactly once.`);
+    }
+    return value;
+  };
+  checkAlgorithm(required("X-Amz-Algorithm"), invalid);
+  const { accessKey, scope } = parseCredential(required("X-Amz-Credential"), invalid);
+  const timestamp = required("X-Amz-Date");
+  const signedMs = parseBasic(timestamp);
+  if (signedMs === undefined)
+    throw invalid('X-Amz-Date must be in the ISO 8601 basic format, such as "20130524T000000Z".');
+  checkScopeDate(scope, timestamp, invalid);
+  const expires = required("X-Amz-Expires");
+  const expiresS = /^\d{1,9}$/.test(expires) ? Number(expires) : 0;
+  if (expiresS < 1 || expiresS > MAX_EXPIRES_SECONDS) {
+    throw invalid(
+      `X-Amz-Expires must be between 1 and ${MAX_EXPIRES_SECONDS} seconds.`,
+      "AccessDenied",
+    );
+  }
+  checkValidity({ signedMs, expiresS, nowMs });
+  const signedHeaders = required("X-Amz-SignedHeaders").toLowerCase().split(";");
+  return { accessKey, scope, signedHeaders, signature: required("X-Amz-Signature"), timestamp };
+}
+
+export function checkAlgorithm(algorithm: string, invalid: (reason: string) => S3Error): void {
+  if (algorithm === ALGORITHM_ECDSA) throw ecdsaNotImplemented();
+  if (algorithm !== ALGORITHM) throw invalid(`only ${ALGORITHM} is supported.`);
+}
+
+export function ecdsaNotImplemented(): S3Error {
+  return new S3Error("NotImplemented", `ECDSA signatures are not implemented; use ${ALGORITHM}.`);
+}
+
+export function parseCredential(text: string, invalid: (reason: string) => S3Error): Credential {
+  // Parse from the end, because the access key may contain slashes.
+  const parts = text.split("/");
+  const [date = "", , service, terminal] = parts.slice(-4);
+  const accessKey = parts.slice(0, -4).join("/");
+  if (accessKey === "" || !/^\d{8}$/.test(date) || terminal !== "aws4_request") {
+    throw invalid(
+      'the Credential is mal-formed; expecting "<access key>/YYYYMMDD/REGION/s3/aws4_request".',
+    );
+  }
+  if (service !== "s3") throw invalid('incorrect service in the Credential; expecting "s3".');
+  return { accessKey, scope: parts.slice(-4).join("/") };
+}
+
+function checkScopeDate(
+  scope: CredentialScope,
+  timestamp: string,
+  invalid: (reason: string) => S3Error,
+): void {
+  if (scope.slice(0, 8) === timestamp.slice(0, 8)) return;
+  throw invalid("the Credential date does not match the request date.");
+}
+
+/**
+ * Returns the time of a header-signed request. Throws unless it is within 15 minutes of `nowMs`.
+ */
+export function requestTime(headers: Headers, nowMs: number): number {
+  const { date = "", "x-amz-date": text = date } = headers;
+  const requestMs = parseRequestTime(text.trim());
+  if (requestMs === undefined || requestMs < 0) {
+    throw new S3Error(
+      "AccessDenied",
+      "AWS authentication requires a valid Date or x-amz-date header",
+    );
+  }
+  if (Math.abs(requestMs - nowMs) <= MAX_SKEW_MS) return requestMs;
+  // SDKs use these details to correct their clock offset.
+  throw new S3Error("RequestTimeTooSkewed", undefined, {
+    details: {
+      RequestTime: text,
+      ServerTime: formatExtended(nowMs),
+      MaxAllowedSkewMilliseconds: String(MAX_SKEW_MS),
+    },
+  });
+}
+
+interface Validity {
+  readonly signedMs: number;
+  readonly expiresS: number;
+  readonly nowMs: number;
+}
+
+function checkValidity({ signedMs, expiresS, nowMs }: Validity): void {
+  if (signedMs > nowMs + MAX_SKEW_MS) {
+    throw new S3Error("AccessDenied", "Request is not valid yet", {
+      details: { "X-Amz-Date": formatExtended(signedMs), ServerTime: formatExtended(nowMs) },
+    });
+  }
+  checkExpiry(signedMs + expiresS * 1000, nowMs, { "X-Amz-Expires": String(expiresS) });
+}
+
+export function checkExpiry(
+  expiresMs: number,
+  nowMs: number,
+  details: Readonly<Record<string, string>> = {},
+): void {
+  if (nowMs <= expiresMs) return;
+  throw new S3Error("AccessDenied", "Request has expired", {
+    details: { ...details, Expires: formatExtended(expiresMs), ServerTime: formatExtended(nowMs) },
+  });
+}
+
+/** One form in which the client may have signed the request, before a proxy changed it. */
+interface RequestVariant extends Pick<PublicUrl, "host" | "pathPrefix"> {
+  /** Separator between the values of a repeated header. */
+  readonly separator: string;
 }
 
 export interface ReceivedRequest {
@@ -27,20 +214,22 @@ export interface Verification {
   readonly publicUrls: readonly PublicUrl[];
 }
 
-/** The key that the request was signed with, which also signs its chunks. Throws SignatureDoesNotMatch. */
+/**
+ * Returns the signing key, which also signs the chunks of the body. Throws SignatureDoesNotMatch.
+ */
 export function verifyV4(
   received: ReceivedRequest,
   authorization: AuthorizationV4,
   { secretKey, keys, publicUrls }: Verification,
 ): Uint8Array {
   const { accessKey, scope, signature, timestamp } = authorization;
-  const key = keys.find(secretKey, scope);
+  const key = keys.getOrDerive(secretKey, scope);
   let first: { readonly stringToSign: string; readonly canonicalRequest: string } | undefined;
-  for (const appearance of appearances(received.request.headers, publicUrls)) {
-    const canonical = canonicalRequest(received, authorization.signedHeaders, appearance);
+  for (const variant of requestVariants(received.request.headers, publicUrls)) {
+    const canonical = canonicalRequest(received, authorization.signedHeaders, variant);
     const stringToSign = [ALGORITHM, timestamp, scope, sha256Hex(canonical)].join("\n");
     if (isSameSignature(signature, hmacHex(key, stringToSign))) {
-      keys.keep(secretKey, scope, key);
+      keys.add(secretKey, scope, key);
       return key;
     }
     first ??= { stringToSign, canonicalRequest: canonical };
@@ -48,24 +237,30 @@ export function verifyV4(
   throw signatureDoesNotMatch({ accessKey, signature, stringToSign: "", ...first });
 }
 
-/** As it came, and then what proxies and HTTP libraries are known to change. */
-function* appearances(headers: Headers, publicUrls: readonly PublicUrl[]): Generator<Appearance> {
+/**
+ * Yields the request as received, then variants that undo the changes made by known proxies and
+ * HTTP libraries.
+ */
+function* requestVariants(
+  headers: Headers,
+  publicUrls: readonly PublicUrl[],
+): Generator<RequestVariant> {
   const { host = "" } = headers;
-  yield { host, pathPrefix: "", joint: ", " };
+  yield { host, pathPrefix: "", separator: ", " };
   const name = host.replace(/:(?:80|443)$/, "");
   const hosts = new Set([host, name, ...(/:\d+$/.test(name) ? [] : [`${name}:80`, `${name}:443`])]);
-  const urls = [...Array.from(hosts, (one) => ({ host: one, pathPrefix: "" })), ...publicUrls];
-  for (const url of urls) yield { ...url, joint: ", " };
+  const urls = [...Array.from(hosts, (alias) => ({ host: alias, pathPrefix: "" })), ...publicUrls];
+  for (const url of urls) yield { ...url, separator: ", " };
   const isList = Object.entries(headers).some(
     ([header, value]) => header.startsWith("x-amz-") && value?.includes(", "),
   );
-  if (isList) for (const url of urls) yield { ...url, joint: "," };
+  if (isList) for (const url of urls) yield { ...url, separator: "," };
 }
 
 function canonicalRequest(
   { request, parameters, payload }: ReceivedRequest,
   signedHeaders: readonly string[],
-  { host, pathPrefix, joint }: Appearance,
+  { host, pathPrefix, separator }: RequestVariant,
 ): string {
   const lines: string[] = [];
   let previous: string | undefined;
@@ -73,10 +268,10 @@ function canonicalRequest(
     // Repeating the name of a long header would make the canonical request quadratic in size.
     if (name === previous) continue;
     previous = name;
-    // Clients list headers that they do not send, and S3 lets them.
+    // S3 tolerates signed header names that are not in the request.
     const value = Object.hasOwn(request.headers, name) ? request.headers[name] : undefined;
     if (name === "host") lines.push(`host:${host}`);
-    else if (value !== undefined) lines.push(`${name}:${canonicalValue(name, value, joint)}`);
+    else if (value !== undefined) lines.push(`${name}:${canonicalValue(name, value, separator)}`);
   }
   return [
     request.method,
@@ -89,12 +284,79 @@ function canonicalRequest(
   ].join("\n");
 }
 
-/** Not trim(): that takes 0xa0 off as well, with which some characters of UTF-8 end. */
+/** Unlike trim(), keeps 0xa0, which can be the last byte of a UTF-8 character. */
 export function withoutPadding(value: string): string {
   return trimTrailing(value.replace(/^[ \t]+/, ""), " \t");
 }
 
-function canonicalValue(name: string, value: string, joint: string): string {
+function canonicalValue(name: string, value: string, separator: string): string {
   const text = withoutPadding(value).replace(/ {2,}/g, " ");
-  return joint === ", " || !name.startsWith("x-amz-") ? text : text.replaceAll(", ", joint);
+  return separator === ", " || !name.startsWith("x-amz-") ? text : text.replaceAll(", ", separator);
+}
+
+const PLAIN = /^[A-Za-z0-9\-._~]*$/;
+const PLAIN_PATH = /^[A-Za-z0-9\-._~/]*$/;
+
+export interface QueryParameter {
+  /** The name and the value are both decoded. */
+  readonly name: string;
+  /** Undefined if the parameter has no "=". */
+  readonly value: string | undefined;
+}
+
+/** Keeps the order of the request. "+" is decoded as a space, as it is for the handlers. */
+export function parseQuery(rawQuery: string): QueryParameter[] {
+  return rawQuery
+    .split("&")
+    .filter((part) => part !== "")
+    .map((part) => {
+      const equals = part.indexOf("=");
+      if (equals < 0) return { name: decodeForm(part), value: undefined };
+      return { name: decodeForm(part.slice(0, equals)), value: decodeForm(part.slice(equals + 1)) };
+    });
+}
+
+/** Sorted by encoded name, then by encoded value. */
+export function canonicalQuery(parameters: readonly QueryParameter[]): string {
+  return parameters
+    .map(({ name, value = "" }) => [percentEncode(name), percentEncode(value)] as const)
+    .sort(
+      ([nameA, valueA], [nameB, valueB]) =>
+        compareStrings(nameA, nameB) || compareStrings(valueA, valueB),
+    )
+    .map(([name, value]) => `${name}=${value}`)
+    .join("&");
+}
+
+/** Unlike other AWS services, S3 encodes the path only once and does not normalize "//" or "..". */
+export function canonicalPath(rawPath: string): string {
+  if (PLAIN_PATH.test(rawPath)) return rawPath;
+  return rawPath
+    .split("/")
+    .map((part) => percentEncode(percentDecode(part)))
+    .join("/");
+}
+
+function compareStrings(a: string, b: string): number {
+  if (a === b) return 0;
+  return a < b ? -1 : 1;
+}
+
+function decodeForm(text: string): string {
+  return PLAIN.test(text) ? text : percentDecode(text.replaceAll("+", " "));
+}
+
+/** Invalid escapes are left unchanged. */
+function percentDecode(text: string): string {
+  return text.replace(/%([0-9A-Fa-f]{2})/g, (_, digits: string) =>
+    String.fromCharCode(Number.parseInt(digits, 16)),
+  );
+}
+
+function percentEncode(text: string): string {
+  if (PLAIN.test(text)) return text;
+  return text.replace(/[^A-Za-z0-9\-._~]/g, (character) => {
+    const byte = character.charCodeAt(0) & 0xff;
+    return `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
+  });
 }

@@ -1,47 +1,50 @@
+/** SigV4 key derivation, and the hashing and comparison helpers that all signature checks share. */
+
 import { createHash, createHmac, timingSafeEqual } from "node:crypto";
 import { assert } from "../../../cluster/base/assert.ts";
+import { S3Error } from "../s3-error.ts";
 
-/** "20130524/us-east-1/s3/aws4_request": for which day, region and service a key signs. */
+/** The date, region and service of a signing key, such as "20130524/us-east-1/s3/aws4_request". */
 export type CredentialScope = string;
 
-export const KEYS_MAX = 4096;
+export const MAX_CACHED_KEYS = 4096;
 
 /**
- * The keys that secrets turn into for a day. Making one takes four hashes, as long as the rest of the check. Only those of
- * signatures that were right are kept: anybody can send names of regions that nobody uses.
+ * Caches signing keys, because deriving one costs as much as the rest of the verification. Only
+ * keys of valid signatures are added, so that requests with made-up regions cannot fill the cache.
  */
 export class SigningKeys {
   readonly #keys = new Map<string, Uint8Array>();
-  readonly #countMax: number;
+  readonly #capacity: number;
 
-  constructor(countMax = KEYS_MAX) {
-    assert(countMax > 0, `there is room for a key: ${countMax}`);
-    this.#countMax = countMax;
+  constructor(capacity = MAX_CACHED_KEYS) {
+    assert(capacity > 0, `the cache size must be positive, got ${capacity}`);
+    this.#capacity = capacity;
   }
 
   get size(): number {
     return this.#keys.size;
   }
 
-  find(secretKey: string, scope: CredentialScope): Uint8Array {
-    return this.#keys.get(nameOf(secretKey, scope)) ?? signingKey(secretKey, scope);
+  getOrDerive(secretKey: string, scope: CredentialScope): Uint8Array {
+    return this.#keys.get(cacheKey(secretKey, scope)) ?? deriveSigningKey(secretKey, scope);
   }
 
-  /** The oldest makes room: a day later nobody asks for it. */
-  keep(secretKey: string, scope: CredentialScope, key: Uint8Array): void {
-    const name = nameOf(secretKey, scope);
+  /** Evicts the oldest key if the cache is full. Keys are only useful for a day. */
+  add(secretKey: string, scope: CredentialScope, key: Uint8Array): void {
+    const name = cacheKey(secretKey, scope);
     if (this.#keys.has(name)) return;
     const [oldest] = this.#keys.keys();
-    if (this.#keys.size >= this.#countMax && oldest !== undefined) this.#keys.delete(oldest);
+    if (this.#keys.size >= this.#capacity && oldest !== undefined) this.#keys.delete(oldest);
     this.#keys.set(name, key);
   }
 }
 
-function nameOf(secretKey: string, scope: CredentialScope): string {
+function cacheKey(secretKey: string, scope: CredentialScope): string {
   return `${scope}/${secretKey}`;
 }
 
-function signingKey(secretKey: string, scope: CredentialScope): Uint8Array {
+function deriveSigningKey(secretKey: string, scope: CredentialScope): Uint8Array {
   return scope
     .split("/")
     .reduce<Uint8Array>((key, part) => hmac(key, part), Buffer.from(`AWS4${secretKey}`));
@@ -61,8 +64,47 @@ export function sha256Hex(text: string): string {
 
 export const EMPTY_SHA256 = sha256Hex("");
 
-/** In a time that does not tell how much of a signature was right. */
+/** Compares in constant time. */
 export function isSameSignature(given: string, computed: string): boolean {
   const [left, right] = [Buffer.from(given), Buffer.from(computed)];
   return left.byteLength === right.byteLength && timingSafeEqual(left, right);
+}
+
+export interface Mismatch {
+  readonly accessKey?: string | undefined;
+  /** The signature that the client sent. The correct signature must never be disclosed. */
+  readonly signature: string;
+  readonly stringToSign: string;
+  /** SigV4 only. */
+  readonly canonicalRequest?: string;
+}
+
+/** Includes the string to sign, so that the client can see what differs. */
+export function signatureDoesNotMatch(mismatch: Mismatch): S3Error {
+  const { accessKey, signature, stringToSign, canonicalRequest } = mismatch;
+  return new S3Error("SignatureDoesNotMatch", undefined, {
+    details: {
+      ...(accessKey === undefined ? {} : { AWSAccessKeyId: accessKey }),
+      StringToSign: latin1ToUtf8(stringToSign),
+      SignatureProvided: signature,
+      StringToSignBytes: hexBytes(stringToSign),
+      ...(canonicalRequest === undefined
+        ? {}
+        : {
+            CanonicalRequest: latin1ToUtf8(canonicalRequest),
+            CanonicalRequestBytes: hexBytes(canonicalRequest),
+          }),
+    },
+  });
+}
+
+/** Decodes a string with one character per byte as UTF-8. */
+function latin1ToUtf8(text: string): string {
+  return Buffer.from(text, "latin1").toString();
+}
+
+function hexBytes(text: string): string {
+  return Buffer.from(text, "latin1")
+    .toString("hex")
+    .replace(/..(?=.)/g, "$& ");
 }

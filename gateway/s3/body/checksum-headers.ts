@@ -1,63 +1,80 @@
-/** By which digests a request lets its body be checked, and how answers say the checksum of an object. */
-import type { BodyForm } from "../auth/body-form.ts";
-import type { HttpRequest } from "../protocol/http-request.ts";
-import { S3Error } from "../protocol/s3-error.ts";
-import { given, type XmlNode } from "../xml/xml-writer.ts";
-import { CHECKSUM_ALGORITHMS, CHECKSUM_SIZES, type ChecksumAlgorithm } from "./checksums.ts";
+/**
+ * Checksum headers: the digests that a request declares for its body, the checksum options of
+ * multipart uploads, and the checksum headers of responses.
+ */
+import {
+  CHECKSUM_ALGORITHMS,
+  type ChecksumAlgorithm,
+  type ChecksumType,
+} from "../../service/object-metadata.ts";
+import type { PayloadMode } from "../auth/payload-mode.ts";
+import type { HttpRequest } from "../protocol/request.ts";
+import { S3Error } from "../s3-error.ts";
+import {
+  CHECKSUM_SIZES,
+  type ChecksummedPart,
+  compositeChecksum,
+  fullObjectChecksum,
+  hasFullObjectChecksum,
+} from "./checksums.ts";
 
 type Headers = HttpRequest["headers"];
 
-export type ChecksumType = "COMPOSITE" | "FULL_OBJECT";
-
-/** What is stored of an object or a part, and said of it. */
+/** The stored checksum of an object or part. */
 export interface ObjectChecksum {
   readonly algorithm: ChecksumAlgorithm;
   readonly type: ChecksumType;
-  /** In base64, with the number of parts behind a composite one. */
+  /** Base64. A composite checksum ends in "-<number of parts>". */
   readonly value: string;
 }
 
-export interface AnnouncedChecksum {
+export interface DeclaredChecksum {
   readonly algorithm: ChecksumAlgorithm;
-  /** Undefined if it comes in the trailer, or if the client leaves it to the server. */
+  /** Undefined if the value is in the trailer, or if the server only computes it. */
   readonly value?: string;
 }
 
-/** What the body must have, once it is whole. */
-export interface AnnouncedDigests {
-  /** In base64. */
+/** The digests that the complete body must have. */
+export interface DeclaredDigests {
+  /** Base64. */
   readonly md5?: string | undefined;
-  /** In hexadecimal digits. */
+  /** Hex. */
   readonly sha256?: string | undefined;
-  readonly checksum?: AnnouncedChecksum | undefined;
+  readonly checksum?: DeclaredChecksum | undefined;
 }
 
 const PREFIX = "x-amz-checksum-";
 const SDK_ALGORITHM = "x-amz-sdk-checksum-algorithm";
-/** Headers with that prefix that are no checksums. */
-const ABOUT_CHECKSUMS = ["algorithm", "mode", "type"].map((name) => PREFIX + name);
+/** Headers that have the prefix but carry options, not checksum values. */
+const OPTION_HEADERS = ["algorithm", "mode", "type"].map((name) => PREFIX + name);
 
-/** Of PutObject, UploadPart and whatever else has a body. The fields of a form count as headers. */
-export function announcedDigests(headers: Headers, form: BodyForm): AnnouncedDigests {
+/**
+ * Reads the digests that a request declares for its body. For PostObject, pass the form fields as
+ * `headers`.
+ */
+export function readDeclaredDigests(headers: Headers, payload: PayloadMode): DeclaredDigests {
   return {
     md5: contentMd5(headers),
-    sha256: form.type === "sha256" ? form.sha256 : undefined,
-    checksum: announcedChecksum(headers, form),
+    sha256: payload.type === "sha256" ? payload.sha256 : undefined,
+    checksum: readDeclaredChecksum(headers, payload),
   };
 }
 
 function contentMd5(headers: Headers): string | undefined {
   const md5 = headers["content-md5"];
   if (md5 === undefined || isBase64(md5, 16)) return md5;
-  throw new S3Error("InvalidDigest", "The Content-MD5 that you gave is not valid.", {
+  throw new S3Error("InvalidDigest", "The Content-MD5 you specified was invalid.", {
     details: { "Content-MD5": md5 },
   });
 }
 
-function announcedChecksum(headers: Headers, form: BodyForm): AnnouncedChecksum | undefined {
-  const trailerNames = (form.type === "chunked" && form.trailerNames) || [];
+function readDeclaredChecksum(
+  headers: Headers,
+  payload: PayloadMode,
+): DeclaredChecksum | undefined {
+  const trailerNames = (payload.type === "chunked" && payload.trailerNames) || [];
   const inTrailer = trailerNames.map(checksumInTrailer);
-  const checksum = single<AnnouncedChecksum>([...checksumsIn(headers), ...inTrailer]);
+  const checksum = atMostOneChecksum<DeclaredChecksum>([...checksumsIn(headers), ...inTrailer]);
   if (
     checksum?.value !== undefined &&
     !isBase64(checksum.value, CHECKSUM_SIZES[checksum.algorithm])
@@ -67,35 +84,37 @@ function announcedChecksum(headers: Headers, form: BodyForm): AnnouncedChecksum 
   const algorithm = headers[SDK_ALGORITHM]?.toUpperCase() ?? "";
   if (algorithm === "" || algorithm === checksum?.algorithm) return checksum;
   throw checksum === undefined
-    ? invalidRequest(`${SDK_ALGORITHM} needs a header ${PREFIX}* or x-amz-trailer with it.`)
+    ? invalidRequest(
+        `${SDK_ALGORITHM} specified, but no corresponding ${PREFIX}* or x-amz-trailer headers were found.`,
+      )
     : invalidValue(SDK_ALGORITHM);
 }
 
-function checksumInTrailer(name: string): AnnouncedChecksum {
-  const algorithm = name.startsWith(PREFIX) && algorithmOf(name.slice(PREFIX.length));
+function checksumInTrailer(name: string): DeclaredChecksum {
+  const algorithm = name.startsWith(PREFIX) && parseAlgorithm(name.slice(PREFIX.length));
   if (algorithm) return { algorithm };
   throw invalidRequest("The value specified in the x-amz-trailer header is not supported");
 }
 
-/** The one that the headers hold, as it was written. */
+/** Returns the checksum header, if any, without validating its value. */
 export function checksumInHeaders(
   headers: Headers,
 ): Pick<ObjectChecksum, "algorithm" | "value"> | undefined {
-  return single(checksumsIn(headers));
+  return atMostOneChecksum(checksumsIn(headers));
 }
 
 function checksumsIn(headers: Headers): { algorithm: ChecksumAlgorithm; value: string }[] {
   const names = Object.keys(headers).filter(
-    (name) => name.startsWith(PREFIX) && !ABOUT_CHECKSUMS.includes(name),
+    (name) => name.startsWith(PREFIX) && !OPTION_HEADERS.includes(name),
   );
   return names.map((name) => {
-    const algorithm = algorithmOf(name.slice(PREFIX.length));
+    const algorithm = parseAlgorithm(name.slice(PREFIX.length));
     if (algorithm !== undefined) return { algorithm, value: headers[name] ?? "" };
     throw invalidRequest(`The algorithm type you specified in ${PREFIX} header is invalid.`);
   });
 }
 
-function single<T>(checksums: readonly T[]): T | undefined {
+function atMostOneChecksum<T>(checksums: readonly T[]): T | undefined {
   if (checksums.length <= 1) return checksums[0];
   throw invalidRequest(
     `Expecting a single ${PREFIX} header. Multiple checksum Types are not allowed.`,
@@ -107,12 +126,12 @@ function isBase64(text: string, size: number): boolean {
   return bytes.byteLength === size && bytes.toString("base64") === text;
 }
 
-/** In any case of its letters. */
-export function algorithmOf(name: string): ChecksumAlgorithm | undefined {
+/** Case-insensitive. */
+export function parseAlgorithm(name: string): ChecksumAlgorithm | undefined {
   return CHECKSUM_ALGORITHMS.find((algorithm) => algorithm === name.toUpperCase());
 }
 
-/** Whether a GET or HEAD asks for it. Beside a mere range of the object it says nothing, and is left out. */
+/** Whether a GET or HEAD requests the checksum with x-amz-checksum-mode. */
 export function wantsChecksum(headers: Headers): boolean {
   const mode = headers[`${PREFIX}mode`];
   if (mode === undefined || mode === "") return false;
@@ -123,22 +142,12 @@ export function wantsChecksum(headers: Headers): boolean {
 export function checksumHeaders(checksum: ObjectChecksum | undefined): Record<string, string> {
   if (checksum === undefined) return {};
   const { algorithm, type, value } = checksum;
-  return { [headerOf(algorithm)]: value, [`${PREFIX}type`]: type };
+  return { [checksumHeaderName(algorithm)]: value, [`${PREFIX}type`]: type };
 }
 
-/** In a trailer as well. */
-export function headerOf(algorithm: ChecksumAlgorithm): string {
+/** The header or trailer name for an algorithm. */
+export function checksumHeaderName(algorithm: ChecksumAlgorithm): string {
   return PREFIX + algorithm.toLowerCase();
-}
-
-/** The elements of an object. Those of a part, in a list of parts, are without the type. */
-export function checksumElements(
-  checksum: ObjectChecksum | undefined,
-  options: { readonly isPart?: boolean } = {},
-): readonly XmlNode[] {
-  if (checksum === undefined) return [];
-  const type = options.isPart ? undefined : checksum.type;
-  return [[`Checksum${checksum.algorithm}`, checksum.value], ...given("ChecksumType", type)];
 }
 
 export function badChecksum(algorithm: ChecksumAlgorithm): S3Error {
@@ -152,4 +161,99 @@ export function invalidValue(header: string): S3Error {
 
 export function invalidRequest(message: string): S3Error {
   return new S3Error("InvalidRequest", message);
+}
+
+export interface UploadChecksum {
+  readonly algorithm: ChecksumAlgorithm;
+  readonly type: ChecksumType;
+}
+
+const ALGORITHM = "x-amz-checksum-algorithm";
+const TYPE = "x-amz-checksum-type";
+
+/** Parses the checksum options of CreateMultipartUpload. */
+export function readUploadChecksum(headers: Headers): UploadChecksum | undefined {
+  const type = readChecksumType(headers);
+  const name = headers[ALGORITHM] ?? "";
+  if (name === "") {
+    if (type === undefined) return undefined;
+    throw invalidRequest(`The ${TYPE} header can only be used with the ${ALGORITHM} header.`);
+  }
+  const algorithm = parseAlgorithm(name);
+  if (algorithm === undefined) {
+    const valid = CHECKSUM_ALGORITHMS.join(", ");
+    throw invalidRequest(
+      `Checksum algorithm provided is unsupported. Please try again with any of the valid types: [${valid}]`,
+    );
+  }
+  if (type === undefined) {
+    return { algorithm, type: algorithm === "CRC64NVME" ? "FULL_OBJECT" : "COMPOSITE" };
+  }
+  const isPossible =
+    type === "FULL_OBJECT" ? hasFullObjectChecksum(algorithm) : algorithm !== "CRC64NVME";
+  if (isPossible) return { algorithm, type };
+  throw invalidRequest(
+    `The ${type} checksum type cannot be used with the ${algorithm.toLowerCase()} checksum algorithm.`,
+  );
+}
+
+function readChecksumType(headers: Headers): ChecksumType | undefined {
+  const type = (headers[TYPE] ?? "").toUpperCase();
+  if (type === "") return undefined;
+  if (type === "COMPOSITE" || type === "FULL_OBJECT") return type;
+  throw invalidValue(TYPE);
+}
+
+/**
+ * Returns the digests to verify for a part. The upload's checksum is computed even if the client
+ * does not send one. If the upload has no checksum algorithm, a part may use any.
+ */
+export function partDigests(
+  declared: DeclaredDigests,
+  upload: UploadChecksum | undefined,
+): DeclaredDigests {
+  if (upload === undefined) return declared;
+  const { checksum = { algorithm: upload.algorithm } } = declared;
+  checkSameAlgorithm(upload.algorithm, checksum.algorithm);
+  return { ...declared, checksum };
+}
+
+/** Computes the checksum of a completed upload from its parts, in order. */
+export function combinePartChecksums(
+  { algorithm, type }: UploadChecksum,
+  parts: readonly ChecksummedPart[],
+): ObjectChecksum {
+  const value =
+    type === "FULL_OBJECT" && hasFullObjectChecksum(algorithm)
+      ? fullObjectChecksum(algorithm, parts)
+      : compositeChecksum(algorithm, parts);
+  return { algorithm, type, value };
+}
+
+/** Verifies the checksum headers of CompleteMultipartUpload. The "-<parts>" suffix is optional. */
+export function checkObjectChecksum(headers: Headers, checksum: ObjectChecksum | undefined): void {
+  const type = readChecksumType(headers);
+  if (type !== undefined && checksum !== undefined && type !== checksum.type) {
+    throw invalidRequest(
+      `The upload was created using the ${checksum.type} checksum mode. The complete request must use the same checksum mode.`,
+    );
+  }
+  const expected = checksumInHeaders(headers);
+  if (expected === undefined) return;
+  checkSameAlgorithm(checksum?.algorithm, expected.algorithm);
+  const value = checksum?.value ?? "";
+  if (expected.value !== value && expected.value !== value.replace(/-\d+$/, "")) {
+    throw badChecksum(expected.algorithm);
+  }
+}
+
+function checkSameAlgorithm(
+  expected: ChecksumAlgorithm | undefined,
+  actual: ChecksumAlgorithm,
+): void {
+  if (actual === expected) return;
+  const names = [expected, actual].map((name) => name?.toLowerCase() ?? "null");
+  throw invalidRequest(
+    `Checksum Type mismatch occurred, expected checksum Type: ${names[0]}, actual checksum Type: ${names[1]}`,
+  );
 }

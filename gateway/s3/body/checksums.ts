@@ -1,21 +1,19 @@
 /**
- * The checksums of S3. As text they are what its headers and XML hold: base64 of the bytes, the highest first, and behind it "-3" if
- * they are a checksum of the checksums of three parts.
+ * Computes S3 checksums. Their text form is the big-endian digest in base64. A composite checksum
+ * (a checksum of the parts' checksums) is followed by "-" and the number of parts.
  */
+
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
-import { Crc } from "../../../cluster/wire/crc.ts";
-import { CRC32C } from "../../../cluster/wire/crc32c.ts";
+import { CRC32C, Crc } from "../../../cluster/wire/crc.ts";
+import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
 
-export const CHECKSUM_ALGORITHMS = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"] as const;
-
-export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
 type CrcAlgorithm = "CRC32" | "CRC32C" | "CRC64NVME";
 
-/** Of bytes that come one after the other. */
+/** An incremental hash. */
 export interface Hash {
   update(bytes: Uint8Array): unknown;
-  /** Ends it. */
+  /** Finalizes the hash. */
   digest(): Buffer;
 }
 
@@ -24,7 +22,7 @@ export interface ChecksummedPart {
   readonly size: number;
 }
 
-/** How many bytes each has. */
+/** Digest sizes in bytes. */
 export const CHECKSUM_SIZES: Readonly<Record<ChecksumAlgorithm, number>> = {
   CRC32: 4,
   CRC32C: 4,
@@ -42,14 +40,14 @@ const CRCS: Readonly<Record<CrcAlgorithm, Crc>> = {
 export function startHash(algorithm: ChecksumAlgorithm | "MD5"): Hash {
   switch (algorithm) {
     case "CRC32":
-      // Native, and twice as fast as the kernel. Of no bytes it gives 0, whatever was before.
-      return new CrcHash(4, (bytes, before) =>
-        bytes.byteLength === 0 ? before : BigInt(crc32(bytes, Number(before))),
+      // zlib is twice as fast as the Crc class, but returns 0 for empty input whatever the seed.
+      return new CrcHash(4, (bytes, previous) =>
+        bytes.byteLength === 0 ? previous : BigInt(crc32(bytes, Number(previous))),
       );
     case "CRC32C":
     case "CRC64NVME":
-      return new CrcHash(CHECKSUM_SIZES[algorithm], (bytes, before) =>
-        CRCS[algorithm].of(bytes, before),
+      return new CrcHash(CHECKSUM_SIZES[algorithm], (bytes, previous) =>
+        CRCS[algorithm].compute(bytes, previous),
       );
     case "MD5":
     case "SHA1":
@@ -60,16 +58,16 @@ export function startHash(algorithm: ChecksumAlgorithm | "MD5"): Hash {
 
 class CrcHash implements Hash {
   readonly #size: number;
-  readonly #of: (bytes: Uint8Array, before: bigint) => bigint;
+  readonly #compute: (bytes: Uint8Array, previous: bigint) => bigint;
   #crc = 0n;
 
-  constructor(size: number, of: (bytes: Uint8Array, before: bigint) => bigint) {
+  constructor(size: number, compute: (bytes: Uint8Array, previous: bigint) => bigint) {
     this.#size = size;
-    this.#of = of;
+    this.#compute = compute;
   }
 
   update(bytes: Uint8Array): void {
-    this.#crc = this.#of(bytes, this.#crc);
+    this.#crc = this.#compute(bytes, this.#crc);
   }
 
   digest(): Buffer {
@@ -77,19 +75,19 @@ class CrcHash implements Hash {
   }
 }
 
-/** Of an object, from its parts in their order and as if it had come in one. Only CRCs can tell that. */
+/** Combines the CRCs of consecutive parts into the CRC of the whole object. */
 export function fullObjectChecksum(
   algorithm: CrcAlgorithm,
   parts: readonly ChecksummedPart[],
 ): string {
   const crc = parts.reduce(
-    (before, { checksum, size }) => CRCS[algorithm].combine(before, crcOf(checksum), size),
+    (previous, { checksum, size }) => CRCS[algorithm].combine(previous, crcOf(checksum), size),
     0n,
   );
   return bytesOf(crc, CHECKSUM_SIZES[algorithm]).toString("base64");
 }
 
-/** Of an object, from the checksums of its parts in their order. */
+/** Hashes the checksums of consecutive parts. */
 export function compositeChecksum(
   algorithm: ChecksumAlgorithm,
   parts: readonly Pick<ChecksummedPart, "checksum">[],

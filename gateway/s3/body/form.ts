@@ -1,67 +1,67 @@
-/** A form that a browser sends: fields of text, and behind them a file. What stands behind the file does not count. */
+/** Parses the multipart/form-data body of PostObject. Fields that follow the file are ignored. */
 import type { Readable } from "node:stream";
 import { Busboy } from "@fastify/busboy";
-import { wellFormed } from "../../../cluster/base/bytes.ts";
+import { toWellFormed } from "../../../cluster/base/bytes.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
-import { S3Error } from "../protocol/s3-error.ts";
+import { S3Error } from "../s3-error.ts";
 
-/** Of all fields together. */
-const FIELDS_BYTES_MAX = 20 << 10;
-const FIELDS_MAX = 100;
-const PART_HEADERS_BYTES_MAX = 8 << 10;
+/** Limit on the total size of all fields. */
+const MAX_FIELD_BYTES = 20 << 10;
+const MAX_FIELDS = 100;
+const MAX_PART_HEADER_BYTES = 8 << 10;
 /** Deadline for receiving everything that precedes the file. */
 const FIELDS_TIMEOUT_MS = 60_000;
 
 export interface UploadForm {
-  /** By names in lower case; the first value counts. */
+  /** Names are lowercase. The first value of a repeated field wins. */
   readonly fields: ReadonlyMap<string, string>;
-  /** If the browser said. */
+  /** Undefined if the client sent no file name. */
   readonly filename: string | undefined;
   readonly file: Readable;
 }
 
-/** Resolves when the file begins. */
+/** Resolves when the file starts. The caller reads the file as a stream. */
 export function readForm(source: Readable, contentType: string, clock: Clock): Promise<UploadForm> {
   return new Promise((resolve, reject) => {
     const fields = new Map<string, string>();
     let size = 0;
-    let begun: Readable | undefined;
-    const refuse = (error: S3Error): void => {
+    let startedFile: Readable | undefined;
+    const fail = (error: S3Error): void => {
       timer.cancel();
       source.unpipe(parser);
       reject(error);
     };
-    const parser = parserOf(contentType);
-    const timer = clock.after(FIELDS_TIMEOUT_MS, () => refuse(new S3Error("RequestTimeout")));
+    const parser = createParser(contentType);
+    const timer = clock.after(FIELDS_TIMEOUT_MS, () => fail(new S3Error("RequestTimeout")));
     parser.on("field", (name: string | undefined, value: string) => {
-      if (begun !== undefined) return;
-      if (name === undefined) return refuse(malformed(new Error("form field has no name")));
+      if (startedFile !== undefined) return;
+      if (name === undefined) return fail(malformed(new Error("form field has no name")));
       size += name.length + value.length;
-      if (size > FIELDS_BYTES_MAX) refuse(new S3Error("MaxPostPreDataLengthExceededError"));
-      if (!fields.has(name.toLowerCase())) fields.set(name.toLowerCase(), wellFormed(value));
+      if (size > MAX_FIELD_BYTES) fail(new S3Error("MaxPostPreDataLengthExceededError"));
+      if (!fields.has(name.toLowerCase())) fields.set(name.toLowerCase(), toWellFormed(value));
     });
-    parser.on("fieldsLimit", () => refuse(new S3Error("MaxPostPreDataLengthExceededError")));
-    parser.on("partsLimit", () => refuse(new S3Error("MaxPostPreDataLengthExceededError")));
+    parser.on("fieldsLimit", () => fail(new S3Error("MaxPostPreDataLengthExceededError")));
+    parser.on("partsLimit", () => fail(new S3Error("MaxPostPreDataLengthExceededError")));
     parser.on("file", (_name: string, file: Readable, filename: string | undefined) => {
-      begun = file;
+      startedFile = file;
       timer.cancel();
       // The parser emits an error on a truncated file and then ends it normally. Destroy the
       // stream so that a reader that attaches later does not take it for complete.
       file.on("error", (cause) => file.destroy(malformed(cause)));
-      resolve({ fields, filename: filename ? wellFormed(filename) : undefined, file });
+      resolve({ fields, filename: filename ? toWellFormed(filename) : undefined, file });
     });
     parser.on("error", (cause: unknown) => {
-      refuse(malformed(cause));
+      fail(malformed(cause));
     });
     parser.on("finish", () => {
       const message = "POST requires exactly one file upload per request.";
-      refuse(new S3Error("InvalidArgument", message, { details: { ArgumentName: "file" } }));
+      fail(new S3Error("InvalidArgument", message, { details: { ArgumentName: "file" } }));
     });
-    // A pipe does not say that its source was lost.
+    // pipe() does not propagate a disconnect of the source.
     source.on("error", ignore).on("close", () => {
       if (source.readableEnded) return;
-      refuse(new S3Error("IncompleteBody"));
-      begun?.destroy();
+      fail(new S3Error("IncompleteBody"));
+      startedFile?.destroy();
     });
     source.pipe(parser);
   });
@@ -69,18 +69,18 @@ export function readForm(source: Readable, contentType: string, clock: Clock): P
 
 function ignore(): void {}
 
-function parserOf(contentType: string): InstanceType<typeof Busboy> {
+function createParser(contentType: string): InstanceType<typeof Busboy> {
   try {
     return new Busboy({
       headers: { "content-type": contentType },
-      // Libraries give every field a file name.
+      // Some client libraries give every field a file name, so go by the field name.
       isPartAFile: (name) => name?.toLowerCase() === "file",
       limits: {
-        fieldSize: FIELDS_BYTES_MAX + 1,
-        fields: FIELDS_MAX,
+        fieldSize: MAX_FIELD_BYTES + 1,
+        fields: MAX_FIELDS,
         files: 1,
-        parts: FIELDS_MAX + 1,
-        headerSize: PART_HEADERS_BYTES_MAX,
+        parts: MAX_FIELDS + 1,
+        headerSize: MAX_PART_HEADER_BYTES,
       },
     });
   } catch (cause) {

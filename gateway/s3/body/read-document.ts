@@ -1,17 +1,17 @@
-/** Small bodies that are read at once: XML, and policies in JSON. */
+/** Reads small request bodies (XML and JSON documents) into memory. */
 import type { Readable } from "node:stream";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
-import type { BodyForm } from "../auth/body-form.ts";
-import type { HttpRequest } from "../protocol/http-request.ts";
-import { S3Error } from "../protocol/s3-error.ts";
-import { announcedDigests } from "./checksum-headers.ts";
+import type { PayloadMode } from "../auth/payload-mode.ts";
+import type { HttpRequest } from "../protocol/request.ts";
+import { S3Error } from "../s3-error.ts";
+import { readDeclaredDigests } from "./checksum-headers.ts";
 import { UploadBody } from "./upload-body.ts";
 
 /** Time limit for a whole document. The stall timeout alone lets a client trickle it for days. */
 export const DOCUMENT_TIMEOUT_MS = 60_000;
 
-/** A document shorter than one block is not counted against the budget. */
+/** Unit of budget accounting. A document shorter than one block is not counted. */
 const BLOCK_BYTES = 32 << 10;
 
 /** Memory available to the documents that a gateway is receiving. */
@@ -27,8 +27,8 @@ export class DocumentBudgets {
 
 export interface DocumentOptions {
   readonly headers: HttpRequest["headers"];
-  readonly form: BodyForm;
-  readonly sizeMax: number;
+  readonly payload: PayloadMode;
+  readonly maxBytes: number;
   readonly budget: DocumentBudget;
   readonly clock: Clock;
 }
@@ -36,13 +36,13 @@ export interface DocumentOptions {
 /** Returns no bytes if the request has no body. Throws SlowDown if the budget is exhausted. */
 export async function readDocument(
   source: Readable,
-  { headers, form, sizeMax, budget, clock }: DocumentOptions,
+  { headers, payload, maxBytes, budget, clock }: DocumentOptions,
 ): Promise<Uint8Array> {
   const body = new UploadBody(source, {
-    form,
+    payload,
     length: undefined,
-    announced: announcedDigests(headers, form),
-    sizeMax: Number.POSITIVE_INFINITY,
+    declared: readDeclaredDigests(headers, payload),
+    maxBytes: Number.POSITIVE_INFINITY,
     clock,
   });
   const timer = clock.after(DOCUMENT_TIMEOUT_MS, () => body.abandon(new S3Error("RequestTimeout")));
@@ -51,9 +51,9 @@ export async function readDocument(
   try {
     for (;;) {
       const block = concatBytes(
-        ...(await body.next(Math.min(BLOCK_BYTES, sizeMax + 1 - heldBytes))),
+        ...(await body.next(Math.min(BLOCK_BYTES, maxBytes + 1 - heldBytes))),
       );
-      if (heldBytes + block.byteLength > sizeMax) throw new S3Error("MaxMessageLengthExceeded");
+      if (heldBytes + block.byteLength > maxBytes) throw new S3Error("MaxMessageLengthExceeded");
       blocks.push(block);
       if (block.byteLength < BLOCK_BYTES) break;
       if (budget.freeBytes < BLOCK_BYTES) throw new S3Error("SlowDown");

@@ -1,91 +1,101 @@
 /**
- * A body on its way from the socket to the store. It is read as fast as it is taken, and what is taken is what came, not a copy. It
- * may be anything until `finish` has returned: nothing may be committed before.
+ * Streams a request body with backpressure and without copying, and verifies its length and
+ * digests. The data is unverified until `finish` returns, so nothing may be committed before that.
  */
+
 import type { Readable } from "node:stream";
-import { assert } from "../../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
-import type { BodyForm } from "../auth/body-form.ts";
-import { ChunkedBody } from "../auth/chunked-body.ts";
-import type { HttpRequest } from "../protocol/http-request.ts";
-import { S3Error } from "../protocol/s3-error.ts";
-import { BodyDigests, type VerifiedDigests } from "./body-digests.ts";
-import type { AnnouncedDigests } from "./checksum-headers.ts";
-import { PieceQueue } from "./piece-queue.ts";
+import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
+import { ChunkDecoder } from "../auth/chunked-body.ts";
+import type { PayloadMode } from "../auth/payload-mode.ts";
+import type { HttpRequest } from "../protocol/request.ts";
+import { S3Error } from "../s3-error.ts";
+import {
+  badChecksum,
+  checksumHeaderName,
+  type DeclaredChecksum,
+  type DeclaredDigests,
+  type ObjectChecksum,
+} from "./checksum-headers.ts";
+import { type Hash, startHash } from "./checksums.ts";
 
 export interface UploadBodyOptions {
-  readonly form: BodyForm;
-  /** Of the content. Undefined if the client did not say. */
+  readonly payload: PayloadMode;
+  /** The decoded length, or undefined if the client did not declare it. */
   readonly length: number | undefined;
-  readonly announced: AnnouncedDigests;
-  /** A longer content is EntityTooLarge. */
-  readonly sizeMax: number;
+  readonly declared: DeclaredDigests;
+  /** A longer body fails with EntityTooLarge. */
+  readonly maxBytes: number;
   readonly clock: Clock;
-  /** A client that sends nothing for so long, or for up to twice as long, is cut off. */
-  readonly stallMsMax?: number;
+  /**
+   * A body times out if the client sends no data for this long. Detection can take up to twice as
+   * long.
+   */
+  readonly stallTimeoutMs?: number;
 }
 
 export interface ReceivedBody extends VerifiedDigests {
   readonly size: number;
 }
 
-/** A caller that waits until so many bytes are there, or the body ends. */
-interface Waiting {
+/** A reader that is waiting for `size` bytes or the end of the body. */
+interface PendingRead {
   readonly size: number;
   readonly resolve: () => void;
 }
 
-const STALL_MS_MAX = 20_000;
+const STALL_TIMEOUT_MS = 20_000;
 
 export class UploadBody {
   readonly #source: Readable;
   readonly #options: UploadBodyOptions;
-  readonly #decoder: ChunkedBody | undefined;
+  readonly #decoder: ChunkDecoder | undefined;
   readonly #digests: BodyDigests;
-  readonly #queue = new PieceQueue();
+  readonly #queue = new ChunkQueue();
   #state: "new" | "open" | "ended" | "failed" = "new";
   #failure: unknown;
   #size = 0;
-  #waiting: Waiting | undefined;
+  #pendingRead: PendingRead | undefined;
   #timer: Timer | undefined;
-  #isSilent = false;
+  #isIdle = false;
 
-  /** Reads nothing yet: a client that waits for "100 Continue" can be refused without its body. */
+  /** Reads nothing yet, so that a request can still be rejected before 100 Continue is sent. */
   constructor(source: Readable, options: UploadBodyOptions) {
-    const { form, length = 0, announced, sizeMax } = options;
-    if (length > sizeMax) throw tooLarge(length, sizeMax);
+    const { payload, length = 0, declared, maxBytes } = options;
+    if (length > maxBytes) throw tooLarge(length, maxBytes);
     this.#source = source;
     this.#options = options;
-    this.#decoder = form.type === "chunked" ? new ChunkedBody(form) : undefined;
-    this.#digests = new BodyDigests(announced);
+    this.#decoder = payload.type === "chunked" ? new ChunkDecoder(payload) : undefined;
+    this.#digests = new BodyDigests(declared);
   }
 
-  /** The next bytes, exactly that many unless the body ends; none if it has ended. */
+  /** Returns exactly `size` bytes, fewer at the end of the body, and no chunks after that. */
   async next(size: number): Promise<readonly Uint8Array[]> {
-    await this.#gathered(size);
+    await this.#waitForBytes(size);
     return this.#queue.take(size);
   }
 
-  /** When all was taken. Throws unless it is what the client announced. */
+  /** Call after reading the whole body. Throws if its length or digests are not as declared. */
   async finish(): Promise<ReceivedBody> {
-    await this.#gathered(1);
-    assert(this.#queue.size === 0, "a body is finished when all of it was taken");
+    await this.#waitForBytes(1);
+    assert(this.#queue.size === 0, "the body must be fully read before finish()");
     const trailer = this.#decoder?.end() ?? new Map<string, string>();
     return { size: this.#size, ...this.#digests.verify(trailer) };
   }
 
-  /** For a caller that does not want the rest. The source is left paused, and whoever answers the request drains or closes it. */
+  /** Stops reading. The source is left paused; the HTTP server drains or closes it. */
   abandon(reason = new Error("The body was abandoned.")): void {
     if (this.#state === "open") this.#fail(reason);
   }
 
-  async #gathered(size: number): Promise<void> {
-    assert(this.#waiting === undefined, "a body has one reader");
+  async #waitForBytes(size: number): Promise<void> {
+    assert(this.#pendingRead === undefined, "a request body must have only one reader at a time");
     if (this.#state === "new") this.#open();
     if (this.#state === "open" && this.#queue.size < size) {
       await new Promise<void>((resolve) => {
-        this.#waiting = { size, resolve };
-        this.#watch();
+        this.#pendingRead = { size, resolve };
+        this.#startStallTimer();
         this.#source.resume();
       });
     }
@@ -97,46 +107,47 @@ export class UploadBody {
     this.#source.pause();
     this.#source.on("data", this.#onData).on("end", this.#onEnd);
     this.#source.on("error", this.#onClose).on("close", this.#onClose);
-    // What happened before is not said again.
+    // The stream may have ended or closed before the listeners were attached.
     if (this.#source.readableEnded) this.#onEnd();
     else if (this.#source.destroyed) this.#onClose();
   }
 
   readonly #onData = (bytes: Uint8Array): void => {
-    this.#isSilent = false;
+    this.#isIdle = false;
     try {
-      for (const piece of this.#decoder?.push(bytes) ?? [bytes]) this.#add(piece);
+      for (const chunk of this.#decoder?.push(bytes) ?? [bytes]) this.#add(chunk);
     } catch (error) {
       this.#fail(error);
     }
-    if (this.#waiting !== undefined && this.#queue.size >= this.#waiting.size) this.#settle();
+    if (this.#pendingRead !== undefined && this.#queue.size >= this.#pendingRead.size)
+      this.#wakeReader();
   };
 
-  #add(piece: Uint8Array): void {
-    const { length, sizeMax } = this.#options;
-    this.#size += piece.byteLength;
-    if (this.#size > sizeMax) throw tooLarge(this.#size, sizeMax);
+  #add(chunk: Uint8Array): void {
+    const { length, maxBytes } = this.#options;
+    this.#size += chunk.byteLength;
+    if (this.#size > maxBytes) throw tooLarge(this.#size, maxBytes);
     if (length !== undefined && this.#size > length) {
-      throw incomplete(`It has more than ${length} bytes.`);
+      throw incomplete(`Received more than the declared ${length} bytes.`);
     }
-    this.#digests.update(piece);
-    this.#queue.add(piece);
+    this.#digests.update(chunk);
+    this.#queue.add(chunk);
   }
 
   readonly #onEnd = (): void => {
     const { length = this.#size } = this.#options;
     if (this.#size === length) this.#close("ended");
-    else this.#fail(incomplete(`It has ${this.#size} bytes instead of ${length}.`));
+    else this.#fail(incomplete(`Received ${this.#size} bytes instead of ${length}.`));
   };
 
   readonly #onClose = (cause?: unknown): void => {
-    this.#fail(incomplete("The connection was closed before its end.", cause));
+    this.#fail(incomplete("The connection was closed.", cause));
   };
 
   #fail(error: unknown): void {
     this.#failure = error;
     this.#close("failed");
-    // Without a listener, an error that is still to come would end the process.
+    // Without a listener, a later error event would crash the process.
     this.#source.on("error", ignore);
   }
 
@@ -144,45 +155,161 @@ export class UploadBody {
     this.#state = state;
     this.#source.off("data", this.#onData).off("end", this.#onEnd);
     this.#source.off("error", this.#onClose).off("close", this.#onClose);
-    this.#settle();
+    this.#wakeReader();
   }
 
-  #settle(): void {
+  #wakeReader(): void {
     this.#source.pause();
     this.#timer?.cancel();
-    this.#waiting?.resolve();
-    this.#waiting = undefined;
+    this.#pendingRead?.resolve();
+    this.#pendingRead = undefined;
   }
 
-  #watch(): void {
-    const { clock, stallMsMax = STALL_MS_MAX } = this.#options;
-    this.#isSilent = true;
-    this.#timer = clock.after(stallMsMax, () => {
-      if (this.#isSilent) this.#fail(new S3Error("RequestTimeout"));
-      else this.#watch();
+  #startStallTimer(): void {
+    const { clock, stallTimeoutMs = STALL_TIMEOUT_MS } = this.#options;
+    this.#isIdle = true;
+    this.#timer = clock.after(stallTimeoutMs, () => {
+      if (this.#isIdle) this.#fail(new S3Error("RequestTimeout"));
+      else this.#startStallTimer();
     });
   }
 }
 
 function ignore(): void {}
 
-/** The length of what is stored, by the headers. Undefined for a body that HTTP sends in chunks. */
-export function uploadLength(headers: HttpRequest["headers"], form: BodyForm): number | undefined {
-  if (form.type === "chunked") return form.decodedLength;
+/** Returns the decoded length of the body, or undefined for Transfer-Encoding: chunked. */
+export function uploadLength(
+  headers: HttpRequest["headers"],
+  payload: PayloadMode,
+): number | undefined {
+  if (payload.type === "chunked") return payload.decodedLength;
   const length = headers["content-length"];
   if (length !== undefined && /^\d{1,15}$/.test(length)) return Number(length);
   if (headers["transfer-encoding"] !== undefined) return undefined;
   throw new S3Error("MissingContentLength");
 }
 
-function tooLarge(size: number, sizeMax: number): S3Error {
+function tooLarge(size: number, maxBytes: number): S3Error {
   return new S3Error("EntityTooLarge", undefined, {
-    details: { ProposedSize: String(size), MaxSizeAllowed: String(sizeMax) },
+    details: { ProposedSize: String(size), MaxSizeAllowed: String(maxBytes) },
   });
 }
 
 function incomplete(reason: string, cause?: unknown): S3Error {
-  return new S3Error("IncompleteBody", `The body is not what its headers announced. ${reason}`, {
+  return new S3Error("IncompleteBody", `The request body is incomplete or malformed. ${reason}`, {
     cause,
   });
+}
+
+export interface VerifiedDigests {
+  /** In hex. This is the ETag of a single-part object or of a part. */
+  readonly md5: string;
+  readonly checksum: ObjectChecksum | undefined;
+}
+
+/** Hashes a body as it streams, and compares the result with the declared digests. */
+export class BodyDigests {
+  readonly #declared: DeclaredDigests;
+  readonly #hashes = new Map<ChecksumAlgorithm | "MD5", Hash>();
+
+  constructor(declared: DeclaredDigests) {
+    this.#declared = declared;
+    const { sha256, checksum } = declared;
+    // SHA256 may be needed for both the signature and the checksum; compute it once.
+    const algorithms = ["MD5", sha256 && "SHA256", checksum?.algorithm] as const;
+    for (const algorithm of algorithms) {
+      if (algorithm && !this.#hashes.has(algorithm)) {
+        this.#hashes.set(algorithm, startHash(algorithm));
+      }
+    }
+  }
+
+  update(bytes: Uint8Array): void {
+    for (const hash of this.#hashes.values()) hash.update(bytes);
+  }
+
+  /** Call at the end of the body. Throws if a digest differs from the headers or the trailer. */
+  verify(trailer: ReadonlyMap<string, string>): VerifiedDigests {
+    const { md5, sha256, checksum } = this.#declared;
+    const digests = new Map([...this.#hashes].map(([name, hash]) => [name, hash.digest()]));
+    const digestOf = (algorithm: ChecksumAlgorithm | "MD5") =>
+      assertDefined(digests.get(algorithm), algorithm);
+    if (sha256 !== undefined) checkSha256(sha256, digestOf("SHA256").toString("hex"));
+    if (md5 !== undefined) checkMd5(md5, digestOf("MD5").toString("base64"));
+    return {
+      md5: digestOf("MD5").toString("hex"),
+      checksum: checksum && verifyChecksum(checksum, digestOf(checksum.algorithm), trailer),
+    };
+  }
+}
+
+function verifyChecksum(
+  { algorithm, value: expected }: DeclaredChecksum,
+  digest: Buffer,
+  trailer: ReadonlyMap<string, string>,
+): ObjectChecksum {
+  const value = digest.toString("base64");
+  if (value !== (expected ?? trailer.get(checksumHeaderName(algorithm)) ?? value)) {
+    throw badChecksum(algorithm);
+  }
+  return { algorithm, type: "FULL_OBJECT", value };
+}
+
+function checkSha256(expected: string, sha256: string): void {
+  if (sha256 === expected) return;
+  throw new S3Error("XAmzContentSHA256Mismatch", undefined, {
+    details: { ClientComputedContentSHA256: expected, S3ComputedContentSHA256: sha256 },
+  });
+}
+
+function checkMd5(expected: string, md5: string): void {
+  if (md5 === expected) return;
+  throw new S3Error("BadDigest", "The Content-MD5 you specified did not match what we received.", {
+    details: { ExpectedDigest: expected, CalculatedDigest: md5 },
+  });
+}
+
+/**
+ * Small chunks are coalesced up to this size. A client can send one byte at a time, and a list of
+ * such chunks takes a hundred times the memory of its data.
+ */
+const MAX_COALESCED_BYTES = 16 * 1024;
+
+/** Received bytes that have not been read yet. */
+export class ChunkQueue {
+  #chunks: Uint8Array[] = [];
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  add(chunk: Uint8Array): void {
+    this.#size += chunk.byteLength;
+    let joined = chunk;
+    // Merge only with a chunk that is no larger, so each byte is copied O(log n) times.
+    for (let last = this.#chunks.at(-1); last !== undefined; last = this.#chunks.at(-1)) {
+      const isSmall = last.byteLength + joined.byteLength <= MAX_COALESCED_BYTES;
+      if (!isSmall || last.byteLength > joined.byteLength) break;
+      joined = Buffer.concat([last, joined]);
+      this.#chunks.pop();
+    }
+    this.#chunks.push(joined);
+  }
+
+  /** Removes and returns up to `maxSize` bytes. */
+  take(maxSize: number): Uint8Array[] {
+    const taken = this.#chunks;
+    let excess = this.#size - maxSize;
+    this.#chunks = [];
+    this.#size = Math.max(0, excess);
+    while (excess > 0) {
+      const last = taken.pop() as Uint8Array;
+      const cut = Math.max(0, last.byteLength - excess);
+      if (cut > 0) taken.push(last.subarray(0, cut));
+      this.#chunks.unshift(last.subarray(cut));
+      excess -= last.byteLength;
+    }
+    return taken;
+  }
 }

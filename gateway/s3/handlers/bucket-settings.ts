@@ -1,171 +1,170 @@
-/** Documents that a bucket has: each is checked when it comes, and answered as it came. */
+/** Handlers for bucket configurations: ACL, policy, CORS, lifecycle and so on. */
 
 import { isUtf8 } from "node:buffer";
-import { textOf } from "../../../cluster/base/bytes.ts";
+import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../../cluster/wire/codec.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
-import type { Bucket } from "../../store/buckets.ts";
+import { type Bucket, readSetting } from "../../store/buckets.ts";
 import { aclXml } from "../access/acl-xml.ts";
 import { effectiveAcl, isPublicBucket } from "../access/authorize.ts";
 import {
-  checkOwnershipFits,
+  checkAclAllowsOwnership,
   ownershipControlsXml,
+  publicAccessBlockXml,
   readOwnershipControls,
-} from "../access/ownership.ts";
+  readPublicAccessBlock,
+} from "../access/bucket-controls.ts";
 import { parseBucketPolicy } from "../access/policy.ts";
-import { malformedPolicy, POLICY_SIZE_MAX } from "../access/policy-json.ts";
-import { publicAccessBlockXml, readPublicAccessBlock } from "../access/public-access-block.ts";
-import { changedAcl, checkPolicyNotBlocked } from "../access/requested-acl.ts";
-import { CORS_SIZE_MAX, corsXml, readCors } from "../protocol/cors.ts";
+import { MAX_POLICY_BYTES, malformedPolicy } from "../access/policy-json.ts";
+import { checkPolicyNotBlocked, resolveAclUpdate } from "../access/requested-acl.ts";
+import { corsXml, MAX_CORS_BYTES, readCors } from "../protocol/cors.ts";
+import { storedLifecycle } from "../protocol/lifecycle.ts";
 import { lifecycleXml, readLifecycle } from "../protocol/lifecycle-xml.ts";
-import { S3Error, type S3ErrorCode } from "../protocol/s3-error.ts";
-import { BUCKET_TAGS_MAX, readTagging, taggingXml } from "../protocol/tagging.ts";
-import { refuseUnsupportedHeaders } from "../protocol/unsupported-header.ts";
+import { MAX_BUCKET_TAGS, readTagging, storedTags, taggingXml } from "../protocol/tagging.ts";
+import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
+import { S3Error, type S3ErrorCode } from "../s3-error.ts";
 import type { XmlElement } from "../xml/xml-reader.ts";
 import type { XmlNode } from "../xml/xml-writer.ts";
-import { type Answer, DONE, document, NOTHING } from "./answer.ts";
+import { type ApiCall, NO_CONTENT, OK, type S3Response, xmlResponse } from "./call.ts";
 import {
-  factsOf,
-  setting,
+  getAccessSettings,
   storedAcl,
-  storedBlock,
   storedCors,
-  storedLifecycle,
   storedOwnership,
-  storedTags,
-} from "./bucket-facts.ts";
-import type { Call } from "./call.ts";
+  storedPublicAccessBlock,
+} from "./stored-settings.ts";
 
 interface Setting<T> {
   readonly name: BucketSetting;
   readonly codec: Codec<T>;
   /** Maximum size of the document, if lower than the general limit for XML. */
-  readonly sizeMax?: number;
+  readonly maxBytes?: number;
   read(body: XmlElement, bucket: Bucket): T;
   write(value: T): XmlNode;
-  /** What a bucket without one answers. */
-  readonly none: S3ErrorCode;
+  /** The error returned if the bucket has no such configuration. */
+  readonly notFoundCode: S3ErrorCode;
 }
 
-function operations<T>({ name, codec, sizeMax, read, write, none }: Setting<T>) {
+function settingHandlers<T>({ name, codec, maxBytes, read, write, notFoundCode }: Setting<T>) {
   return {
-    async get(call: Call): Promise<Answer> {
-      const value = setting(await call.allowedBucket(), name, codec);
-      if (value === undefined) throw new S3Error(none);
-      return document(write(value));
+    async get(call: ApiCall): Promise<S3Response> {
+      const value = readSetting(await call.authorizeBucket(), name, codec);
+      if (value === undefined) throw new S3Error(notFoundCode);
+      return xmlResponse(write(value));
     },
-    async put(call: Call): Promise<Answer> {
-      await call.allowedBucket();
-      const body = await call.xml(sizeMax);
+    async put(call: ApiCall): Promise<S3Response> {
+      await call.authorizeBucket();
+      const body = await call.readXml(maxBytes);
       await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket)));
-      return DONE;
+      return OK;
     },
-    remove: (call: Call) => removeSetting(call, name),
+    remove: (call: ApiCall) => removeSetting(call, name),
   };
 }
 
 /** `getValue` validates the new value against the bucket's other settings at commit time. */
 function commitSetting(
-  call: Call,
+  call: ApiCall,
   name: BucketSetting,
   getValue: (bucket: Bucket) => Uint8Array | undefined,
 ): Promise<void> {
-  return call.commit((bucket) => call.gateway.buckets.set(bucket, name, getValue(bucket)));
+  const { objects, buckets } = call.gateway;
+  return objects.commit(call, (bucket) => buckets.set(bucket, name, getValue(bucket)));
 }
 
-async function removeSetting(call: Call, name: BucketSetting): Promise<Answer> {
-  await call.allowedBucket();
+async function removeSetting(call: ApiCall, name: BucketSetting): Promise<S3Response> {
+  await call.authorizeBucket();
   await commitSetting(call, name, () => undefined);
-  return NOTHING;
+  return NO_CONTENT;
 }
 
-export const bucketCors = operations({
+export const bucketCors = settingHandlers({
   name: "cors",
   codec: storedCors,
-  sizeMax: CORS_SIZE_MAX,
+  maxBytes: MAX_CORS_BYTES,
   read: readCors,
   write: corsXml,
-  none: "NoSuchCORSConfiguration",
+  notFoundCode: "NoSuchCORSConfiguration",
 });
 
-export const bucketLifecycle = operations({
+export const bucketLifecycle = settingHandlers({
   name: "lifecycle",
   codec: storedLifecycle,
   read: readLifecycle,
   write: lifecycleXml,
-  none: "NoSuchLifecycleConfiguration",
+  notFoundCode: "NoSuchLifecycleConfiguration",
 });
 
-export const bucketTagging = operations({
+export const bucketTagging = settingHandlers({
   name: "tags",
   codec: storedTags,
-  read: (body) => readTagging(body, BUCKET_TAGS_MAX),
+  read: (body) => readTagging(body, MAX_BUCKET_TAGS),
   write: taggingXml,
-  none: "NoSuchTagSet",
+  notFoundCode: "NoSuchTagSet",
 });
 
-export const bucketOwnership = operations({
+export const bucketOwnership = settingHandlers({
   name: "ownership",
   codec: storedOwnership,
   read(body, bucket) {
     const ownership = readOwnershipControls(body);
-    checkOwnershipFits(ownership, factsOf(bucket).acl);
+    checkAclAllowsOwnership(ownership, getAccessSettings(bucket).acl);
     return ownership;
   },
   write: ownershipControlsXml,
-  none: "OwnershipControlsNotFoundError",
+  notFoundCode: "OwnershipControlsNotFoundError",
 });
 
-export const publicAccessBlock = operations({
+export const publicAccessBlock = settingHandlers({
   name: "publicAccessBlock",
-  codec: storedBlock,
+  codec: storedPublicAccessBlock,
   read: readPublicAccessBlock,
   write: publicAccessBlockXml,
-  none: "NoSuchPublicAccessBlockConfiguration",
+  notFoundCode: "NoSuchPublicAccessBlockConfiguration",
 });
 
-/** Kept to the letter: clients compare. */
+/** The policy is stored verbatim, because clients compare what they get with what they put. */
 export const bucketPolicy = {
-  async get(call: Call): Promise<Answer> {
-    const policy = (await call.allowedBucket()).settings.get("policy");
+  async get(call: ApiCall): Promise<S3Response> {
+    const policy = (await call.authorizeBucket()).settings.get("policy");
     if (policy === undefined) throw new S3Error("NoSuchBucketPolicy");
     return { status: 200, headers: { "content-type": "application/json" }, body: policy };
   },
-  async put(call: Call): Promise<Answer> {
-    const bucket = await call.allowedBucket();
-    refuseUnsupportedHeaders(call.options.request);
-    const body = await call.document(POLICY_SIZE_MAX);
+  async put(call: ApiCall): Promise<S3Response> {
+    const bucket = await call.authorizeBucket();
+    rejectUnsupportedHeaders(call.options.request);
+    const body = await call.readDocument(MAX_POLICY_BYTES);
     if (!isUtf8(body)) throw malformedPolicy("The policy is not valid UTF-8.");
-    const policy = parseBucketPolicy(textOf(body), bucket);
+    const policy = parseBucketPolicy(decodeUtf8(body), bucket);
     await commitSetting(call, "policy", (current) => {
-      checkPolicyNotBlocked(policy, factsOf(current));
+      checkPolicyNotBlocked(policy, getAccessSettings(current));
       return body;
     });
-    return NOTHING;
+    return NO_CONTENT;
   },
-  remove: (call: Call) => removeSetting(call, "policy"),
+  remove: (call: ApiCall) => removeSetting(call, "policy"),
 };
 
-export async function getBucketPolicyStatus(call: Call): Promise<Answer> {
-  const isPublic = isPublicBucket(factsOf(await call.allowedBucket()));
-  return document(["PolicyStatus", [["IsPublic", String(isPublic)]]]);
+export async function getBucketPolicyStatus(call: ApiCall): Promise<S3Response> {
+  const isPublic = isPublicBucket(getAccessSettings(await call.authorizeBucket()));
+  return xmlResponse(["PolicyStatus", [["IsPublic", String(isPublic)]]]);
 }
 
-export async function getBucketAcl(call: Call): Promise<Answer> {
-  const facts = factsOf(await call.allowedBucket());
-  return document(aclXml(effectiveAcl(facts.acl, facts), call.gateway.users));
+export async function getBucketAcl(call: ApiCall): Promise<S3Response> {
+  const access = getAccessSettings(await call.authorizeBucket());
+  return xmlResponse(aclXml(effectiveAcl(access.acl, access), call.gateway.users));
 }
 
-export async function putBucketAcl(call: Call): Promise<Answer> {
-  await call.allowedBucket();
+export async function putBucketAcl(call: ApiCall): Promise<S3Response> {
+  await call.authorizeBucket();
   const request = {
     headers: call.headers,
     accounts: call.gateway.users,
-    body: await call.document(),
+    body: await call.readDocument(),
   };
   await commitSetting(call, "acl", (bucket) => {
-    const facts = factsOf(bucket);
-    return encode(storedAcl, changedAcl({ bucket: facts, current: facts.acl, ...request }));
+    const access = getAccessSettings(bucket);
+    return encode(storedAcl, resolveAclUpdate({ bucket: access, current: access.acl, ...request }));
   });
-  return DONE;
+  return OK;
 }

@@ -1,61 +1,66 @@
-/** One request on its way through an operation: who asks, about what, and whether they may. */
+/**
+ * The context of one S3 request as handlers see it: the requester, the target bucket and key,
+ * permission checks and the request body. Also the response type that handlers return.
+ */
 
 import type { Readable } from "node:stream";
 import { assert } from "../../../cluster/base/assert.ts";
+import type { CommitGuard } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
-import { retryOnConflict } from "../../store/conflict.ts";
 import type { User } from "../../users/user.ts";
-import type { KeyHolder } from "../../users/user-index.ts";
+import type { KeyHolder } from "../../users/user-directory.ts";
 import { type AuthorizedOperation, actionOf, type S3Action } from "../access/actions.ts";
 import {
-  type AccessQuestion,
+  type AccessRequest,
   authorize,
   authorizeMissing,
   checkExpectedOwner,
   checkNotDenied,
 } from "../access/authorize.ts";
-import type { RequestFacts } from "../access/condition-keys.ts";
+import type { RequestContext } from "../access/condition-keys.ts";
 import type { Identity } from "../auth/authenticator.ts";
 import { readDocument } from "../body/read-document.ts";
-import type { HttpRequest } from "../protocol/http-request.ts";
-import { type PublicUrl, publicUrlOf } from "../protocol/public-url.ts";
+import { encodeUri, findPublicUrl, type HttpRequest, type PublicUrl } from "../protocol/request.ts";
 import type { Route } from "../protocol/route.ts";
-import { S3Error } from "../protocol/s3-error.ts";
-import { encodeUri } from "../protocol/uri.ts";
-import { XML_SIZE_MAX, type XmlElement } from "../xml/xml-reader.ts";
-import { factsOf } from "./bucket-facts.ts";
+import { S3Error } from "../s3-error.ts";
+import { MAX_XML_BYTES, type XmlElement } from "../xml/xml-reader.ts";
+import { encodeXml, type XmlNode } from "../xml/xml-writer.ts";
 import type { Gateway } from "./gateway.ts";
+import { getAccessSettings } from "./stored-settings.ts";
 
 /** Default size limit of a document that is parsed within one event-loop turn. */
-const SMALL_DOCUMENT_SIZE_MAX = 256 << 10;
+const MAX_SMALL_DOCUMENT_BYTES = 256 << 10;
 
-export interface CallOptions {
+export interface ApiCallOptions {
   readonly gateway: Gateway;
-  /** With the headers that the authenticator found. */
+  /** Includes the headers that were hoisted from the query of a presigned URL. */
   readonly request: HttpRequest;
   readonly route: Route;
-  readonly identity: Pick<Identity, "accessKey" | "body"> & RequestFacts["signature"];
+  readonly identity: Pick<Identity, "accessKey" | "body"> & RequestContext["signature"];
   /** Undefined for anonymous requests. */
   readonly user: User | undefined;
   readonly body: Readable;
   readonly nowMs: number;
 }
 
-type Asked = Pick<AccessQuestion, "key" | "objectAcl" | "objectTags" | "uploaderId"> & {
-  readonly tags?: RequestFacts["tags"];
+type AccessDetails = Pick<AccessRequest, "key" | "objectAcl" | "objectTags" | "uploaderId"> & {
+  readonly tags?: RequestContext["tags"];
 };
 
-export class Call {
-  readonly options: CallOptions;
+export class ApiCall implements CommitGuard {
+  readonly options: ApiCallOptions;
   /** The user and secret key that the signature was verified with. */
   readonly #signer: KeyHolder | undefined;
-  /** The first result of `bucket`. The request is bound to this incarnation of the bucket. */
+  /**
+   * The bucket as first resolved by `bucket()`. The request fails if that bucket is deleted, even
+   * if another is created with the same name.
+   */
   #bucket: Bucket | undefined;
-  /** The last check that `allowedBucket` passed, for `commit` to repeat. */
-  #allowed: { readonly bucket: Bucket; readonly asked: Asked } | undefined;
-  #lastTurn: Promise<void> | undefined;
+  /** The last check that `authorizeBucket` passed, for `reauthorize` to repeat. */
+  #lastAuthorization: { readonly bucket: Bucket; readonly details: AccessDetails } | undefined;
+  #lastYield: Promise<void> | undefined;
 
-  constructor(options: CallOptions) {
+  constructor(options: ApiCallOptions) {
     this.options = options;
     this.#signer = this.#lookUpSigner();
   }
@@ -78,7 +83,7 @@ export class Call {
 
   get key(): string {
     const { key } = this.options.route;
-    assert(key !== undefined, "an operation on an object has a key");
+    assert(key !== undefined, "the route must have a key");
     return key;
   }
 
@@ -89,48 +94,42 @@ export class Call {
     return user;
   }
 
-  /** That of the request. */
+  /** Returns the current settings of the request's bucket, without checking permissions. */
   async bucket(): Promise<Bucket> {
     if (this.#bucket !== undefined) return await this.gateway.buckets.refresh(this.#bucket);
     const { bucket, tenant } = this.options.route;
-    assert(bucket !== undefined, "an operation on a bucket has its name");
-    const found = await this.bucketNamed({ bucket, tenant });
-    checkExpectedOwner(factsOf(found), this.headers["x-amz-expected-bucket-owner"]);
+    assert(bucket !== undefined, "the route must have a bucket");
+    const found = await this.findBucket({ bucket, tenant });
+    checkExpectedOwner(getAccessSettings(found), this.headers["x-amz-expected-bucket-owner"]);
     this.#bucket = found;
     return found;
   }
 
-  async bucketNamed({ bucket: name, tenant }: Pick<Route, "tenant"> & { readonly bucket: string }) {
-    const own = this.options.user?.tenant ?? "";
-    return await this.gateway.buckets.get({ name, tenant: tenant ?? own });
+  async findBucket({ bucket: name, tenant }: Pick<Route, "tenant"> & { readonly bucket: string }) {
+    const ownTenant = this.options.user?.tenant ?? "";
+    return await this.gateway.buckets.get({ name, tenant: tenant ?? ownTenant });
   }
 
-  /** The request's bucket, once it is known that its operation is allowed. */
-  async allowedBucket(asked: Asked = {}): Promise<Bucket> {
+  /** Returns the request's bucket. Throws AccessDenied unless the operation is allowed on it. */
+  async authorizeBucket(details: AccessDetails = {}): Promise<Bucket> {
     const bucket = await this.bucket();
-    this.authorize(bucket, this.action, asked);
-    this.#allowed = { bucket, asked };
+    this.authorize(bucket, this.action, details);
+    this.#lastAuthorization = { bucket, details };
     return bucket;
   }
 
-  /**
-   * Commits a mutation of the bucket or one of its keys.
-   *
-   * A request can wait arbitrarily long after it was authorized, so this checks the access key
-   * again and repeats the check of `allowedBucket` against the current settings. `apply` must make
-   * any other permission checks itself, and pass the bucket it is given to `Buckets`. If those
-   * settings change before the mutation is applied, it is refused and the whole step is retried.
-   */
-  commit<T>(apply: (bucket: Bucket) => Promise<T>): Promise<T> {
-    return retryOnConflict(async () => {
-      const bucket = await this.bucket();
-      this.checkAccessKey();
-      const allowed = this.#allowed;
-      if (allowed !== undefined && allowed.bucket !== bucket) {
-        this.authorize(bucket, this.action, allowed.asked);
-      }
-      return await apply(bucket);
-    });
+  get boundBucket(): Bucket {
+    assert(this.#bucket !== undefined, "the bucket must be resolved before a commit");
+    return this.#bucket;
+  }
+
+  /** Checks the access key again, and repeats `authorizeBucket` if the bucket has been reloaded. */
+  reauthorize(current: Bucket): void {
+    this.checkAccessKey();
+    const allowed = this.#lastAuthorization;
+    if (allowed !== undefined && allowed.bucket !== current) {
+      this.authorize(current, this.action, allowed.details);
+    }
   }
 
   /** Throws if the access key was revoked, or its user suspended, since the request arrived. */
@@ -150,21 +149,21 @@ export class Call {
     return actionOf(this.options.route.operation as AuthorizedOperation, this.versionId);
   }
 
-  authorize(bucket: Bucket, action: S3Action, asked: Asked = {}): void {
-    authorize(this.#question(bucket, action, asked));
+  authorize(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
+    authorize(this.#accessRequest(bucket, action, details));
   }
 
-  checkNotDenied(bucket: Bucket, action: S3Action, asked: Asked = {}): void {
-    checkNotDenied(this.#question(bucket, action, asked));
+  checkNotDenied(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
+    checkNotDenied(this.#accessRequest(bucket, action, details));
   }
 
-  /** Before the client is told that there is no such key or version. */
+  /** Call before reporting that a key or version does not exist. */
   authorizeMissing(bucket: Bucket, action: S3Action, key: string): void {
-    authorizeMissing(this.#question(bucket, action, { key }));
+    authorizeMissing(this.#accessRequest(bucket, action, { key }));
   }
 
-  /** The key of the request's bucket, as this client reaches it. */
-  urlOf({ bucket, key }: { readonly bucket: string; readonly key: string }): string {
+  /** Returns the URL of an object, using the scheme and addressing style of this request. */
+  objectUrl({ bucket, key }: { readonly bucket: string; readonly key: string }): string {
     const { host = "localhost" } = this.headers;
     const { isSecure = false, pathPrefix = "" } = this.#publicUrl() ?? {};
     const inPath = this.options.route.hostBucket === undefined ? `/${bucket}` : "";
@@ -175,42 +174,69 @@ export class Call {
     const { hostBucket } = this.options.route;
     const { host = "" } = this.headers;
     const domain = hostBucket === undefined ? host : host.slice(hostBucket.length + 1);
-    return publicUrlOf(this.gateway.publicUrls, domain);
+    return findPublicUrl(this.gateway.publicUrls, domain);
   }
 
-  /** A small body: XML or JSON. */
-  async document(sizeMax = SMALL_DOCUMENT_SIZE_MAX, headers = this.headers): Promise<Uint8Array> {
+  /** Reads a small XML or JSON body into memory. */
+  async readDocument(
+    maxBytes = MAX_SMALL_DOCUMENT_BYTES,
+    headers = this.headers,
+  ): Promise<Uint8Array> {
     const { body, identity, user } = this.options;
     const { clock, documents } = this.gateway;
     const budget = user === undefined ? documents.anonymous : documents.signed;
-    return await readDocument(body, { headers, form: identity.body, sizeMax, budget, clock });
+    return await readDocument(body, { headers, payload: identity.body, maxBytes, budget, clock });
   }
 
   /** Reads and parses an XML body that may be large. */
-  async xml(sizeMax = XML_SIZE_MAX, headers = this.headers): Promise<XmlElement> {
-    const bytes = await this.document(sizeMax, headers);
+  async readXml(maxBytes = MAX_XML_BYTES, headers = this.headers): Promise<XmlElement> {
+    const bytes = await this.readDocument(maxBytes, headers);
     return await this.gateway.xmlQueue.parse(bytes, () => this.nextTurn());
   }
 
   /** Yields to the event loop. Concurrent callers resume in separate turns. */
   nextTurn(): Promise<void> {
     const wait = () => new Promise<void>((resolve) => this.gateway.clock.soon(resolve));
-    this.#lastTurn = this.#lastTurn?.then(wait) ?? wait();
-    return this.#lastTurn;
+    this.#lastYield = this.#lastYield?.then(wait) ?? wait();
+    return this.#lastYield;
   }
 
-  #question(bucket: Bucket, action: S3Action, { tags, ...asked }: Asked): AccessQuestion {
+  #accessRequest(
+    bucket: Bucket,
+    action: S3Action,
+    { tags, ...details }: AccessDetails,
+  ): AccessRequest {
     const { request, user, identity: signature, nowMs } = this.options;
     const isSecure = this.#publicUrl()?.isSecure === true;
     const { headers, remoteAddress } = request;
-    const about = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };
+    const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };
     return {
       key: this.options.route.key,
-      ...asked,
+      ...details,
       action,
-      bucket: factsOf(bucket),
+      bucket: getAccessSettings(bucket),
       requester: user,
-      request: tags === undefined ? about : { ...about, tags },
+      request: tags === undefined ? context : { ...context, tags },
     };
   }
+}
+
+export type Headers = Readonly<Record<string, string>>;
+
+export interface S3Response {
+  readonly status: number;
+  readonly headers?: Headers;
+  /** A streamed body needs a content-length header. */
+  readonly body?: string | Uint8Array | AsyncIterable<Uint8Array>;
+}
+
+export const OK: S3Response = { status: 200 };
+export const NO_CONTENT: S3Response = { status: 204 };
+
+export function xmlResponse(node: XmlNode, headers: Headers = {}): S3Response {
+  return {
+    status: 200,
+    headers: { "content-type": "application/xml", ...headers },
+    body: encodeXml(node),
+  };
 }

@@ -1,104 +1,106 @@
-/** CopyObject. Bytes are copied, never shared: each version has stripes of its own. */
-
-import { concatBytes } from "../../../cluster/base/bytes.ts";
-import type { Read } from "../../store/readers.ts";
-import { type ByteRange, readStripes } from "../../store/stripes.ts";
+/** CopyObject, and the handling of x-amz-copy-source that it shares with UploadPartCopy. */
+import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
+import type { OpenRange } from "../../service/object-service.ts";
 import { checkExpectedOwner } from "../access/authorize.ts";
-import type { ObjectChecksum } from "../body/checksum-headers.ts";
-import { algorithmOf, invalidValue } from "../body/checksum-headers.ts";
-import { type ChecksumAlgorithm, type Hash, startHash } from "../body/checksums.ts";
-import { isReplacing, readCopySource } from "../protocol/copy-source.ts";
+import { invalidValue, type ObjectChecksum, parseAlgorithm } from "../body/checksum-headers.ts";
+import { startHash } from "../body/checksums.ts";
+import {
+  checkCopyConditions,
+  readWriteCondition,
+  toIndexCondition,
+} from "../protocol/conditions.ts";
 import { copiedXml } from "../protocol/multipart.ts";
-import { checkCopyConditions } from "../protocol/read-condition.ts";
-import { S3Error } from "../protocol/s3-error.ts";
+import { formatVersionId, isReplacing, readCopySource } from "../protocol/names.ts";
 import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
-import { refuseUnsupportedHeaders } from "../protocol/unsupported-header.ts";
-import { readWriteCondition } from "../protocol/write-condition.ts";
-import { type Answer, document } from "./answer.ts";
-import { factsOf } from "./bucket-facts.ts";
-import type { Call } from "./call.ts";
-import { type FoundObject, findObject, madeVersionHeader } from "./found-object.ts";
-import { UPLOAD_BYTES_MAX, wantedObject, writeObject } from "./put-object.ts";
-import { type ByteSource, storeBody } from "./stored-body.ts";
-import { versionIdOf } from "./version-id.ts";
+import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
+import { S3Error } from "../s3-error.ts";
+import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";
+import { type FoundObject, findObject, newVersionHeader } from "./find-object.ts";
+import { encodeSettings, MAX_UPLOAD_BYTES, readObjectSettings } from "./put-object.ts";
+import { getAccessSettings } from "./stored-settings.ts";
 
-export function copyObject(call: Call): Promise<Answer> {
-  return call.gateway.readers.during((read) => copyToObject(call, read));
+export async function copyObject(call: ApiCall): Promise<S3Response> {
+  rejectUnsupportedHeaders(call.options.request);
+  await call.bucket();
+  return await call.gateway.objects.copy(
+    () => findCopySource(call),
+    (source, open) => copyToObject(call, source, open),
+  );
 }
 
-async function copyToObject(call: Call, read: Read): Promise<Answer> {
-  refuseUnsupportedHeaders(call.options.request);
-  const { headers, key } = call;
-  await call.bucket();
-  const source = await copySource(call, read);
+async function copyToObject(
+  call: ApiCall,
+  source: FoundObject,
+  open: OpenRange,
+): Promise<S3Response> {
+  const { headers, key, gateway } = call;
   const replacesHeaders = isReplacing(headers["x-amz-metadata-directive"]);
   const replacesTags = isReplacing(headers["x-amz-tagging-directive"]);
   const tags = replacesTags
     ? readTaggingHeader(headers["x-amz-tagging"])
     : copiedTags(call, source);
-  const bucket = await call.allowedBucket({ tags: tagMap(tags) });
-  const wanted = wantedObject(call, bucket, tags);
+  const bucket = await call.authorizeBucket({ tags: tagMap(tags) });
+  const settings = readObjectSettings(call, bucket, tags);
   const isSelf = source.bucket.id === bucket.id && source.key === key;
   const changes = replacesHeaders || replacesTags || headers["x-amz-storage-class"] !== undefined;
   if (isSelf && source.isCurrent && !changes) throw illegalCopy();
-  const { shown } = source.version;
-  if (shown.size > UPLOAD_BYTES_MAX) {
-    throw new S3Error("InvalidRequest", "The object is too large for a copy; copy it in parts.");
+  const { summary } = source.version;
+  if (summary.size > MAX_UPLOAD_BYTES) {
+    throw new S3Error(
+      "InvalidRequest",
+      `The specified copy source is larger than the maximum allowable size for a copy source: ${MAX_UPLOAD_BYTES}`,
+    );
   }
-  const bytes = new CopiedBytes(call, source, { offset: 0, length: shown.size });
-  bytes.compute(checksumToCompute(call, source));
-  // The tag of an upload in parts is made of theirs. A copy is whole, and clients take its tag for the MD5 of its bytes.
-  const md5 = shown.etag.includes("-") ? startHash("MD5") : undefined;
-  if (md5 !== undefined) bytes.alsoHash(md5);
-  const { made, version } = await writeObject(call, bucket, async (place) => {
-    const data = await storeBody(place, bytes, shown.size);
-    const checksum = bytes.checksum() ?? source.about.checksum;
-    const etag = md5?.digest().toString("hex") ?? shown.etag;
-    return {
-      acl: wanted.acl,
-      storageClass: wanted.storageClass,
-      tags,
-      about: { headers: replacesHeaders ? wanted.headers : source.about.headers, checksum },
-      size: shown.size,
-      etag,
-      data,
-      condition: readWriteCondition(call.options.request),
-    };
-  });
-  const copied = {
-    etag: version.etag,
-    modifiedMs: made.modifiedMs,
-    checksum: version.about.checksum,
-  };
-  return document(copiedXml("CopyObjectResult", copied), {
-    ...madeVersionHeader(made.version),
-    ...sourceVersion(source),
+  const computed = startChecksum(checksumToCompute(call, source));
+  // A copy is a single-part object, so clients expect its ETag to be the MD5 of its data.
+  const md5 = summary.etag.includes("-") ? startHash("MD5") : undefined;
+  const hashes = [computed, md5].filter((hash) => hash !== undefined);
+  const body = open({ offset: 0, length: summary.size }, hashes);
+  const { written, version, modifiedMs } = await gateway.objects.put(call, key, body, () => ({
+    size: summary.size,
+    etag: md5?.digest().toString("hex") ?? summary.etag,
+    metadata: {
+      headers: replacesHeaders ? settings.headers : source.metadata.headers,
+      checksum: computed?.finish() ?? source.metadata.checksum,
+    },
+    condition: toIndexCondition(readWriteCondition(call.options.request)),
+    ...encodeSettings(call, bucket, settings),
+  }));
+  const copied = { etag: written.etag, modifiedMs, checksum: written.metadata.checksum };
+  return xmlResponse(copiedXml("CopyObjectResult", copied), {
+    ...newVersionHeader(version),
+    ...sourceVersionHeader(source),
   });
 }
 
-/** The requester can read the tags of the copy, so inheriting them counts as reading them. */
-function copiedTags(call: Call, { bucket, key, versionId, tags }: FoundObject): Tags {
+/**
+ * Returns the source's tags. Copying them lets the requester read them, so a Deny of
+ * GetObjectTagging forbids the copy.
+ */
+function copiedTags(call: ApiCall, { bucket, key, versionId, tags }: FoundObject): Tags {
   const action = versionId === undefined ? "s3:GetObjectTagging" : "s3:GetObjectVersionTagging";
   if (tags.length > 0) call.checkNotDenied(bucket, action, { key, objectTags: () => tagMap(tags) });
   return tags;
 }
 
-/** What is named in x-amz-copy-source, if the requester may read it and its conditions hold. */
-export async function copySource(call: Call, read: Read): Promise<FoundObject> {
+/** Looks up x-amz-copy-source, and checks read permission and the copy conditions. */
+export async function findCopySource(call: ApiCall): Promise<FoundObject> {
   const { "x-amz-copy-source": header = "" } = call.headers;
-  const { key, versionId, ...place } = readCopySource(header);
-  const bucket = await call.bucketNamed(place);
-  checkExpectedOwner(factsOf(bucket), call.headers["x-amz-source-expected-bucket-owner"]);
+  const { key, versionId, ...address } = readCopySource(header);
+  const bucket = await call.findBucket(address);
+  checkExpectedOwner(getAccessSettings(bucket), call.headers["x-amz-source-expected-bucket-owner"]);
   const action = versionId === undefined ? "s3:GetObject" : "s3:GetObjectVersion";
-  const source = await findObject(call, { bucket, key, versionId }, action).catch(notOfMarker);
-  call.gateway.readers.pin(read, source.data);
-  const { shown, modifiedMs } = source.version;
-  checkCopyConditions(call.headers, { etag: shown.etag, modifiedMs, nowMs: call.options.nowMs });
+  const source = await findObject(call, { bucket, key, versionId }, action).catch(
+    rejectDeleteMarker,
+  );
+
+  const { summary, modifiedMs } = source.version;
+  checkCopyConditions(call.headers, { etag: summary.etag, modifiedMs, nowMs: call.options.nowMs });
   return source;
 }
 
-/** To read a delete marker is a wrong method, to copy one is a wrong request. */
-function notOfMarker(error: unknown): never {
+/** S3 reports a delete marker as InvalidRequest for a copy, and MethodNotAllowed for a GET. */
+function rejectDeleteMarker(error: unknown): never {
   if (!(error instanceof S3Error) || error.code !== "MethodNotAllowed") throw error;
   throw new S3Error(
     "InvalidRequest",
@@ -107,10 +109,10 @@ function notOfMarker(error: unknown): never {
   );
 }
 
-export function sourceVersion({ bucket, version }: FoundObject) {
+export function sourceVersionHeader({ bucket, version }: FoundObject) {
   return bucket.versioning === "off"
     ? {}
-    : { "x-amz-copy-source-version-id": versionIdOf(version) };
+    : { "x-amz-copy-source-version-id": formatVersionId(version) };
 }
 
 function illegalCopy(): S3Error {
@@ -120,65 +122,27 @@ function illegalCopy(): S3Error {
   );
 }
 
-/** A checksum of parts says nothing of an object that is whole. */
-function checksumToCompute(call: Call, { about }: FoundObject): ChecksumAlgorithm | undefined {
+/** A composite checksum cannot be inherited, because the copy has no parts. */
+function checksumToCompute(
+  call: ApiCall,
+  { metadata }: FoundObject,
+): ChecksumAlgorithm | undefined {
   const { "x-amz-checksum-algorithm": name } = call.headers;
-  const asked = name === undefined ? undefined : algorithmOf(name);
-  if (name !== undefined && asked === undefined) throw invalidValue("x-amz-checksum-algorithm");
-  const { algorithm, type } = about.checksum ?? {};
-  if (asked !== undefined && asked !== algorithm) return asked;
+  const requested = name === undefined ? undefined : parseAlgorithm(name);
+  if (name !== undefined && requested === undefined) throw invalidValue("x-amz-checksum-algorithm");
+  const { algorithm, type } = metadata.checksum ?? {};
+  if (requested !== undefined && requested !== algorithm) return requested;
   return type === "COMPOSITE" ? algorithm : undefined;
 }
 
-/** The bytes of an object, to be stored once more. */
-export class CopiedBytes implements ByteSource {
-  readonly #pieces: AsyncIterator<Uint8Array>;
-  #left: Uint8Array[] = [];
-  #algorithm: ChecksumAlgorithm | undefined;
-  readonly #hashes: Hash[] = [];
-  #checksum: Hash | undefined;
-
-  constructor(call: Call, { data }: FoundObject, range: ByteRange) {
-    const { offset, length } = range;
-    this.#pieces =
-      data.type === "inline"
-        ? once(data.bytes.subarray(offset, offset + length))
-        : readStripes(call.gateway.stripes, data.segments, range);
-  }
-
-  /** While they pass by. */
-  compute(algorithm: ChecksumAlgorithm | undefined): void {
-    if (algorithm === undefined) return;
-    this.#algorithm = algorithm;
-    this.#checksum = startHash(algorithm);
-    this.#hashes.push(this.#checksum);
-  }
-
-  alsoHash(hash: Hash): void {
-    this.#hashes.push(hash);
-  }
-
-  checksum(): ObjectChecksum | undefined {
-    if (this.#algorithm === undefined || this.#checksum === undefined) return undefined;
-    const value = this.#checksum.digest().toString("base64");
-    return { algorithm: this.#algorithm, type: "FULL_OBJECT", value };
-  }
-
-  async next(size: number): Promise<readonly Uint8Array[]> {
-    let available = this.#left.reduce((sum, { byteLength }) => sum + byteLength, 0);
-    while (available < size) {
-      const { done, value } = await this.#pieces.next();
-      if (done) break;
-      for (const hash of this.#hashes) hash.update(value);
-      this.#left.push(value);
-      available += value.byteLength;
-    }
-    const bytes = concatBytes(...this.#left);
-    this.#left = bytes.byteLength > size ? [bytes.subarray(size)] : [];
-    return bytes.byteLength === 0 ? [] : [bytes.subarray(0, size)];
-  }
-}
-
-async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes;
+/** Starts a full-object checksum of the copied bytes, if an algorithm is given. */
+export function startChecksum(algorithm: ChecksumAlgorithm | undefined) {
+  if (algorithm === undefined) return undefined;
+  const hash = startHash(algorithm);
+  return {
+    update: (bytes: Uint8Array) => hash.update(bytes),
+    finish(): ObjectChecksum {
+      return { algorithm, type: "FULL_OBJECT", value: hash.digest().toString("base64") };
+    },
+  };
 }

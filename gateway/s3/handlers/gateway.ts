@@ -1,29 +1,28 @@
-/** What all operations share: the stores, the users, and how this gateway is set up. */
+/** The dependencies and configuration that all S3 handlers share. */
+
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Log } from "../../../cluster/base/log.ts";
+import type { ObjectService } from "../../service/object-service.ts";
 import type { Buckets } from "../../store/buckets.ts";
 import type { Quotas } from "../../store/quotas.ts";
-import type { Readers } from "../../store/readers.ts";
-import type { StripePool } from "../../store/stripes.ts";
-import type { UploadShares } from "../../store/upload-shares.ts";
 import type { User } from "../../users/user.ts";
-import type { KeyHolder } from "../../users/user-index.ts";
-import type { Accounts } from "../access/grantee.ts";
+import type { KeyHolder } from "../../users/user-directory.ts";
+import type { Accounts } from "../access/acl.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { DocumentBudgets } from "../body/read-document.ts";
-import type { PublicUrl } from "../protocol/public-url.ts";
-import type { XmlParseQueue } from "../xml/xml-parse-queue.ts";
+import type { PublicUrl } from "../protocol/request.ts";
+import type { XmlParseQueue } from "../xml/xml-reader.ts";
 
 export interface Users extends Accounts {
   byId(id: string): User | undefined;
   byAccessKey(accessKey: string): KeyHolder | undefined;
 }
 
-export interface Answered {
-  /** "none" if the request was not understood. */
+export interface CompletedRequest {
+  /** "none" if the request could not be routed. */
   readonly operation: string;
   readonly status: number;
-  /** Until the answer began. */
+  /** Time until the response started. */
   readonly ms: number;
 }
 
@@ -35,9 +34,7 @@ export interface AbortedResponse {
 
 export interface Gateway {
   readonly buckets: Buckets;
-  readonly stripes: StripePool;
-  readonly readers: Readers;
-  readonly uploads: UploadShares;
+  readonly objects: ObjectService;
   readonly documents: DocumentBudgets;
   readonly xmlQueue: XmlParseQueue;
   readonly quotas: Quotas;
@@ -45,14 +42,14 @@ export interface Gateway {
   readonly authenticator: Authenticator;
   readonly clock: Clock;
   readonly log: Log;
-  /** Never the same twice, on any gateway. */
+  /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
   readonly region: string;
-  /** Whose buckets can be named by the host. */
+  /** Domains for virtual-hosted-style requests (`bucket.domain`). */
   readonly domains: readonly string[];
-  /** Under which clients reach it through proxies: it speaks no TLS itself. */
+  /** URLs at which clients reach the gateway through a reverse proxy, which also terminates TLS. */
   readonly publicUrls: readonly PublicUrl[];
-  /** How long a day of lifecycle rules is. */
+  /** Length of a lifecycle day. Tests shorten it. */
   readonly dayMs: number;
-  readonly observe: (event: Answered | AbortedResponse) => void;
+  readonly observe: (event: CompletedRequest | AbortedResponse) => void;
 }

@@ -1,112 +1,107 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
-import type { Segment } from "../../../cluster/client/class/bucket-index/index-rows.ts";
-import { readStripes } from "../../store/stripes.ts";
+import type { ObjectData, Segment } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ByteRange } from "../../store/stripes.ts";
 import { checksumHeaders, wantsChecksum } from "../body/checksum-headers.ts";
-import { quoted } from "../protocol/etag.ts";
+import {
+  checkReadConditions,
+  contentRange,
+  type HttpRange,
+  matchesIfRange,
+  quoteEtag,
+  readRange,
+} from "../protocol/conditions.ts";
+import { readPartNumber } from "../protocol/multipart.ts";
 import { attributesXml, readAttributesRequest } from "../protocol/object-attributes.ts";
-import { returnedHeaders, STANDARD } from "../protocol/object-headers.ts";
-import { readPartNumber } from "../protocol/part-number.ts";
-import { type ByteRange, contentRange, readRange } from "../protocol/range.ts";
-import { checkReadConditions, holdsIfRange } from "../protocol/read-condition.ts";
-import { S3Error } from "../protocol/s3-error.ts";
-import { httpTime } from "../protocol/timestamp.ts";
-import { refuseUnsupportedHeaders } from "../protocol/unsupported-header.ts";
-import { type Answer, document, type Headers } from "./answer.ts";
-import { expirationOf } from "./bucket-facts.ts";
-import type { Call } from "./call.ts";
-import { type FoundObject, findObject, versionHeader } from "./found-object.ts";
+import { responseHeadersFor, STANDARD } from "../protocol/object-headers.ts";
+import { formatHttpDate } from "../protocol/timestamp.ts";
+import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
+import { S3Error } from "../s3-error.ts";
+import { type ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
+import { type FoundObject, findObject, versionHeader } from "./find-object.ts";
+import { expirationHeaders } from "./stored-settings.ts";
 
-export async function getObject(call: Call): Promise<Answer> {
-  const { stripes, readers } = call.gateway;
-  const read = readers.begin();
-  const { object, answer, range } = await headed(call).catch((error: unknown) => {
-    readers.end(read);
-    throw error;
-  });
-  readers.pin(read, object.data);
-  const length = range.last + 1 - range.first;
-  if (object.data.type === "inline") {
-    return { body: object.data.bytes.subarray(range.first, range.last + 1), ...answer };
-  }
-  const bytes = { offset: range.first, length };
-  const pieces = readStripes(stripes, object.data.segments, bytes);
-  return { body: readers.held(read, pieces), ...answer };
+export async function getObject(call: ApiCall): Promise<S3Response> {
+  const { selected, body } = await call.gateway.objects.read(() => prepareRead(call));
+  return { body, ...selected.response };
 }
 
-export async function headObject(call: Call): Promise<Answer> {
-  return (await headed(call)).answer;
+export async function headObject(call: ApiCall): Promise<S3Response> {
+  return (await prepareRead(call)).response;
 }
 
-/** Who names a key to decrypt it with is told that there is nothing to decrypt, once it is known that they may read it. */
-async function found(call: Call): Promise<FoundObject> {
+/** Rejects encryption headers only after the lookup, so that 403 and 404 take precedence. */
+async function findReadable(call: ApiCall): Promise<FoundObject> {
   const { key, versionId, action } = call;
   const object = await findObject(call, { bucket: await call.bucket(), key, versionId }, action);
-  refuseUnsupportedHeaders(call.options.request);
+  rejectUnsupportedHeaders(call.options.request);
   return object;
 }
 
-interface Headed {
-  readonly object: FoundObject;
-  readonly answer: Omit<Answer, "body">;
+interface PreparedRead {
+  readonly response: Omit<S3Response, "body">;
+  readonly data: ObjectData;
   readonly range: ByteRange;
 }
 
-async function headed(call: Call): Promise<Headed> {
+async function prepareRead(call: ApiCall): Promise<PreparedRead> {
   const { headers } = call;
-  const object = await found(call);
-  const { shown, modifiedMs } = object.version;
-  const validators = { etag: shown.etag, modifiedMs };
+  const object = await findReadable(call);
+  const { summary, modifiedMs } = object.version;
+  const validators = { etag: summary.etag, modifiedMs };
   checkReadConditions(headers, { nowMs: call.options.nowMs, ...validators });
-  const part = partOf(call, object);
-  const asked = holdsIfRange(headers, validators) ? rangeHeader(call) : undefined;
-  const range = part?.range ?? readRange(asked, shown.size);
-  const { first, last } = range ?? { first: 0, last: shown.size - 1 };
-  // Also of a range, if that is all there is.
-  const isWhole = first === 0 && last === shown.size - 1;
-  const { checksum } = object.about;
-  const about: Headers = {
+  const part = findPart(call, object);
+  const requestedRange = matchesIfRange(headers, validators) ? rangeHeader(call) : undefined;
+  const range = part?.range ?? readRange(requestedRange, summary.size);
+  const { first, last } = range ?? { first: 0, last: summary.size - 1 };
+  // A range that covers the whole object also gets the checksum.
+  const isFullObject = first === 0 && last === summary.size - 1;
+  const { checksum } = object.metadata;
+  const responseHeaders: Headers = {
     "accept-ranges": "bytes",
-    ...returnedHeaders(Object.fromEntries(object.about.headers), {
+    ...responseHeadersFor(Object.fromEntries(object.metadata.headers), {
       query: call.query,
       isAnonymous: call.options.user === undefined,
     }),
     ...objectHeaders(object),
-    ...(isWhole && wantsChecksum(headers) ? checksumHeaders(checksum) : {}),
+    ...(isFullObject && wantsChecksum(headers) ? checksumHeaders(checksum) : {}),
     ...(part?.headers ?? {}),
     "content-length": String(last + 1 - first),
   };
-  // No header can say a range of no bytes, which a part can be.
+  // A part can be empty, and Content-Range cannot express an empty range.
   const isPartial = range !== undefined && first <= last;
-  const answer = isPartial
-    ? { status: 206, headers: { ...about, "content-range": contentRange(range, shown.size) } }
-    : { status: 200, headers: about };
-  return { object, answer, range: { first, last } };
+  const response = isPartial
+    ? {
+        status: 206,
+        headers: { ...responseHeaders, "content-range": contentRange(range, summary.size) },
+      }
+    : { status: 200, headers: responseHeaders };
+  return { response, data: object.data, range: { offset: first, length: last + 1 - first } };
 }
 
-function rangeHeader({ headers: { range } }: Call): string | undefined {
+function rangeHeader({ headers: { range } }: ApiCall): string | undefined {
   return range;
 }
 
 function objectHeaders(object: FoundObject): Headers {
   const { bucket, version, tags, key, isCurrent } = object;
-  const { shown, modifiedMs } = version;
+  const { summary, modifiedMs } = version;
   return {
-    etag: quoted(shown.etag),
-    "last-modified": httpTime(modifiedMs),
+    etag: quoteEtag(summary.etag),
+    "last-modified": formatHttpDate(modifiedMs),
     ...versionHeader(bucket, version),
-    ...(shown.storageClass === STANDARD ? {} : { "x-amz-storage-class": shown.storageClass }),
+    ...(summary.storageClass === STANDARD ? {} : { "x-amz-storage-class": summary.storageClass }),
     ...(tags.length === 0 ? {} : { "x-amz-tagging-count": String(tags.length) }),
-    ...(isCurrent ? expirationOf(bucket, { key, size: shown.size, tags, modifiedMs }) : {}),
+    ...(isCurrent ? expirationHeaders(bucket, { key, size: summary.size, tags, modifiedMs }) : {}),
   };
 }
 
 interface PartRange {
-  readonly range: ByteRange;
+  readonly range: HttpRange;
   readonly headers: Headers;
 }
 
-/** An object that came as a whole is its own first part. */
-function partOf(call: Call, object: FoundObject): PartRange | undefined {
+/** Resolves the partNumber parameter. An object that was not a multipart upload has one part. */
+function findPart(call: ApiCall, object: FoundObject): PartRange | undefined {
   const { data, version } = object;
   const number = readPartNumber(call.query);
   if (number === undefined) return undefined;
@@ -117,7 +112,7 @@ function partOf(call: Call, object: FoundObject): PartRange | undefined {
     );
   }
   const parts = partsOf(data);
-  const size = version.shown.size;
+  const size = version.summary.size;
   if (parts.length === 0) {
     if (number !== 1) throw new S3Error("InvalidPart");
     return { range: { first: 0, last: size - 1 }, headers: {} };
@@ -135,22 +130,22 @@ function partOf(call: Call, object: FoundObject): PartRange | undefined {
   };
 }
 
-/** Of its bytes, though it says of which kind that of the object is. */
-function checksumOfPart({ about: { checksum, upload } }: FoundObject, index: number): Headers {
+/** Returns the part's checksum value together with the object's checksum type. */
+function checksumOfPart({ metadata: { checksum, upload } }: FoundObject, index: number): Headers {
   const value = upload?.checksums[index];
   return checksum === undefined || !value ? {} : checksumHeaders({ ...checksum, value });
 }
 
-/** None if it came as a whole. */
+/** Empty unless the object was created by a multipart upload. */
 function partsOf(data: FoundObject["data"]): readonly Segment[] {
   return data.type === "striped" ? data.segments.filter(({ part }) => part > 0) : [];
 }
 
-export async function getObjectAttributes(call: Call): Promise<Answer> {
-  const asked = readAttributesRequest(call.options.request);
-  const object = await found(call);
-  const { shown, modifiedMs } = object.version;
-  const { checksum, upload } = object.about;
+export async function getObjectAttributes(call: ApiCall): Promise<S3Response> {
+  const request = readAttributesRequest(call.options.request);
+  const object = await findReadable(call);
+  const { summary, modifiedMs } = object.version;
+  const { checksum, upload } = object.metadata;
   const parts = partsOf(object.data);
   const listed = parts
     .map(({ part: number, size }, index) => {
@@ -158,23 +153,23 @@ export async function getObjectAttributes(call: Call): Promise<Answer> {
       const { algorithm } = checksum ?? {};
       return { number, size, checksum: value && algorithm ? { algorithm, value } : undefined };
     })
-    .filter(({ number }) => number > asked.parts.after);
+    .filter(({ number }) => number > request.parts.after);
   const attributes = {
-    etag: shown.etag,
+    etag: summary.etag,
     checksum,
-    storageClass: shown.storageClass,
-    size: shown.size,
+    storageClass: summary.storageClass,
+    size: summary.size,
     parts:
       parts.length === 0
         ? undefined
         : {
             total: parts.length,
-            listed: listed.slice(0, asked.parts.limit),
-            isTruncated: listed.length > asked.parts.limit,
+            listed: listed.slice(0, request.parts.limit),
+            isTruncated: listed.length > request.parts.limit,
           },
   };
-  return document(attributesXml(asked, attributes), {
-    "last-modified": httpTime(modifiedMs),
+  return xmlResponse(attributesXml(request, attributes), {
+    "last-modified": formatHttpDate(modifiedMs),
     ...versionHeader(object.bucket, object.version),
   });
 }

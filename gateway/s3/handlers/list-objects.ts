@@ -1,4 +1,5 @@
-/** ListObjects in both versions, and ListObjectVersions. */
+/** ListObjects, ListObjectsV2 and ListObjectVersions. */
+
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
@@ -9,12 +10,11 @@ import {
   positionOfPrefix,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import type { IndexedVersion } from "../../../cluster/client/class/bucket-index/index-rows.ts";
-import { decodeListed } from "../../../cluster/client/class/bucket-index/listed-items.ts";
+import { decodeListedItems } from "../../../cluster/client/class/bucket-index/listed-items.ts";
+import { CHECKSUM_ALGORITHMS, CHECKSUM_TYPES } from "../../service/object-metadata.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import { collectPages } from "../../store/listing.ts";
-import { isRefused } from "../../store/operation.ts";
-import { CHECKSUM_ALGORITHMS } from "../body/checksums.ts";
-import { CHECKSUM_TYPES } from "../protocol/checksum-xml.ts";
+import { isIndexError } from "../../store/operation.ts";
 import {
   type Cursor,
   readObjectsQuery,
@@ -28,61 +28,64 @@ import {
   objectsXml,
   versionsXml,
 } from "../protocol/listing-xml.ts";
-import { type Answer, document } from "./answer.ts";
-import type { Call } from "./call.ts";
+import { formatVersionId, parseVersionId } from "../protocol/names.ts";
+import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";
 import type { Users } from "./gateway.ts";
-import { versionIdOf, whichVersion } from "./version-id.ts";
 
-export async function listObjects(call: Call): Promise<Answer> {
-  const bucket = await call.allowedBucket();
+export async function listObjects(call: ApiCall): Promise<S3Response> {
+  const bucket = await call.authorizeBucket();
   const query = readObjectsQuery(call.query);
   const { users } = call.gateway;
   const { items, isComplete } = await collectPages(bucket, {
     ...query,
     from: positionAfter(query.after),
-    async ask(position, page) {
-      const { items, ...end } = await bucket.index.at(indexClass.list, position, page);
-      return { items: decodeListed(items), ...end };
+    async fetchPage(position, page) {
+      const { items, ...end } = await bucket.index.callAt(indexClass.list, position, page);
+      return { items: decodeListedItems(items), ...end };
     },
   });
   const entries: ListedObject[] = [];
-  const groups: string[] = [];
+  const commonPrefixes: string[] = [];
   for (const item of items) {
-    if (item.type === "group") groups.push(item.prefix);
-    else entries.push(listedObject(item.key, item, users));
+    if (item.type === "group") commonPrefixes.push(item.prefix);
+    else entries.push(toListedObject(item.key, item, users));
   }
   const last = isComplete ? undefined : items.at(-1);
-  return document(
-    objectsXml(bucket.name, query, { entries, groups, next: last && cursorOf(last) }),
+  return xmlResponse(
+    objectsXml(bucket.name, query, {
+      entries,
+      commonPrefixes,
+      next: last && cursorOf(last),
+    }),
   );
 }
 
-export async function listObjectVersions(call: Call): Promise<Answer> {
-  const bucket = await call.allowedBucket();
+export async function listObjectVersions(call: ApiCall): Promise<S3Response> {
+  const bucket = await call.authorizeBucket();
   const query = readVersionsQuery(call.query);
   const { users } = call.gateway;
   const { items, isComplete } = await collectPages(bucket, {
     ...query,
     from: await positionAfterVersionCursor(bucket, query.after),
-    ask: (position, page) => bucket.index.at(indexClass.listVersions, position, page),
+    fetchPage: (position, page) => bucket.index.callAt(indexClass.listVersions, position, page),
   });
   const entries: ListedVersion[] = [];
-  const groups: string[] = [];
+  const commonPrefixes: string[] = [];
   for (const item of items) {
-    if (item.type === "group") groups.push(item.prefix);
-    else entries.push(listedVersion(item, users));
+    if (item.type === "group") commonPrefixes.push(item.prefix);
+    else entries.push(toListedVersion(item, users));
   }
   const last = isComplete ? undefined : items.at(-1);
   const next = last && {
     ...cursorOf(last),
-    versionId: last.type === "group" ? undefined : versionIdOf(last.version),
+    versionId: last.type === "group" ? undefined : formatVersionId(last.version),
   };
-  return document(versionsXml(bucket.name, query, { entries, groups, next }));
+  return xmlResponse(versionsXml(bucket.name, query, { entries, commonPrefixes, next }));
 }
 
 function positionAfter(cursor: Cursor | undefined): IndexPosition | undefined {
   if (cursor === undefined) return positionOfPrefix("");
-  return cursor.isGroup ? positionAfterPrefix(cursor.key) : positionAfterKey(cursor.key);
+  return cursor.isCommonPrefix ? positionAfterPrefix(cursor.key) : positionAfterKey(cursor.key);
 }
 
 async function positionAfterVersionCursor(
@@ -91,13 +94,16 @@ async function positionAfterVersionCursor(
 ): Promise<IndexPosition | undefined> {
   if (cursor?.versionId === undefined) return positionAfter(cursor);
   const { key, versionId } = cursor;
-  const which = whichVersion(versionId);
+  const which = parseVersionId(versionId);
   if (which.type === "sequence") return positionAfterVersion(key, which.sequence);
-  // Where the null version stands only the index knows. If it has gone, better list some versions twice than none of the rest.
-  const found = await bucket.index.atKey(indexClass.get, key, { which }).catch((error: unknown) => {
-    if (!isRefused(error, "NO_VERSION")) throw error;
-    return undefined;
-  });
+  // Only the index knows the position of the null version. If that version has been deleted,
+  // restart at the key: repeating some versions is better than skipping them.
+  const found = await bucket.index
+    .callByKey(indexClass.get, key, { which })
+    .catch((error: unknown) => {
+      if (!isIndexError(error, "NO_VERSION")) throw error;
+      return undefined;
+    });
   return found === undefined
     ? positionOfKey(key)
     : positionAfterVersion(key, found.version.sequence);
@@ -108,44 +114,45 @@ type Item =
   | { readonly type: "object" | "version"; readonly key: string };
 
 function cursorOf(item: Item): Cursor {
-  if (item.type === "group") return { key: item.prefix, isGroup: true };
-  return { key: item.key, isGroup: false };
+  if (item.type === "group") return { key: item.prefix, isCommonPrefix: true };
+  return { key: item.key, isCommonPrefix: false };
 }
 
-export function ownerOf(id: string, users: Users): Owner {
+export function lookUpOwner(id: string, users: Users): Owner {
   return { id, displayName: users.byId(id)?.displayName ?? id };
 }
 
-/** By what the index says of them. */
-const SHOWN_CHECKSUMS: ReadonlyMap<string, ListedObject["checksum"]> = new Map(
+/** Keyed by the checksum description stored in index entries. */
+const LISTED_CHECKSUMS: ReadonlyMap<string, ListedObject["checksum"]> = new Map(
   CHECKSUM_ALGORITHMS.flatMap((algorithm) =>
     CHECKSUM_TYPES.map((type) => [`${algorithm} ${type}`, { algorithm, type }] as const),
   ),
 );
 
-function listedObject(
+function toListedObject(
   key: string,
-  { shown, modifiedMs }: Pick<IndexedVersion, "shown" | "modifiedMs">,
+  { summary, modifiedMs }: Pick<IndexedVersion, "summary" | "modifiedMs">,
   users: Users,
 ): ListedObject {
-  const { etag, size, storageClass, owner: id, checksum } = shown;
+  const { etag, size, storageClass, owner: id, checksum } = summary;
   return {
     key,
     modifiedMs,
     etag,
     size,
     storageClass,
-    owner: ownerOf(id, users),
-    checksum: SHOWN_CHECKSUMS.get(checksum),
+    owner: lookUpOwner(id, users),
+    checksum: LISTED_CHECKSUMS.get(checksum),
   };
 }
 
-function listedVersion(
+function toListedVersion(
   { key, version, isCurrent }: { key: string; version: IndexedVersion; isCurrent: boolean },
   users: Users,
 ): ListedVersion {
-  const place = { versionId: versionIdOf(version), isLatest: isCurrent };
-  const { isDeleteMarker, modifiedMs, shown } = version;
-  if (!isDeleteMarker) return { ...place, ...listedObject(key, version, users), isDeleteMarker };
-  return { ...place, key, modifiedMs, owner: ownerOf(shown.owner, users), isDeleteMarker };
+  const identity = { versionId: formatVersionId(version), isLatest: isCurrent };
+  const { isDeleteMarker, modifiedMs, summary } = version;
+  if (!isDeleteMarker)
+    return { ...identity, ...toListedObject(key, version, users), isDeleteMarker };
+  return { ...identity, key, modifiedMs, owner: lookUpOwner(summary.owner, users), isDeleteMarker };
 }

@@ -1,6 +1,5 @@
-/** Which function carries out an operation. Those without one are answered by fixed-answer.ts. */
-import type { Operation } from "../protocol/operation.ts";
-import type { Answer } from "./answer.ts";
+/** The handler of each implemented operation. For the others, see protocol/unimplemented.ts. */
+import type { Operation } from "../protocol/route.ts";
 import {
   createBucket,
   deleteBucket,
@@ -22,7 +21,7 @@ import {
   publicAccessBlock,
   putBucketAcl,
 } from "./bucket-settings.ts";
-import type { Call } from "./call.ts";
+import type { ApiCall, S3Response } from "./call.ts";
 import { copyObject } from "./copy-object.ts";
 import { deleteObject, deleteObjects } from "./delete-object.ts";
 import { getObject, getObjectAttributes, headObject } from "./get-object.ts";
@@ -46,7 +45,7 @@ import {
 import { postObject } from "./post-object.ts";
 import { putObject } from "./put-object.ts";
 
-export const HANDLERS: Partial<Record<Operation, (call: Call) => Promise<Answer>>> = {
+export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Response>>> = {
   ListBuckets: listBuckets,
   GetUsage: getUsage,
   CreateBucket: createBucket,

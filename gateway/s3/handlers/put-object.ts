@@ -1,85 +1,80 @@
-/** PutObject. */
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import type {
-  ObjectData,
-  ShownVersion,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+/** PutObject, and the request headers that it shares with other ways to create an object. */
+
 import { encode } from "../../../cluster/wire/codec.ts";
+import type { NewVersion } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { Acl } from "../access/acl.ts";
 import { newObjectAcl } from "../access/requested-acl.ts";
-import { announcedDigests, checksumHeaders } from "../body/checksum-headers.ts";
+import { checksumHeaders, readDeclaredDigests } from "../body/checksum-headers.ts";
 import { UploadBody, uploadLength } from "../body/upload-body.ts";
-import { quoted } from "../protocol/etag.ts";
-import { keptHeaders, readStorageClass } from "../protocol/object-headers.ts";
-import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
-import { refuseUnsupportedHeaders } from "../protocol/unsupported-header.ts";
-import { readWriteCondition, type WriteCondition } from "../protocol/write-condition.ts";
-import type { Answer } from "./answer.ts";
-import { expirationOf, factsOf, storedAcl, storedTags } from "./bucket-facts.ts";
-import type { Call } from "./call.ts";
-import { madeVersionHeader } from "./found-object.ts";
-import type { Gateway } from "./gateway.ts";
-import { type ObjectAbout, objectAbout } from "./object-metadata.ts";
-import { type StoredPlace, storeBody, withQuota } from "./stored-body.ts";
+import { quoteEtag, readWriteCondition, toIndexCondition } from "../protocol/conditions.ts";
+import { readStorageClass, selectStoredHeaders } from "../protocol/object-headers.ts";
+import { readTaggingHeader, storedTags, type Tags, tagMap } from "../protocol/tagging.ts";
+import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
+import type { ApiCall, S3Response } from "./call.ts";
+import { newVersionHeader } from "./find-object.ts";
 
-/** Of one PutObject or part. */
-export const UPLOAD_BYTES_MAX = 5 * 2 ** 30;
+import { expirationHeaders, getAccessSettings, storedAcl } from "./stored-settings.ts";
 
-export async function putObject(call: Call): Promise<Answer> {
-  refuseUnsupportedHeaders(call.options.request);
-  const bucket = await call.allowedBucket();
+/** Maximum size of a single PUT, copy or part. */
+export const MAX_UPLOAD_BYTES = 5 * 2 ** 30;
+
+export async function putObject(call: ApiCall): Promise<S3Response> {
+  rejectUnsupportedHeaders(call.options.request);
+  const bucket = await call.authorizeBucket();
   const { headers, key, gateway } = call;
   const { identity, body: source } = call.options;
-  const wanted = wantedObject(call, bucket);
-  const condition = readWriteCondition(call.options.request);
+  const settings = readObjectSettings(call, bucket);
+  const condition = toIndexCondition(readWriteCondition(call.options.request));
   const length = uploadLength(headers, identity.body);
   const body = new UploadBody(source, {
-    form: identity.body,
+    payload: identity.body,
     length,
-    announced: announcedDigests(headers, identity.body),
-    sizeMax: UPLOAD_BYTES_MAX,
+    declared: readDeclaredDigests(headers, identity.body),
+    maxBytes: MAX_UPLOAD_BYTES,
     clock: gateway.clock,
   });
-  const { made, version } = await writeObject(call, bucket, async (place) => {
-    const data = await storeBody(place, body, length);
+  const describe = async (): Promise<NewVersion> => {
     const { size, md5: etag, checksum } = await body.finish();
-    const about = { headers: wanted.headers, checksum };
-    return { about, size, etag, data, condition, ...wanted };
-  });
-  const { size, etag, about } = version;
+    const metadata = { headers: settings.headers, checksum };
+    return { size, etag, metadata, condition, ...encodeSettings(call, bucket, settings) };
+  };
+  const stored = await gateway.objects.put(call, key, { source: body, size: length }, describe);
+  const { size, etag, metadata } = stored.written;
+  const { version, modifiedMs } = stored;
   return {
     status: 200,
     headers: {
-      etag: quoted(etag),
-      ...checksumHeaders(about.checksum),
-      ...madeVersionHeader(made.version),
-      ...expirationOf(bucket, { key, size, tags: wanted.tags, modifiedMs: made.modifiedMs }),
+      etag: quoteEtag(etag),
+      ...checksumHeaders(metadata.checksum),
+      ...newVersionHeader(version),
+      ...expirationHeaders(bucket, { key, size, tags: settings.tags, modifiedMs }),
     },
   };
 }
 
-export interface WantedObject {
+export interface ObjectSettings {
   readonly headers: ReadonlyMap<string, string>;
   readonly acl: Acl;
   readonly tags: Tags;
   readonly storageClass: string;
 }
 
-/** What the headers of a PutObject, a copy or an upload in parts say that the object shall have. */
-export function wantedObject(
-  call: Call,
+/** Reads a new object's settings from the headers, and checks that its ACL and tags are allowed. */
+export function readObjectSettings(
+  call: ApiCall,
   bucket: Bucket,
   tags = readTaggingHeader(call.headers["x-amz-tagging"]),
-): WantedObject {
+): ObjectSettings {
   const { headers, gateway, options } = call;
   const acl = newObjectAcl({
     headers,
     accounts: gateway.users,
-    bucket: factsOf(bucket),
+    bucket: getAccessSettings(bucket),
     writerId: options.user?.id,
   });
-  // Many clients send "private" or "bucket-owner-full-control" with every upload.
+  // Only grants to third parties count as setting an ACL, because many clients send "private" or
+  // "bucket-owner-full-control" with every upload.
   const isShared = acl.grants.some(
     ({ grantee }) =>
       grantee.type !== "user" || (grantee.id !== acl.owner && grantee.id !== bucket.owner),
@@ -87,72 +82,26 @@ export function wantedObject(
   if (isShared) call.checkNotDenied(bucket, "s3:PutObjectAcl", { tags: tagMap(tags) });
   if (tags.length > 0) call.checkNotDenied(bucket, "s3:PutObjectTagging", { tags: tagMap(tags) });
   return {
-    headers: new Map(Object.entries(keptHeaders(headers))),
+    headers: new Map(Object.entries(selectStoredHeaders(headers))),
     acl,
     tags,
     storageClass: readStorageClass(headers),
   };
 }
 
-export interface NewVersion extends Pick<WantedObject, "acl" | "tags" | "storageClass"> {
-  readonly about: ObjectAbout;
-  readonly size: number;
-  readonly etag: string;
-  readonly data: ObjectData;
-  readonly condition: WriteCondition | undefined;
-}
-
-/** Reserves quota, lets `store` write the data, and commits the result as the current version. */
-export function writeObject(
-  call: Call,
-  bucket: Bucket,
-  store: (place: StoredPlace) => Promise<NewVersion>,
-) {
-  const { gateway, key } = call;
-  return withQuota({ gateway, bucket, key }, 1, async (place) => {
-    const version = await store(place);
-    const { data, condition, size, tags } = version;
-    await place.reserve(size);
-    const made = await call.commit((current) => {
-      // The ACL depends on the bucket's policy, ownership controls and public access block.
-      const checked =
-        current === bucket ? version : { ...version, acl: wantedObject(call, current, tags).acl };
-      const input = { data, condition: asIndexCondition(condition), ...storedVersion(checked) };
-      return gateway.buckets.mutate(current, indexClass.put, key, input);
-    });
-    if (made.isLarge) splitSoon(gateway, bucket, key);
-    return { made, version };
-  });
-}
-
-/** Nobody waits for it, and a split that fails is tried again with the next write. */
-export function splitSoon({ log }: Gateway, { index, name }: Bucket, key: string): void {
-  index.split(key).catch((error: unknown) => {
-    log.warn(`a shard of the bucket ${name} could not be split`, { error });
-  });
-}
-
-export function storedVersion(version: Omit<NewVersion, "data" | "condition">) {
-  const { about, acl, tags, size, etag, storageClass } = version;
-  const { algorithm, type } = about.checksum ?? {};
-  const shown: ShownVersion = {
-    size,
-    etag,
-    owner: acl.owner,
+/** Converts the settings of a new object to the form in which the object service commits them. */
+export function encodeSettings(
+  call: ApiCall,
+  authorized: Bucket,
+  { acl, tags, storageClass }: ObjectSettings,
+): Pick<NewVersion, "storageClass" | "tags" | "resolveAcl"> {
+  return {
     storageClass,
-    checksum: algorithm === undefined ? "" : `${algorithm} ${type}`,
-  };
-  const details = {
-    about: encode(objectAbout, about),
-    acl: encode(storedAcl, acl),
     tags: encode(storedTags, tags),
+    resolveAcl(current) {
+      // The ACL depends on the bucket's settings, so compute it again if they have been reloaded.
+      const checked = current === authorized ? acl : readObjectSettings(call, current, tags).acl;
+      return { owner: checked.owner, acl: encode(storedAcl, checked) };
+    },
   };
-  return { shown, details };
-}
-
-export function asIndexCondition({ ifMatch, ifNoneMatch }: WriteCondition = {}) {
-  const etags = (condition: WriteCondition["ifMatch"]) =>
-    condition && (condition === "*" ? {} : { etags: condition });
-  if (ifMatch === undefined && ifNoneMatch === undefined) return undefined;
-  return { ifMatch: etags(ifMatch), ifNoneMatch: etags(ifNoneMatch) };
 }

@@ -1,26 +1,26 @@
-/** DeleteObjects: up to 1,000 at once, each with its own outcome. */
+/** Request and response XML of DeleteObjects, which reports a separate result for each key. */
 
+import { S3Error } from "../s3-error.ts";
 import {
-  all,
   checkChildren,
+  childrenNamed,
   malformedXml,
-  onlyText,
   optionalText,
   readXml,
+  requiredText,
   type XmlElement,
   type XmlSource,
 } from "../xml/xml-reader.ts";
-import { given, type XmlNode } from "../xml/xml-writer.ts";
-import { KEY_SIZE_MAX } from "./object-key.ts";
-import { S3Error } from "./s3-error.ts";
-import { type DeleteCondition, deleteCondition } from "./write-condition.ts";
+import { optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+import { type DeleteCondition, parseDeleteCondition } from "./conditions.ts";
+import { MAX_KEY_BYTES } from "./names.ts";
 
-const OBJECTS_MAX = 1000;
-/** Total length of keys and version IDs. The response repeats them even if they are invalid. */
-const NAMES_LENGTH_MAX = OBJECTS_MAX * (KEY_SIZE_MAX + 64);
+const MAX_OBJECTS = 1000;
+/** Maximum total length of keys and version IDs. The response repeats even invalid ones. */
+const MAX_NAMES_LENGTH = MAX_OBJECTS * (MAX_KEY_BYTES + 64);
 
 export interface ObjectToDelete {
-  /** Not checked: a key that cannot be is the failure of this one, not of all. */
+  /** Not validated here: an invalid key fails only its own deletion. */
   readonly key: string;
   readonly versionId: string | undefined;
   readonly condition: DeleteCondition;
@@ -28,16 +28,16 @@ export interface ObjectToDelete {
 
 export interface DeleteRequest {
   readonly objects: readonly ObjectToDelete[];
-  /** Only failures are to be reported. */
+  /** Report only failures. */
   readonly isQuiet: boolean;
 }
 
 export function readDelete(body: XmlSource): DeleteRequest {
   const root = readXml(body, "Delete");
   checkChildren(root, "Object", "Quiet");
-  const objects = all(root, "Object");
-  if (objects.length === 0 || objects.length > OBJECTS_MAX) {
-    throw malformedXml(`It does not have between 1 and ${OBJECTS_MAX} objects.`);
+  const objects = childrenNamed(root, "Object");
+  if (objects.length === 0 || objects.length > MAX_OBJECTS) {
+    throw malformedXml(`The request must list between 1 and ${MAX_OBJECTS} objects.`);
   }
   const isQuiet = optionalText(root, "Quiet")?.trim().toLowerCase() === "true";
   const parsed = objects.map(readObject);
@@ -45,16 +45,17 @@ export function readDelete(body: XmlSource): DeleteRequest {
     (sum, { key, versionId = "" }) => sum + key.length + versionId.length,
     0,
   );
-  if (length > NAMES_LENGTH_MAX) throw malformedXml("Its keys and version IDs are too long.");
+  if (length > MAX_NAMES_LENGTH)
+    throw malformedXml("The keys and version IDs are too long in total.");
   return { objects: parsed, isQuiet };
 }
 
 function readObject(element: XmlElement): ObjectToDelete {
   checkChildren(element, "Key", "VersionId", "ETag", "LastModifiedTime", "Size");
   return {
-    key: onlyText(element, "Key"),
+    key: requiredText(element, "Key"),
     versionId: optionalText(element, "VersionId") || undefined,
-    condition: deleteCondition({
+    condition: parseDeleteCondition({
       etag: optionalText(element, "ETag"),
       modified: optionalText(element, "LastModifiedTime"),
       size: optionalText(element, "Size")?.trim(),
@@ -64,19 +65,19 @@ function readObject(element: XmlElement): ObjectToDelete {
 
 export interface Deletion {
   readonly key: string;
-  /** As it was asked for. */
+  /** Echoed from the request. */
   readonly versionId: string | undefined;
-  /** The version of the delete marker that was created or removed, or why nothing was. */
+  /** The version ID of any delete marker that was created or removed, or the error. */
   readonly outcome: { readonly deleteMarker?: string } | S3Error;
 }
 
 export function deletedXml(deletions: readonly Deletion[], isQuiet: boolean): XmlNode {
-  const shown = deletions.filter(({ outcome }) => !isQuiet || outcome instanceof S3Error);
-  return ["DeleteResult", shown.map(deletionXml)];
+  const reported = deletions.filter(({ outcome }) => !isQuiet || outcome instanceof S3Error);
+  return ["DeleteResult", reported.map(deletionXml)];
 }
 
 function deletionXml({ key, versionId, outcome }: Deletion): XmlNode {
-  const object: readonly XmlNode[] = [["Key", key], ...given("VersionId", versionId)];
+  const object: readonly XmlNode[] = [["Key", key], ...optionalNode("VersionId", versionId)];
   if (outcome instanceof S3Error) {
     return ["Error", [...object, ["Code", outcome.code], ["Message", outcome.message]]];
   }

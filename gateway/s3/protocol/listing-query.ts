@@ -1,30 +1,35 @@
 /**
- * What a listing is asked for. Where it goes on is said in a different way by each kind of listing, and is a cursor behind each of
- * them. Keys are in the order of their bytes.
+ * Parses the query parameters of listings. The markers and continuation tokens of the different
+ * operations are all converted to a Cursor. Keys are ordered by their UTF-8 bytes.
  */
-import { checkKeySize } from "./object-key.ts";
-import { PARTS_MAX } from "./part-number.ts";
-import { S3Error } from "./s3-error.ts";
-import type { Query } from "./uri.ts";
 
-export const PAGE_MAX = 1000;
-const BUCKETS_MAX = 10_000;
-const INT_MAX = 2 ** 31 - 1;
+import { MAX_PARTS } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { S3Error } from "../s3-error.ts";
+import { checkKeySize } from "./names.ts";
+import type { Query } from "./request.ts";
 
-/** The last thing that was listed. */
+export const MAX_PAGE_SIZE = 1000;
+const MAX_BUCKETS = 10_000;
+const MAX_INT32 = 2 ** 31 - 1;
+
+/** The last item of the previous page. */
 export interface Cursor {
-  /** Of an object, or what a group of keys begins with: then none of the group comes again. */
+  /**
+   * A key or a common prefix. After a common prefix, the listing skips all keys that start with it.
+   */
   readonly key: string;
-  readonly isGroup: boolean;
+  readonly isCommonPrefix: boolean;
 }
 
 interface Listing<After> {
   readonly prefix: string;
-  /** "" if keys are not to be grouped. */
+  /** "" if keys are not grouped into common prefixes. */
   readonly delimiter: string;
-  /** As it was asked for; answers repeat it. */
+  /** The requested maximum, which the response echoes. */
   readonly max: number;
-  /** How many keys and groups the page may have: nobody gets more than 1,000. None is a whole page of nothing, not a cut one. */
+  /**
+   * The effective maximum, at most 1,000. A limit of 0 gives an empty page that is not truncated.
+   */
   readonly limit: number;
   readonly isUrlEncoded: boolean;
   readonly after: After | undefined;
@@ -33,13 +38,13 @@ interface Listing<After> {
 export interface ObjectsQuery extends Listing<Cursor> {
   readonly version: 1 | 2;
   readonly withOwner: boolean;
-  /** What version 1 calls marker and version 2 start-after, if it was given. */
+  /** The `marker` (version 1) or `start-after` (version 2) parameter. */
   readonly start: string | undefined;
   readonly token: string | undefined;
 }
 
 export interface VersionCursor extends Cursor {
-  /** Undefined if all versions of the key are behind. */
+  /** Undefined resumes after all versions of the key. */
   readonly versionId: string | undefined;
 }
 
@@ -49,7 +54,7 @@ export interface VersionsQuery extends Listing<VersionCursor> {
 }
 
 export interface UploadCursor extends Cursor {
-  /** Undefined if all uploads of the key are behind. */
+  /** Undefined resumes after all uploads of the key. */
   readonly uploadId: string | undefined;
 }
 
@@ -61,8 +66,13 @@ export interface UploadsQuery extends Listing<UploadCursor> {
 export function readObjectsQuery(query: Query): ObjectsQuery {
   const version = query.get("list-type") === "2" ? 2 : 1;
   for (const name of version === 2 ? ["marker"] : ["continuation-token", "start-after"]) {
-    // Whoever believes that it counts would get the same page for ever.
-    if (query.has(name)) throw refused(query, name, `It does not belong to version ${version}.`);
+    // Ignoring the other version's marker would return the same page forever.
+    if (query.has(name))
+      throw invalidParameter(
+        query,
+        name,
+        `${name} is not supported by version ${version} of ListObjects.`,
+      );
   }
   const common = readCommon(query, "max-keys");
   const start = query.get(version === 2 ? "start-after" : "marker");
@@ -73,7 +83,7 @@ export function readObjectsQuery(query: Query): ObjectsQuery {
     withOwner: version === 1 || query.get("fetch-owner") === "true",
     start,
     token,
-    after: token ? cursorOf(token) : cursorAt(start, common),
+    after: token ? decodeToken(token) : markerToCursor(start, common),
   };
 }
 
@@ -83,62 +93,62 @@ export function readVersionsQuery(query: Query): VersionsQuery {
   const versionIdMarker = query.get("version-id-marker") ?? "";
   if (versionIdMarker !== "" && keyMarker === "") {
     const reason = "A version-id marker cannot be specified without a key marker.";
-    throw refused(query, "version-id-marker", reason);
+    throw invalidParameter(query, "version-id-marker", reason);
   }
-  const cursor = cursorAt(keyMarker, common);
-  const after = cursor && { ...cursor, versionId: within(cursor, versionIdMarker) };
+  const cursor = markerToCursor(keyMarker, common);
+  const after = cursor && { ...cursor, versionId: markerWithinKey(cursor, versionIdMarker) };
   return { ...common, keyMarker, versionIdMarker, after };
 }
 
 export function readUploadsQuery(query: Query): UploadsQuery {
   const common = readCommon(query, "max-uploads");
   const keyMarker = query.get("key-marker") ?? "";
-  // Alone it means nothing.
+  // upload-id-marker is ignored without key-marker.
   const uploadIdMarker = keyMarker === "" ? "" : (query.get("upload-id-marker") ?? "");
   checkKeySize(uploadIdMarker);
-  const cursor = cursorAt(keyMarker, common);
-  const after = cursor && { ...cursor, uploadId: within(cursor, uploadIdMarker) };
+  const cursor = markerToCursor(keyMarker, common);
+  const after = cursor && { ...cursor, uploadId: markerWithinKey(cursor, uploadIdMarker) };
   return { ...common, keyMarker, uploadIdMarker, after };
 }
 
-/** Which of a key's was the last; of a group there are none left. */
-function within({ isGroup }: Cursor, marker: string): string | undefined {
-  return isGroup || marker === "" ? undefined : marker;
+/** A version or upload marker applies to a key, and not to a common prefix. */
+function markerWithinKey({ isCommonPrefix }: Cursor, marker: string): string | undefined {
+  return isCommonPrefix || marker === "" ? undefined : marker;
 }
 
 export interface PartsQuery {
   readonly max: number;
   readonly limit: number;
-  /** The number of the last part that was listed, or 0. */
+  /** The last part number of the previous page, or 0. */
   readonly after: number;
 }
 
 export function readPartsQuery(query: Query): PartsQuery {
-  const max = readCount(query, "max-parts", PAGE_MAX);
-  const after = Math.min(readCount(query, "part-number-marker", 0), PARTS_MAX);
-  return { max, limit: Math.min(max, PAGE_MAX), after };
+  const max = readCount(query, "max-parts", MAX_PAGE_SIZE);
+  const after = Math.min(readCount(query, "part-number-marker", 0), MAX_PARTS);
+  return { max, limit: Math.min(max, MAX_PAGE_SIZE), after };
 }
 
 export interface BucketsQuery {
   readonly prefix: string | undefined;
   readonly region: string | undefined;
   readonly limit: number;
-  /** The name of the last bucket that was listed, or "". */
+  /** The last bucket name of the previous page, or "". */
   readonly after: string;
 }
 
 export function readBucketsQuery(query: Query): BucketsQuery {
-  const limit = readCount(query, "max-buckets", BUCKETS_MAX);
-  if (limit < 1 || limit > BUCKETS_MAX) {
-    const range = `Argument max-buckets must be an integer between 1 and ${BUCKETS_MAX}`;
-    throw refused(query, "max-buckets", range);
+  const limit = readCount(query, "max-buckets", MAX_BUCKETS);
+  if (limit < 1 || limit > MAX_BUCKETS) {
+    const range = `Argument max-buckets must be an integer between 1 and ${MAX_BUCKETS}`;
+    throw invalidParameter(query, "max-buckets", range);
   }
   const token = query.get("continuation-token");
   return {
     prefix: query.get("prefix"),
     region: query.get("bucket-region"),
     limit,
-    after: token ? cursorOf(token).key : "",
+    after: token ? decodeToken(token).key : "",
   };
 }
 
@@ -147,50 +157,54 @@ function readCommon(query: Query, maxName: string): Omit<Listing<never>, "after"
   for (const text of [prefix, delimiter]) checkKeySize(text);
   const encoding = query.get("encoding-type");
   if (encoding !== undefined && encoding.toLowerCase() !== "url") {
-    throw refused(query, "encoding-type", "Invalid Encoding Method specified in Request");
+    throw invalidParameter(query, "encoding-type", "Invalid Encoding Method specified in Request");
   }
-  // Of Ceph's gateway. An ordered listing is one that need not be ordered.
+  // An RGW extension. Listings are always ordered, which also satisfies such a request.
   if (query.get("allow-unordered") === "true" && delimiter !== "") {
-    throw refused(query, "delimiter", "An unordered listing cannot have a delimiter.");
+    throw invalidParameter(query, "delimiter", "allow-unordered cannot be used with a delimiter.");
   }
-  const max = readCount(query, maxName, PAGE_MAX);
-  const limit = Math.min(max, PAGE_MAX);
+  const max = readCount(query, maxName, MAX_PAGE_SIZE);
+  const limit = Math.min(max, MAX_PAGE_SIZE);
   return { prefix, delimiter, max, limit, isUrlEncoded: encoding !== undefined };
 }
 
-function readCount(query: Query, name: string, otherwise: number): number {
+function readCount(query: Query, name: string, fallback: number): number {
   const text = query.get(name);
-  if (!text) return otherwise;
+  if (!text) return fallback;
   if (!/^-?\d+$/.test(text)) {
-    throw refused(query, name, `Provided ${name} not an integer or within integer range`);
+    throw invalidParameter(query, name, `Provided ${name} not an integer or within integer range`);
   }
   const count = Number(text);
-  if (count >= 0 && count <= INT_MAX) return count;
-  throw refused(query, name, `Argument ${name} must be an integer between 0 and ${INT_MAX}`);
+  if (count >= 0 && count <= MAX_INT32) return count;
+  throw invalidParameter(
+    query,
+    name,
+    `Argument ${name} must be an integer between 0 and ${MAX_INT32}`,
+  );
 }
 
-/** A marker inside a group is behind all of it: the group was listed where it begins. */
-function cursorAt(
+/** A marker inside a common prefix resumes after that prefix, which has already been listed. */
+function markerToCursor(
   marker: string | undefined,
   { prefix, delimiter }: { readonly prefix: string; readonly delimiter: string },
 ): Cursor | undefined {
   if (!marker) return undefined;
   checkKeySize(marker);
-  const isGrouped = delimiter !== "" && marker.startsWith(prefix);
-  const end = isGrouped ? marker.indexOf(delimiter, prefix.length) : -1;
-  if (end < 0) return { key: marker, isGroup: false };
-  return { key: marker.slice(0, end + delimiter.length), isGroup: true };
+  const isCommonPrefixed = delimiter !== "" && marker.startsWith(prefix);
+  const end = isCommonPrefixed ? marker.indexOf(delimiter, prefix.length) : -1;
+  if (end < 0) return { key: marker, isCommonPrefix: false };
+  return { key: marker.slice(0, end + delimiter.length), isCommonPrefix: true };
 }
 
-/** What clients get as a continuation token, to give it back as it is. */
-export function tokenOf({ key, isGroup }: Cursor): string {
-  return Buffer.from(`${isGroup ? "g" : "k"}${key}`).toString("base64url");
+/** Encodes a cursor as an opaque continuation token. */
+export function encodeToken({ key, isCommonPrefix }: Cursor): string {
+  return Buffer.from(`${isCommonPrefix ? "g" : "k"}${key}`).toString("base64url");
 }
 
-function cursorOf(token: string): Cursor {
+function decodeToken(token: string): Cursor {
   const text = Buffer.from(token, "base64url").toString();
-  const cursor = { key: text.slice(1), isGroup: text.startsWith("g") };
-  if (tokenOf(cursor) !== token) {
+  const cursor = { key: text.slice(1), isCommonPrefix: text.startsWith("g") };
+  if (encodeToken(cursor) !== token) {
     const details = { ArgumentName: "continuation-token" };
     throw new S3Error("InvalidArgument", "The continuation token provided is incorrect", {
       details,
@@ -200,7 +214,7 @@ function cursorOf(token: string): Cursor {
   return cursor;
 }
 
-function refused(query: Query, name: string, reason: string): S3Error {
+function invalidParameter(query: Query, name: string, reason: string): S3Error {
   const details = { ArgumentName: name, ArgumentValue: query.get(name) ?? "" };
   return new S3Error("InvalidArgument", reason, { details });
 }

@@ -1,28 +1,31 @@
-/** Pages of listings, element for element as AWS writes them: some clients read them by position. */
+/**
+ * XML of listing responses. Elements are in the same order as on AWS, because some clients rely on
+ * it.
+ */
 
 import {
   element,
   elementsOf,
-  escaped,
-  given,
+  escapeXml,
+  optionalNode,
   type XmlContent,
   type XmlElements,
   type XmlNode,
 } from "../xml/xml-writer.ts";
-import { checksumXml, type ObjectChecksum } from "./checksum-xml.ts";
-import { quoted } from "./etag.ts";
+import { quoteEtag } from "./conditions.ts";
 import {
   type Cursor,
+  encodeToken,
   type ObjectsQuery,
   type PartsQuery,
-  tokenOf,
   type UploadCursor,
   type UploadsQuery,
   type VersionCursor,
   type VersionsQuery,
 } from "./listing-query.ts";
-import { isoTime } from "./timestamp.ts";
-import { encodeUri } from "./uri.ts";
+import { checksumXml, type XmlChecksum } from "./multipart.ts";
+import { encodeUri } from "./request.ts";
+import { formatIsoTime } from "./timestamp.ts";
 
 export interface Owner {
   readonly id: string;
@@ -31,9 +34,8 @@ export interface Owner {
 
 export interface Page<Entry, Next> {
   readonly entries: readonly Entry[];
-  /** What each group of keys begins with. */
-  readonly groups: readonly string[];
-  /** The last entry or group, if there are more. */
+  readonly commonPrefixes: readonly string[];
+  /** Set if the listing is truncated. */
   readonly next: Next | undefined;
 }
 
@@ -44,40 +46,40 @@ export interface ListedObject {
   readonly size: number;
   readonly storageClass: string;
   readonly owner: Owner;
-  readonly checksum?: Pick<ObjectChecksum, "algorithm" | "type"> | undefined;
+  readonly checksum?: Pick<XmlChecksum, "algorithm" | "type"> | undefined;
 }
 
 export function objectsXml(
   bucket: string,
   query: ObjectsQuery,
-  { entries, groups, next }: Page<ListedObject, Cursor>,
+  { entries, commonPrefixes, next }: Page<ListedObject, Cursor>,
 ): XmlNode {
   const text = encoder(query);
   const { version, start, token, delimiter, withOwner } = query;
   const position =
     version === 1
       ? [
-          ...given("Marker", text(start ?? "")),
-          // Without groups the last key says it.
-          ...given("NextMarker", next && delimiter !== "" ? text(next.key) : undefined),
+          ...optionalNode("Marker", text(start ?? "")),
+          // Without a delimiter, clients use the last key as the next marker.
+          ...optionalNode("NextMarker", next && delimiter !== "" ? text(next.key) : undefined),
         ]
       : [
-          ...given("ContinuationToken", token),
-          ...given("NextContinuationToken", next && tokenOf(next)),
-          ...given("StartAfter", start === undefined ? undefined : text(start)),
-          ...given("KeyCount", entries.length + groups.length),
+          ...optionalNode("ContinuationToken", token),
+          ...optionalNode("NextContinuationToken", next && encodeToken(next)),
+          ...optionalNode("StartAfter", start === undefined ? undefined : text(start)),
+          ...optionalNode("KeyCount", entries.length + commonPrefixes.length),
         ];
   const content: XmlContent = [
     ["Name", bucket],
-    // Of version 1, boto3 decodes everything but this. It asks for the encoding by itself.
+    // boto3 requests URL encoding by default, but does not decode Prefix in version 1.
     ["Prefix", version === 1 ? query.prefix : text(query.prefix)],
     ...position,
     ["MaxKeys", String(query.max)],
-    ...given("Delimiter", text(delimiter) || undefined),
-    ...given("EncodingType", query.isUrlEncoded ? "url" : undefined),
+    ...optionalNode("Delimiter", text(delimiter) || undefined),
+    ...optionalNode("EncodingType", query.isUrlEncoded ? "url" : undefined),
     ["IsTruncated", String(next !== undefined)],
     elementsOf(entries, (object) => contentsXml(object, text, withOwner)),
-    groupsXml(groups, text),
+    commonPrefixesXml(commonPrefixes, text),
   ];
   return ["ListBucketResult", content];
 }
@@ -86,12 +88,12 @@ function contentsXml(object: ListedObject, text: Encoder, withOwner: boolean): s
   return `<Contents>${element("Key", text(object.key))}${objectXml(object, withOwner)}</Contents>`;
 }
 
-/** What needs no escaping is written as it is. */
+/** Written as a string for speed. Values that cannot contain markup are not escaped. */
 function objectXml(object: ListedObject, withOwner: boolean): string {
   const { modifiedMs, etag, checksum, size, owner, storageClass } = object;
   const { algorithm, type } = checksum ?? {};
   return (
-    `<LastModified>${isoTime(modifiedMs)}</LastModified><ETag>&quot;${escaped(etag)}&quot;</ETag>` +
+    `<LastModified>${formatIsoTime(modifiedMs)}</LastModified><ETag>&quot;${escapeXml(etag)}&quot;</ETag>` +
     (algorithm === undefined ? "" : `<ChecksumAlgorithm>${algorithm}</ChecksumAlgorithm>`) +
     (type === undefined ? "" : `<ChecksumType>${type}</ChecksumType>`) +
     `<Size>${size}</Size>${withOwner ? ownerText(owner) : ""}` +
@@ -103,12 +105,12 @@ function ownerText({ id, displayName }: Owner): string {
   return `<Owner>${element("ID", id)}${element("DisplayName", displayName)}</Owner>`;
 }
 
-interface VersionPlace {
+interface VersionIdentity {
   readonly versionId: string;
   readonly isLatest: boolean;
 }
 
-export type ListedVersion = VersionPlace &
+export type ListedVersion = VersionIdentity &
   (
     | (ListedObject & { readonly isDeleteMarker: false })
     | (Pick<ListedObject, "key" | "modifiedMs" | "owner"> & { readonly isDeleteMarker: true })
@@ -117,7 +119,7 @@ export type ListedVersion = VersionPlace &
 export function versionsXml(
   bucket: string,
   query: VersionsQuery,
-  { entries, groups, next }: Page<ListedVersion, VersionCursor>,
+  { entries, commonPrefixes, next }: Page<ListedVersion, VersionCursor>,
 ): XmlNode {
   const text = encoder(query);
   const content: XmlContent = [
@@ -125,26 +127,26 @@ export function versionsXml(
     ["Prefix", text(query.prefix)],
     ["KeyMarker", text(query.keyMarker)],
     ["VersionIdMarker", query.versionIdMarker],
-    ...given("NextKeyMarker", next && text(next.key)),
-    ...given("NextVersionIdMarker", next?.versionId),
+    ...optionalNode("NextKeyMarker", next && text(next.key)),
+    ...optionalNode("NextVersionIdMarker", next?.versionId),
     ["MaxKeys", String(query.max)],
-    ...given("Delimiter", text(query.delimiter) || undefined),
-    ...given("EncodingType", query.isUrlEncoded ? "url" : undefined),
+    ...optionalNode("Delimiter", text(query.delimiter) || undefined),
+    ...optionalNode("EncodingType", query.isUrlEncoded ? "url" : undefined),
     ["IsTruncated", String(next !== undefined)],
     elementsOf(entries, (version) => versionXml(version, text)),
-    groupsXml(groups, text),
+    commonPrefixesXml(commonPrefixes, text),
   ];
   return ["ListVersionsResult", content];
 }
 
 function versionXml(version: ListedVersion, text: Encoder): string {
-  const place =
+  const identity =
     element("Key", text(version.key)) +
     element("VersionId", version.versionId) +
     `<IsLatest>${version.isLatest}</IsLatest>`;
-  if (!version.isDeleteMarker) return `<Version>${place}${objectXml(version, true)}</Version>`;
-  const modified = `<LastModified>${isoTime(version.modifiedMs)}</LastModified>`;
-  return `<DeleteMarker>${place}${modified}${ownerText(version.owner)}</DeleteMarker>`;
+  if (!version.isDeleteMarker) return `<Version>${identity}${objectXml(version, true)}</Version>`;
+  const modified = `<LastModified>${formatIsoTime(version.modifiedMs)}</LastModified>`;
+  return `<DeleteMarker>${identity}${modified}${ownerText(version.owner)}</DeleteMarker>`;
 }
 
 export interface ListedUpload {
@@ -154,13 +156,13 @@ export interface ListedUpload {
   readonly owner: Owner;
   readonly storageClass: string;
   readonly initiatedMs: number;
-  readonly checksum?: Pick<ObjectChecksum, "algorithm" | "type">;
+  readonly checksum?: Pick<XmlChecksum, "algorithm" | "type">;
 }
 
 export function uploadsXml(
   bucket: string,
   query: UploadsQuery,
-  { entries, groups, next }: Page<ListedUpload, UploadCursor>,
+  { entries, commonPrefixes, next }: Page<ListedUpload, UploadCursor>,
 ): XmlNode {
   const text = encoder(query);
   const content: XmlContent = [
@@ -169,10 +171,10 @@ export function uploadsXml(
     ["UploadIdMarker", query.uploadIdMarker],
     ["NextKeyMarker", text(next?.key ?? "")],
     ["NextUploadIdMarker", next?.uploadId ?? ""],
-    ...given("Delimiter", text(query.delimiter) || undefined),
+    ...optionalNode("Delimiter", text(query.delimiter) || undefined),
     ["Prefix", text(query.prefix)],
     ["MaxUploads", String(query.limit)],
-    ...given("EncodingType", query.isUrlEncoded ? "url" : undefined),
+    ...optionalNode("EncodingType", query.isUrlEncoded ? "url" : undefined),
     ["IsTruncated", String(next !== undefined)],
     ...entries.map(
       (upload): XmlNode => [
@@ -180,20 +182,20 @@ export function uploadsXml(
         [["Key", text(upload.key)], ["UploadId", upload.uploadId], ...uploadXml(upload)],
       ],
     ),
-    groupsXml(groups, text),
+    commonPrefixesXml(commonPrefixes, text),
   ];
   return ["ListMultipartUploadsResult", content];
 }
 
-/** What a listing of uploads and one of an upload's parts say alike. */
+/** The elements that ListMultipartUploads and ListParts have in common. */
 function uploadXml(upload: Omit<ListedUpload, "key" | "uploadId">): readonly XmlNode[] {
   return [
     ownerXml("Initiator", upload.initiator),
     ownerXml("Owner", upload.owner),
     ["StorageClass", upload.storageClass],
-    ["Initiated", isoTime(upload.initiatedMs)],
-    ...given("ChecksumAlgorithm", upload.checksum?.algorithm),
-    ...given("ChecksumType", upload.checksum?.type),
+    ["Initiated", formatIsoTime(upload.initiatedMs)],
+    ...optionalNode("ChecksumAlgorithm", upload.checksum?.algorithm),
+    ...optionalNode("ChecksumType", upload.checksum?.type),
   ];
 }
 
@@ -202,7 +204,7 @@ export interface ListedPart {
   readonly modifiedMs: number;
   readonly etag: string;
   readonly size: number;
-  readonly checksum: ObjectChecksum | undefined;
+  readonly checksum: XmlChecksum | undefined;
 }
 
 export interface PartsPage {
@@ -233,8 +235,8 @@ export function partsXml(
 function partXml({ number, modifiedMs, etag, size, checksum }: ListedPart): XmlNode {
   const content: readonly XmlNode[] = [
     ["PartNumber", String(number)],
-    ["LastModified", isoTime(modifiedMs)],
-    ["ETag", quoted(etag)],
+    ["LastModified", formatIsoTime(modifiedMs)],
+    ["ETag", quoteEtag(etag)],
     ["Size", String(size)],
     ...checksumXml(checksum),
   ];
@@ -247,9 +249,9 @@ function encoder({ isUrlEncoded }: { readonly isUrlEncoded: boolean }): Encoder 
   return isUrlEncoded ? encodeUri : (text) => text;
 }
 
-function groupsXml(groups: readonly string[], text: Encoder): XmlElements {
+function commonPrefixesXml(commonPrefixes: readonly string[], text: Encoder): XmlElements {
   return elementsOf(
-    groups,
+    commonPrefixes,
     (group) => `<CommonPrefixes>${element("Prefix", text(group))}</CommonPrefixes>`,
   );
 }

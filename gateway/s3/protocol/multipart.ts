@@ -1,59 +1,101 @@
-/** What is said when an upload in parts begins and ends, and when a part or an object is copied. */
+/** Part numbers, and the XML of multipart uploads, copies and their checksums. */
 
+import { MAX_PARTS } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import {
-  all,
+  CHECKSUM_ALGORITHMS,
+  type ChecksumAlgorithm,
+  type ChecksumType,
+} from "../../service/object-metadata.ts";
+import { S3Error } from "../s3-error.ts";
+import {
   checkChildren,
+  childrenNamed,
   malformedXml,
-  onlyText,
+  optionalText,
   readXml,
+  requiredText,
   type XmlElement,
   type XmlSource,
 } from "../xml/xml-reader.ts";
-import type { XmlNode } from "../xml/xml-writer.ts";
-import {
-  CHECKSUM_ELEMENTS,
-  checksumXml,
-  type ObjectChecksum,
-  readChecksums,
-} from "./checksum-xml.ts";
-import { quoted, unquoted } from "./etag.ts";
-import type { HttpRequest } from "./http-request.ts";
-import { PARTS_MAX } from "./part-number.ts";
-import { S3Error } from "./s3-error.ts";
-import { isoTime } from "./timestamp.ts";
+import { optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+import { quoteEtag, unquoteEtag } from "./conditions.ts";
+import type { HttpRequest, Query } from "./request.ts";
+import { formatIsoTime } from "./timestamp.ts";
+
+/** Returns undefined if the query has no partNumber. */
+export function readPartNumber(query: Query): number | undefined {
+  const text = query.get("partNumber");
+  if (text === undefined) return undefined;
+  const number = /^\d{1,5}$/.test(text) ? Number(text) : 0;
+  if (number >= 1 && number <= MAX_PARTS) return number;
+  const message = `Part number must be an integer between 1 and ${MAX_PARTS}, inclusive`;
+  const details = { ArgumentName: "partNumber", ArgumentValue: text };
+  throw new S3Error("InvalidArgument", message, { details });
+}
+
+/** A checksum as an XML element such as <ChecksumCRC32>. */
+export interface XmlChecksum {
+  readonly algorithm: ChecksumAlgorithm;
+  readonly value: string;
+  /** Not set for parts. */
+  readonly type?: ChecksumType;
+}
+
+const CHECKSUM_ELEMENTS: readonly string[] = CHECKSUM_ALGORITHMS.map(checksumElementName);
+
+export function readChecksums(parent: XmlElement): readonly XmlChecksum[] {
+  return CHECKSUM_ALGORITHMS.flatMap((algorithm) => {
+    const value = optionalText(parent, checksumElementName(algorithm))?.trim();
+    return value ? [{ algorithm, value }] : [];
+  });
+}
+
+export function checksumXml(checksum: XmlChecksum | undefined): readonly XmlNode[] {
+  if (checksum === undefined) return [];
+  const { algorithm, value, type } = checksum;
+  return [[checksumElementName(algorithm), value], ...optionalNode("ChecksumType", type)];
+}
+
+function checksumElementName(algorithm: ChecksumAlgorithm): string {
+  return `Checksum${algorithm}`;
+}
 
 export interface CompletedPart {
   readonly number: number;
   /** Without quotes. */
   readonly etag: string;
-  readonly checksums: readonly ObjectChecksum[];
+  readonly checksums: readonly XmlChecksum[];
 }
 
-/** In ascending order. */
+/** Parses the body of CompleteMultipartUpload. Returns the parts in ascending order. */
 export function readCompletedParts(body: XmlSource): readonly CompletedPart[] {
   const root = readXml(body, "CompleteMultipartUpload");
   checkChildren(root, "Part");
   // The margin is for clients that list a part twice (see below).
-  if (root.children.length > 2 * PARTS_MAX) throw malformedXml("It lists too many parts.");
-  const parts = all(root, "Part").map(readPart);
-  if (parts.length === 0) throw malformedXml("It has no Part.");
+  if (root.children.length > 2 * MAX_PARTS) throw malformedXml("The request lists too many parts.");
+  const parts = childrenNamed(root, "Part").map(readPart);
+  if (parts.length === 0) throw malformedXml("You must specify at least one part.");
   const isInOrder = parts.every(({ number }, index) => number >= (parts[index - 1]?.number ?? 0));
   if (!isInOrder) throw new S3Error("InvalidPartOrder");
-  // A client that sent a part once more may name it twice. The last one counts, as at Ceph's gateway.
+  // A client that re-uploaded a part may list it twice. As in RGW, the last entry wins.
   return parts.filter(({ number }, index) => number !== parts[index + 1]?.number);
 }
 
 function readPart(element: XmlElement): CompletedPart {
   checkChildren(element, "PartNumber", "ETag", ...CHECKSUM_ELEMENTS);
-  const text = onlyText(element, "PartNumber").trim();
+  const text = requiredText(element, "PartNumber").trim();
   const number = /^\d{1,5}$/.test(text) ? Number(text) : 0;
-  if (number < 1 || number > PARTS_MAX) {
-    throw malformedXml(`A PartNumber is not between 1 and ${PARTS_MAX}.`);
+  if (number < 1 || number > MAX_PARTS) {
+    throw malformedXml(`PartNumber must be between 1 and ${MAX_PARTS}.`);
   }
-  return { number, etag: unquoted(onlyText(element, "ETag")), checksums: readChecksums(element) };
+  return {
+    number,
+    etag: unquoteEtag(requiredText(element, "ETag")),
+    checksums: readChecksums(element),
+  };
 }
 
-/** A client may say how large its object must have become, so that a part that it forgot is not lost. */
+/** Checks x-amz-mp-object-size, with which a client detects that it has omitted a part. */
 export function checkObjectSize(headers: HttpRequest["headers"], size: number): void {
   const { "x-amz-mp-object-size": expected } = headers;
   if (expected === undefined || expected === String(size)) return;
@@ -82,7 +124,7 @@ export interface StoredObject extends UploadAddress {
   /** The object's URL. */
   readonly location: string;
   readonly etag: string;
-  readonly checksum: ObjectChecksum | undefined;
+  readonly checksum: XmlChecksum | undefined;
 }
 
 export function completedXml({ location, bucket, key, etag, checksum }: StoredObject): XmlNode {
@@ -90,13 +132,13 @@ export function completedXml({ location, bucket, key, etag, checksum }: StoredOb
     ["Location", location],
     ["Bucket", bucket],
     ["Key", key],
-    ["ETag", quoted(etag)],
+    ["ETag", quoteEtag(etag)],
     ...checksumXml(checksum),
   ];
   return ["CompleteMultipartUploadResult", content];
 }
 
-/** For a form that wants to be answered with 201. */
+/** The PostObject response for success_action_status=201. */
 export function postedXml({
   location,
   bucket,
@@ -107,24 +149,24 @@ export function postedXml({
     ["Location", location],
     ["Bucket", bucket],
     ["Key", key],
-    ["ETag", quoted(etag)],
+    ["ETag", quoteEtag(etag)],
   ];
   return ["PostResponse", content];
 }
 
-export interface Copied {
+export interface CopyResult {
   readonly etag: string;
   readonly modifiedMs: number;
-  readonly checksum: ObjectChecksum | undefined;
+  readonly checksum: XmlChecksum | undefined;
 }
 
 export function copiedXml(
   root: "CopyObjectResult" | "CopyPartResult",
-  { etag, modifiedMs, checksum }: Copied,
+  { etag, modifiedMs, checksum }: CopyResult,
 ): XmlNode {
   const content: readonly XmlNode[] = [
-    ["LastModified", isoTime(modifiedMs)],
-    ["ETag", quoted(etag)],
+    ["LastModified", formatIsoTime(modifiedMs)],
+    ["ETag", quoteEtag(etag)],
     ...checksumXml(checksum),
   ];
   return [root, content];

@@ -1,13 +1,13 @@
-/** GetObjectAttributes: what HeadObject says and more, but only what is asked for. */
+/** Request headers and response XML of GetObjectAttributes. */
 
+import { S3Error } from "../s3-error.ts";
 import type { XmlNode } from "../xml/xml-writer.ts";
-import { checksumXml, type ObjectChecksum } from "./checksum-xml.ts";
-import type { HttpRequest } from "./http-request.ts";
 import { type PartsQuery, readPartsQuery } from "./listing-query.ts";
 import type { ListedPart } from "./listing-xml.ts";
-import { S3Error } from "./s3-error.ts";
+import { checksumXml, type XmlChecksum } from "./multipart.ts";
+import type { HttpRequest } from "./request.ts";
 
-/** In the order of the answer. */
+/** In response order. */
 const ATTRIBUTES = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"] as const;
 type Attribute = (typeof ATTRIBUTES)[number];
 
@@ -22,10 +22,10 @@ export function readAttributesRequest({ headers }: HttpRequest): AttributesReque
     "x-amz-max-parts": max = "",
     "x-amz-part-number-marker": after = "",
   } = headers;
-  const asked = names.split(",").map((name) => name.trim());
-  const stranger = asked.find((name) => !ATTRIBUTES.some((attribute) => attribute === name));
-  if (stranger !== undefined) {
-    const details = { ArgumentName: "x-amz-object-attributes", ArgumentValue: stranger };
+  const requested = names.split(",").map((name) => name.trim());
+  const unknown = requested.find((name) => !ATTRIBUTES.some((attribute) => attribute === name));
+  if (unknown !== undefined) {
+    const details = { ArgumentName: "x-amz-object-attributes", ArgumentValue: unknown };
     throw new S3Error("InvalidArgument", "Invalid attribute name specified.", { details });
   }
   const parts = new Map([
@@ -33,17 +33,17 @@ export function readAttributesRequest({ headers }: HttpRequest): AttributesReque
     ["part-number-marker", after],
   ]);
   return {
-    attributes: ATTRIBUTES.filter((attribute) => asked.includes(attribute)),
+    attributes: ATTRIBUTES.filter((attribute) => requested.includes(attribute)),
     parts: readPartsQuery(parts),
   };
 }
 
 export interface ObjectAttributes {
   readonly etag: string;
-  readonly checksum: ObjectChecksum | undefined;
+  readonly checksum: XmlChecksum | undefined;
   readonly storageClass: string;
   readonly size: number;
-  /** Undefined if it came as a whole. */
+  /** Undefined unless the object was created by a multipart upload. */
   readonly parts:
     | {
         readonly total: number;
@@ -65,7 +65,7 @@ function attributeXml(
 ): readonly XmlNode[] {
   switch (name) {
     case "ETag":
-      // Here, and nowhere else, without quotes.
+      // Unlike in all other responses, the ETag is not quoted.
       return [[name, etag]];
     case "Checksum":
       return checksum === undefined ? [] : [[name, checksumXml(checksum)]];

@@ -1,10 +1,163 @@
-/** From a request to what it asks for. Nothing here knows whether the bucket or the object exists, or who may do it. */
-import { type BucketAddress, readBucketAddress } from "./bucket-name.ts";
-import type { HttpRequest } from "./http-request.ts";
-import { checkKey } from "./object-key.ts";
-import { type Level, OPERATIONS, type Operation } from "./operation.ts";
-import { S3Error } from "./s3-error.ts";
-import { decodeUri, invalidUri, type Query, readQuery } from "./uri.ts";
+/**
+ * Maps an HTTP request to an S3 operation, bucket and key. It checks neither existence nor
+ * permissions.
+ */
+
+import { S3Error } from "../s3-error.ts";
+import { type BucketAddress, checkKey, readBucketAddress } from "./names.ts";
+import { decodeUri, type HttpRequest, invalidUri, type Query, readQuery } from "./request.ts";
+
+export type Level = "service" | "bucket" | "object";
+type Method = "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
+
+/** Operations by subresource and method, with their AWS names. "" means no subresource. */
+const SERVICE = {
+  "": { GET: "ListBuckets" },
+  /** An RGW extension. */
+  usage: { GET: "GetUsage" },
+} as const;
+
+const BUCKET = {
+  "": {
+    GET: "ListObjects",
+    HEAD: "HeadBucket",
+    PUT: "CreateBucket",
+    POST: "PostObject",
+    DELETE: "DeleteBucket",
+  },
+  abac: { GET: "GetBucketAbac", PUT: "PutBucketAbac" },
+  accelerate: {
+    GET: "GetBucketAccelerateConfiguration",
+    PUT: "PutBucketAccelerateConfiguration",
+  },
+  acl: { GET: "GetBucketAcl", PUT: "PutBucketAcl" },
+  analytics: {
+    GET: "GetBucketAnalyticsConfiguration",
+    PUT: "PutBucketAnalyticsConfiguration",
+    DELETE: "DeleteBucketAnalyticsConfiguration",
+  },
+  cors: { GET: "GetBucketCors", PUT: "PutBucketCors", DELETE: "DeleteBucketCors" },
+  delete: { POST: "DeleteObjects" },
+  encryption: {
+    GET: "GetBucketEncryption",
+    PUT: "PutBucketEncryption",
+    DELETE: "DeleteBucketEncryption",
+  },
+  "intelligent-tiering": {
+    GET: "GetBucketIntelligentTieringConfiguration",
+    PUT: "PutBucketIntelligentTieringConfiguration",
+    DELETE: "DeleteBucketIntelligentTieringConfiguration",
+  },
+  inventory: {
+    GET: "GetBucketInventoryConfiguration",
+    PUT: "PutBucketInventoryConfiguration",
+    DELETE: "DeleteBucketInventoryConfiguration",
+  },
+  lifecycle: {
+    GET: "GetBucketLifecycleConfiguration",
+    PUT: "PutBucketLifecycleConfiguration",
+    DELETE: "DeleteBucketLifecycle",
+  },
+  location: { GET: "GetBucketLocation" },
+  logging: { GET: "GetBucketLogging", PUT: "PutBucketLogging", POST: "PostBucketLogging" },
+  metadataConfiguration: {
+    GET: "GetBucketMetadataConfiguration",
+    POST: "CreateBucketMetadataConfiguration",
+    DELETE: "DeleteBucketMetadataConfiguration",
+  },
+  // Listed so that a PUT with one of these subresources does not create a bucket.
+  metadataInventoryTable: {},
+  metadataJournalTable: {},
+  metadataTable: {
+    GET: "GetBucketMetadataTableConfiguration",
+    POST: "CreateBucketMetadataTableConfiguration",
+    DELETE: "DeleteBucketMetadataTableConfiguration",
+  },
+  metrics: {
+    GET: "GetBucketMetricsConfiguration",
+    PUT: "PutBucketMetricsConfiguration",
+    DELETE: "DeleteBucketMetricsConfiguration",
+  },
+  notification: {
+    GET: "GetBucketNotificationConfiguration",
+    PUT: "PutBucketNotificationConfiguration",
+  },
+  "object-lock": { GET: "GetObjectLockConfiguration", PUT: "PutObjectLockConfiguration" },
+  ownershipControls: {
+    GET: "GetBucketOwnershipControls",
+    PUT: "PutBucketOwnershipControls",
+    DELETE: "DeleteBucketOwnershipControls",
+  },
+  policy: { GET: "GetBucketPolicy", PUT: "PutBucketPolicy", DELETE: "DeleteBucketPolicy" },
+  policyStatus: { GET: "GetBucketPolicyStatus" },
+  publicAccessBlock: {
+    GET: "GetPublicAccessBlock",
+    PUT: "PutPublicAccessBlock",
+    DELETE: "DeletePublicAccessBlock",
+  },
+  replication: {
+    GET: "GetBucketReplication",
+    PUT: "PutBucketReplication",
+    DELETE: "DeleteBucketReplication",
+  },
+  requestPayment: { GET: "GetBucketRequestPayment", PUT: "PutBucketRequestPayment" },
+  tagging: { GET: "GetBucketTagging", PUT: "PutBucketTagging", DELETE: "DeleteBucketTagging" },
+  uploads: { GET: "ListMultipartUploads" },
+  versioning: { GET: "GetBucketVersioning", PUT: "PutBucketVersioning" },
+  versions: { GET: "ListObjectVersions" },
+  website: { GET: "GetBucketWebsite", PUT: "PutBucketWebsite", DELETE: "DeleteBucketWebsite" },
+} as const;
+
+const OBJECT = {
+  "": {
+    GET: "GetObject",
+    HEAD: "HeadObject",
+    PUT: "PutObject",
+    DELETE: "DeleteObject",
+  },
+  acl: { GET: "GetObjectAcl", PUT: "PutObjectAcl" },
+  /** An RGW extension. */
+  append: { PUT: "AppendObject" },
+  attributes: { GET: "GetObjectAttributes" },
+  encryption: { PUT: "UpdateObjectEncryption" },
+  "legal-hold": { GET: "GetObjectLegalHold", PUT: "PutObjectLegalHold" },
+  renameObject: { PUT: "RenameObject" },
+  restore: { POST: "RestoreObject" },
+  retention: { GET: "GetObjectRetention", PUT: "PutObjectRetention" },
+  select: { POST: "SelectObjectContent" },
+  tagging: { GET: "GetObjectTagging", PUT: "PutObjectTagging", DELETE: "DeleteObjectTagging" },
+  torrent: { GET: "GetObjectTorrent" },
+  uploadId: {
+    GET: "ListParts",
+    PUT: "UploadPart",
+    POST: "CompleteMultipartUpload",
+    DELETE: "AbortMultipartUpload",
+  },
+  uploads: { POST: "CreateMultipartUpload" },
+} as const;
+
+type Entries<Table> = { [Name in keyof Table]: Table[Name][keyof Table[Name]] }[keyof Table];
+
+export type Operation =
+  | Entries<typeof SERVICE>
+  | Entries<typeof BUCKET>
+  | Entries<typeof OBJECT>
+  // Variants of a table entry, selected by a header or an ordinary query parameter.
+  | "ListObjectsV2"
+  | "CopyObject"
+  | "UploadPartCopy"
+  // A CORS preflight request (OPTIONS).
+  | "Preflight";
+
+type OperationTable = Readonly<
+  Record<string, Readonly<Partial<Record<Method | string, Operation>>> | undefined>
+>;
+
+export const OPERATIONS: Readonly<Record<Level, OperationTable>> = {
+  service: SERVICE,
+  bucket: BUCKET,
+  object: OBJECT,
+};
 
 const COPY_SOURCE = "x-amz-copy-source";
 /** Subresources of all levels, so that `DELETE /bucket/key?policy` does not delete the object. */
@@ -13,20 +166,20 @@ const SUBRESOURCES = new Set(Object.values(OPERATIONS).flatMap((table) => Object
 export interface Route extends Partial<BucketAddress> {
   readonly operation: Operation;
   readonly key?: string;
-  /** The bucket, if the host names it and not the path. */
+  /** The bucket name of a virtual-hosted-style request. */
   readonly hostBucket?: string;
   readonly query: Query;
 }
 
-/** Domains are names without a port, in lower case. A request to `bucket.domain` is about that bucket. */
-export function routeOf(request: HttpRequest, domains: readonly string[]): Route {
-  const { bucket, path, isInHost } = addressed(request, domains);
+/** `domains` are lowercase and have no port. A request to `bucket.domain` addresses that bucket. */
+export function routeRequest(request: HttpRequest, domains: readonly string[]): Route {
+  const { bucket, path, isInHost } = splitAddress(request, domains);
   const key = path === "" ? undefined : decodeUri(path);
   if (key !== undefined) checkKey(key);
   const query = readQuery(request.rawQuery);
   const level = bucket === undefined ? "service" : key === undefined ? "bucket" : "object";
   return {
-    operation: operationOf(request, level, query),
+    operation: selectOperation(request, level, query),
     ...(bucket === undefined ? {} : readBucketAddress(decodeUri(bucket))),
     ...(key === undefined ? {} : { key }),
     ...(isInHost && bucket !== undefined ? { hostBucket: bucket } : {}),
@@ -34,15 +187,17 @@ export function routeOf(request: HttpRequest, domains: readonly string[]): Route
   };
 }
 
-/** As it was sent. Only the Host header counts: it is signed, and those that proxies add are not. */
-function addressed({ rawPath, headers }: HttpRequest, domains: readonly string[]) {
+/**
+ * Returns the undecoded bucket and path. Uses only Host, because X-Forwarded-Host is not signed.
+ */
+function splitAddress({ rawPath, headers }: HttpRequest, domains: readonly string[]) {
   if (!rawPath.startsWith("/")) throw invalidUri();
   const { host: sent = "" } = headers;
   const host = sent.toLowerCase().replace(/:\d*$/, "");
   const path = rawPath.slice(1);
-  // One domain may lie inside another: the longest that fits is meant.
-  const fitting = domains.filter((domain) => host === domain || host.endsWith(`.${domain}`));
-  const domain = fitting.reduce(
+  // Domains can be nested; the longest match wins.
+  const matching = domains.filter((domain) => host === domain || host.endsWith(`.${domain}`));
+  const domain = matching.reduce(
     (longest, next) => (next.length > longest.length ? next : longest),
     "",
   );
@@ -55,10 +210,10 @@ function addressed({ rawPath, headers }: HttpRequest, domains: readonly string[]
   return { bucket: path.slice(0, slash), path: path.slice(slash + 1), isInHost: false };
 }
 
-function operationOf({ method, headers }: HttpRequest, level: Level, query: Query): Operation {
+function selectOperation({ method, headers }: HttpRequest, level: Level, query: Query): Operation {
   if (method === "OPTIONS") return "Preflight";
   const table = OPERATIONS[level];
-  const subresource = subresourceOf(query);
+  const subresource = findSubresource(query);
   const operation = table[subresource]?.[method];
   if (operation === undefined) {
     const details = { Method: method, ResourceType: (subresource || level).toUpperCase() };
@@ -68,7 +223,7 @@ function operationOf({ method, headers }: HttpRequest, level: Level, query: Quer
     case "ListObjects":
       return query.get("list-type") === "2" ? "ListObjectsV2" : operation;
     case "PutObject":
-      if (query.has("partNumber")) throw conflict(["partNumber"], "A part needs an uploadId.");
+      if (query.has("partNumber")) throw conflict(["partNumber"], "partNumber requires uploadId.");
       return isCopy(headers, query) ? "CopyObject" : operation;
     case "UploadPart":
       return isCopy(headers, query) ? "UploadPartCopy" : operation;
@@ -81,16 +236,17 @@ function operationOf({ method, headers }: HttpRequest, level: Level, query: Quer
 }
 
 /**
- * Presigned URLs carry the copy source in the query. If the URL is not presigned, the parameter is
- * not hoisted and the copy fails, which is safer than overwriting the target with an empty body.
+ * Presigned URLs carry x-amz-copy-source in the query. If the URL is not presigned, the parameter
+ * is not converted to a header and the copy fails. That is safer than treating the request as a
+ * PutObject, which would overwrite the target with an empty body.
  */
 function isCopy(headers: HttpRequest["headers"], query: Query): boolean {
   for (const name of query.keys()) if (name.toLowerCase() === COPY_SOURCE) return true;
   return headers[COPY_SOURCE] !== undefined;
 }
 
-/** Parameters that nobody knows are ignored: SDKs add some of their own. Two that mean different things are not. */
-function subresourceOf(query: Query): string {
+/** Unknown parameters are ignored, because SDKs add their own. Two subresources are an error. */
+function findSubresource(query: Query): string {
   const named = [...query.keys()].filter((name) => name !== "" && SUBRESOURCES.has(name)).sort();
   if (named.length > 1) {
     throw conflict(named, `Conflicting query string parameters: ${named.join(", ")}`);
@@ -105,6 +261,6 @@ function conflict([first = ""]: readonly string[], message: string): S3Error {
 
 function checkForm(contentType = ""): void {
   if (/^multipart\/form-data\b/i.test(contentType)) return;
-  const shape = "Bucket POST must be of the enclosure-type multipart/form-data";
-  throw new S3Error("PreconditionFailed", undefined, { details: { Condition: shape } });
+  const condition = "Bucket POST must be of the enclosure-type multipart/form-data";
+  throw new S3Error("PreconditionFailed", undefined, { details: { Condition: condition } });
 }

@@ -1,70 +1,77 @@
-/** Tags of buckets and objects: in documents, in the header x-amz-tagging, and as they are stored, in the order of their keys. */
+/**
+ * Bucket and object tags: XML, the x-amz-tagging header and the stored form. Tags are sorted by
+ * key.
+ */
+
 import { list, record, str, type TypeOf } from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
+import { S3Error } from "../s3-error.ts";
 import {
-  all,
   checkChildren,
-  only,
-  onlyText,
+  childrenNamed,
   readXml,
+  requiredChild,
+  requiredText,
   type XmlElement,
   type XmlSource,
 } from "../xml/xml-reader.ts";
 import type { XmlNode } from "../xml/xml-writer.ts";
-import { S3Error } from "./s3-error.ts";
-import { formFields } from "./uri.ts";
+import { formFields } from "./request.ts";
 
-export const BUCKET_TAGS_MAX = 50;
-export const OBJECT_TAGS_MAX = 10;
-const KEY_LENGTH_MAX = 128;
-const VALUE_LENGTH_MAX = 256;
+export const MAX_BUCKET_TAGS = 50;
+export const MAX_OBJECT_TAGS = 10;
+const MAX_KEY_LENGTH = 128;
+const MAX_VALUE_LENGTH = 256;
 
 const tag = record({ key: str, value: str });
 export type Tag = TypeOf<typeof tag>;
-export const tagList = list(tag, { max: BUCKET_TAGS_MAX });
+export const tagList = list(tag, { max: MAX_BUCKET_TAGS });
 export type Tags = TypeOf<typeof tagList>;
+export const storedTags = versioned(1, tagList);
 
 export function readTagging(body: XmlSource, max: number): Tags {
   const root = readXml(body, "Tagging");
   checkChildren(root, "TagSet");
-  const set = only(root, "TagSet");
+  const set = requiredChild(root, "TagSet");
   checkChildren(set, "Tag");
-  return checkedTags(all(set, "Tag").map(readTag), max);
+  return validateTags(childrenNamed(set, "Tag").map(readTag), max);
 }
 
 export function readTag(element: XmlElement): Tag {
   checkChildren(element, "Key", "Value");
-  return { key: onlyText(element, "Key"), value: onlyText(element, "Value") };
+  return { key: requiredText(element, "Key"), value: requiredText(element, "Value") };
 }
 
-/** `a=1&b=2`, encoded as a query. */
+/** Parses `a=1&b=2`, which is encoded like a query string. */
 export function readTaggingHeader(header: string | undefined): Tags {
   let fields: ReturnType<typeof formFields>;
   try {
     fields = formFields(header ?? "");
   } catch (cause) {
-    throw unreadableHeader(cause);
+    throw invalidHeader(cause);
   }
-  return checkedTags(
+  return validateTags(
     fields.map(([key, value]) => ({ key, value })),
-    OBJECT_TAGS_MAX,
+    MAX_OBJECT_TAGS,
   );
 }
 
-function unreadableHeader(cause: unknown): S3Error {
-  const shape = "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded.";
-  return new S3Error("InvalidArgument", shape, { cause });
+function invalidHeader(cause: unknown): S3Error {
+  const message = "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded.";
+  return new S3Error("InvalidArgument", message, { cause });
 }
 
-/** Those of a bucket, of an object or of a filter. */
-export function checkedTags(tags: readonly Tag[], max: number): Tags {
-  if (tags.length > max) throw new S3Error("InvalidTag", `There cannot be more than ${max} tags.`);
+/** Validates tags and sorts them by key. */
+export function validateTags(tags: readonly Tag[], max: number): Tags {
+  if (tags.length > max)
+    throw new S3Error("InvalidTag", `The tag count cannot be greater than ${max}.`);
   const keys = new Set<string>();
   for (const { key, value } of tags) {
     const details = { TagKey: key, TagValue: value };
-    if (key === "" || key.length > KEY_LENGTH_MAX) {
+    if (key === "" || key.length > MAX_KEY_LENGTH) {
       throw new S3Error("InvalidTag", "The TagKey you have provided is invalid", { details });
     }
-    if (value.length > VALUE_LENGTH_MAX) {
+    if (value.length > MAX_VALUE_LENGTH) {
       throw new S3Error("InvalidTag", "The TagValue you have provided is invalid", { details });
     }
     if (keys.has(key)) {

@@ -1,29 +1,32 @@
 /**
- * XML that clients send, as a tree. Whatever is not well formed, has another root, a DOCTYPE (so there are no entities but XML's
- * own five) or exceeds a bound is MalformedXML. Namespaces are not looked at: clients send the newest, older ones and none.
+ * Parses request XML into a tree, with bounded time and memory.
+ *
+ * Syntax errors, an unexpected root and exceeded limits are all MalformedXML. DOCTYPE is rejected,
+ * which rules out entity expansion attacks. Namespaces are ignored, because clients send the
+ * current one, older ones or none.
  */
 import { SaxesParser } from "saxes";
-import { present } from "../../../cluster/base/assert.ts";
-import { textOf } from "../../../cluster/base/bytes.ts";
-import { S3_ERRORS, S3Error } from "../protocol/s3-error.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
+import { S3_ERRORS, S3Error } from "../s3-error.ts";
 
-/** Enough for 10,000 parts with their checksums, the largest that S3 has. Whoever collects a body stops there. */
-export const XML_SIZE_MAX = 4 * 1024 * 1024;
-const DEPTH_MAX = 16;
-const ELEMENTS_MAX = 100_000;
-const ATTRIBUTES_PER_ELEMENT_MAX = 16;
+/** Maximum document size. The largest valid S3 document lists 10,000 parts with checksums. */
+export const MAX_XML_BYTES = 4 * 1024 * 1024;
+const MAX_DEPTH = 16;
+const MAX_ELEMENTS = 100_000;
+const MAX_ATTRIBUTES = 16;
 /** Characters parsed per event-loop turn. A whole document can take more than half a second. */
 export const SLICE_LENGTH = 32 << 10;
 /** Maximum length of one value. Values are echoed in responses; the longest valid one is a key. */
-const VALUE_LENGTH_MAX = 2_048;
+const MAX_VALUE_LENGTH = 2_048;
 
 export interface XmlElement {
-  /** Without its prefix. */
+  /** The local name, without a namespace prefix. */
   readonly name: string;
-  /** By their names as they were written: "xsi:type". */
+  /** Keyed by qualified name, such as "xsi:type". */
   readonly attributes: ReadonlyMap<string, string>;
   readonly children: readonly XmlElement[];
-  /** What stands directly in it, with all its spaces. */
+  /** The element's own text, not trimmed. */
   readonly text: string;
 }
 
@@ -38,7 +41,7 @@ export type XmlSource = string | Uint8Array | XmlElement;
 export function readXml(source: XmlSource, root: string): XmlElement {
   const element =
     typeof source === "string" || source instanceof Uint8Array ? parseAtOnce(source) : source;
-  if (element.name !== root) throw malformedXml(`Its root is not ${root}.`);
+  if (element.name !== root) throw malformedXml(`The root element must be ${root}.`);
   return element;
 }
 
@@ -61,12 +64,12 @@ function parseAtOnce(text: string | Uint8Array): XmlElement {
 }
 
 function* parseSlices(text: string | Uint8Array): Generator<void, XmlElement> {
-  if (text.length > XML_SIZE_MAX) throw malformedXml("It is too long.");
+  if (text.length > MAX_XML_BYTES) throw malformedXml("The document is too long.");
   try {
-    return yield* parse(typeof text === "string" ? text : textOf(text));
+    return yield* parse(typeof text === "string" ? text : decodeUtf8(text));
   } catch (cause) {
     if (cause instanceof S3Error) throw cause;
-    throw malformedXml("It is not well formed.", cause);
+    throw malformedXml("The document has a syntax error.", cause);
   }
 }
 
@@ -80,20 +83,20 @@ function* parse(text: string): Generator<void, XmlElement> {
     if (element !== undefined) element.text += more;
   };
   parser.on("doctype", () => {
-    throw malformedXml("It has a DOCTYPE.");
+    throw malformedXml("DOCTYPE is not allowed.");
   });
   let attributeCount = 0;
   parser.on("attribute", () => {
     attributeCount += 1;
-    if (attributeCount > ATTRIBUTES_PER_ELEMENT_MAX) {
+    if (attributeCount > MAX_ATTRIBUTES) {
       throw malformedXml("An element has too many attributes.");
     }
   });
   parser.on("opentag", ({ name, attributes }) => {
     attributeCount = 0;
     count += 1;
-    if (count > ELEMENTS_MAX) throw malformedXml("It has too many elements.");
-    if (open.length === DEPTH_MAX) throw malformedXml("It is nested too deep.");
+    if (count > MAX_ELEMENTS) throw malformedXml("The document has too many elements.");
+    if (open.length === MAX_DEPTH) throw malformedXml("The document is nested too deeply.");
     const element: OpenElement = {
       name: name.slice(name.indexOf(":") + 1),
       attributes: new Map(Object.entries(attributes)),
@@ -114,50 +117,77 @@ function* parse(text: string): Generator<void, XmlElement> {
     parser.write(text.slice(offset, offset + SLICE_LENGTH));
   }
   parser.close();
-  return present(root, "the root of a well-formed document");
+  return assertDefined(root, "the root of a well-formed document");
 }
 
 export function malformedXml(reason: string, cause?: unknown): S3Error {
   return new S3Error("MalformedXML", `${S3_ERRORS.MalformedXML[1]} ${reason}`, { cause });
 }
 
-/** Refuses children of other names. What a configuration says must not be dropped silently: a filter of a rule, for example. */
+/** Rejects unknown children. Silently dropping one, such as a rule's filter, would be dangerous. */
 export function checkChildren(parent: XmlElement, ...names: readonly string[]): void {
-  const stranger = parent.children.find(({ name }) => !names.includes(name));
-  if (stranger === undefined) return;
-  throw malformedXml(`${parent.name} has an element that is not known or not allowed there.`);
+  const unknown = parent.children.find(({ name }) => !names.includes(name));
+  if (unknown === undefined) return;
+  throw malformedXml(`${parent.name} contains an unexpected element.`);
 }
 
-export function all(parent: XmlElement, name: string): readonly XmlElement[] {
+export function childrenNamed(parent: XmlElement, name: string): readonly XmlElement[] {
   return parent.children.filter((child) => child.name === name);
 }
 
-export function optional(parent: XmlElement, name: string): XmlElement | undefined {
-  const found = all(parent, name);
-  if (found.length > 1) throw malformedXml(`${parent.name} has more than one ${name}.`);
+export function optionalChild(parent: XmlElement, name: string): XmlElement | undefined {
+  const found = childrenNamed(parent, name);
+  if (found.length > 1) throw malformedXml(`${parent.name} must not have more than one ${name}.`);
   return found[0];
 }
 
-export function only(parent: XmlElement, name: string): XmlElement {
-  const found = optional(parent, name);
-  if (found === undefined) throw malformedXml(`${parent.name} has no ${name}.`);
+export function requiredChild(parent: XmlElement, name: string): XmlElement {
+  const found = optionalChild(parent, name);
+  if (found === undefined) throw malformedXml(`${parent.name} is missing ${name}.`);
   return found;
 }
 
-/** Of an element that holds nothing else. */
-export function textIn(element: XmlElement): string {
-  if (element.children.length > 0) throw malformedXml(`${element.name} has elements in it.`);
-  if (element.text.length > VALUE_LENGTH_MAX) {
-    throw malformedXml(`${element.name} is longer than ${VALUE_LENGTH_MAX} characters.`);
+/** Returns the text of an element that must have no children. */
+export function leafText(element: XmlElement): string {
+  if (element.children.length > 0) throw malformedXml(`${element.name} must not contain elements.`);
+  if (element.text.length > MAX_VALUE_LENGTH) {
+    throw malformedXml(`${element.name} is longer than ${MAX_VALUE_LENGTH} characters.`);
   }
   return element.text;
 }
 
-export function onlyText(parent: XmlElement, name: string): string {
-  return textIn(only(parent, name));
+export function requiredText(parent: XmlElement, name: string): string {
+  return leafText(requiredChild(parent, name));
 }
 
 export function optionalText(parent: XmlElement, name: string): string | undefined {
-  const found = optional(parent, name);
-  return found === undefined ? undefined : textIn(found);
+  const found = optionalChild(parent, name);
+  return found === undefined ? undefined : leafText(found);
+}
+
+const MAX_QUEUED_BYTES = 64 << 20;
+
+/**
+ * Parses a gateway's large XML documents one at a time.
+ *
+ * An element tree can take 80 times the memory of its text, and anonymous clients can send
+ * documents. Interleaving the slices of many documents would keep all their trees on the heap.
+ */
+export class XmlParseQueue {
+  #queuedBytes = 0;
+  #tail: Promise<void> = Promise.resolve();
+
+  /** Throws SlowDown if the queue is full. A document that fits in one slice is not queued. */
+  async parse(bytes: Uint8Array, pause: () => Promise<void>): Promise<XmlElement> {
+    const size = bytes.byteLength;
+    if (size <= SLICE_LENGTH) return await parseXmlInSlices(bytes, pause);
+    if (this.#queuedBytes + size > MAX_QUEUED_BYTES) throw new S3Error("SlowDown");
+    this.#queuedBytes += size;
+    const parsed = this.#tail.then(pause).then(() => parseXmlInSlices(bytes, pause));
+    const release = (): void => {
+      this.#queuedBytes -= size;
+    };
+    this.#tail = parsed.then(release, release);
+    return await parsed;
+  }
 }

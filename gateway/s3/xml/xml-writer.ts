@@ -1,8 +1,8 @@
-/** XML that S3 answers with. What a document says is plain data: `["Prefix", "photos/"]`. */
+/** Writes response XML. A document is built from plain tuples such as `["Prefix", "photos/"]`. */
 
 export type XmlContent = string | readonly (XmlNode | XmlElements)[];
 type Add = (text: string) => void;
-/** Elements that write themselves. */
+/** A run of elements that is serialized directly, without building tuples. */
 export type XmlElements = { readonly writeTo: (add: Add) => void };
 export type XmlNode = readonly [
   name: string,
@@ -12,7 +12,7 @@ export type XmlNode = readonly [
 
 const DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n';
 const S3_NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/";
-/** Documents whose readers look for names without a namespace. The last is RGW's own. */
+/** Root elements that clients expect without a namespace. Usage is an RGW extension. */
 const WITHOUT_NAMESPACE: readonly string[] = ["Error", "PostResponse", "Usage"];
 
 export function writeXml(node: XmlNode): string {
@@ -23,16 +23,18 @@ export function writeXml(node: XmlNode): string {
   return text;
 }
 
-/** A text of thousands of pieces costs more to put together than to encode bit by bit. */
-const ENCODED_LENGTH_MIN = 16 << 10;
+/**
+ * Text is encoded in batches of this length. Flattening a string of thousands of pieces is slow.
+ */
+const ENCODE_BATCH_LENGTH = 16 << 10;
 
-/** In UTF-8, for documents that may be long. */
+/** Like `writeXml`, but returns UTF-8 and is faster for long documents. */
 export function encodeXml(node: XmlNode): Uint8Array {
   const encoded: Uint8Array[] = [];
   let text = "";
   addDocument(node, (more) => {
     text += more;
-    if (text.length < ENCODED_LENGTH_MIN) return;
+    if (text.length < ENCODE_BATCH_LENGTH) return;
     encoded.push(Buffer.from(text));
     text = "";
   });
@@ -45,13 +47,16 @@ function addDocument([name, content, attributes]: XmlNode, add: Add): void {
   addElement([name, content, { ...namespace, ...attributes }], add);
 }
 
-/** An element that is only there if there is something to say. */
-export function given(name: string, content: XmlContent | number | undefined): readonly XmlNode[] {
+/** Returns the element, or nothing if `content` is undefined. */
+export function optionalNode(
+  name: string,
+  content: XmlContent | number | undefined,
+): readonly XmlNode[] {
   if (content === undefined) return [];
   return [[name, typeof content === "number" ? String(content) : content]];
 }
 
-/** For what a document has thousands of: as data it would cost several times as much. */
+/** For long lists, where building tuples would be several times slower. */
 export function elementsOf<Item>(
   items: readonly Item[],
   write: (item: Item) => string,
@@ -63,16 +68,16 @@ export function elementsOf<Item>(
   };
 }
 
-/** One that has nothing but text in it, written. */
+/** Serializes an element that contains only text. */
 export function element(name: string, text: string): string {
-  return `<${name}>${escaped(text)}</${name}>`;
+  return `<${name}>${escapeXml(text)}</${name}>`;
 }
 
 function addElement([name, content, attributes = {}]: XmlNode, add: Add): void {
   let start = `<${name}`;
-  for (const key in attributes) start += ` ${key}="${escaped(attributes[key] ?? "")}"`;
+  for (const key in attributes) start += ` ${key}="${escapeXml(attributes[key] ?? "")}"`;
   add(`${start}>`);
-  if (typeof content === "string") add(escaped(content));
+  if (typeof content === "string") add(escapeXml(content));
   else {
     for (const child of content) {
       if ("writeTo" in child) child.writeTo(add);
@@ -83,10 +88,11 @@ function addElement([name, content, attributes = {}]: XmlNode, add: Add): void {
 }
 
 /**
- * XML 1.0 has no way to say most control characters. AWS and RGW write references to them, and then no conforming parser reads the
- * listing that has one such key. Here a replacement character stands for them; who wants such keys asks for encoding-type=url.
+ * XML 1.0 cannot represent most control characters. AWS and RGW write character references, which
+ * conforming parsers reject along with the whole listing. This writes U+FFFD instead; clients that
+ * need such keys use encoding-type=url.
  */
-export function escaped(text: string): string {
+export function escapeXml(text: string): string {
   if (!SPECIAL.test(text)) return text;
   // Constant replacements are several times faster than a callback for each character. A carriage
   // return is escaped because a parser would read it as a line feed.
@@ -99,6 +105,6 @@ export function escaped(text: string): string {
     .replace(UNREPRESENTABLE, "\ufffd");
 }
 
-// biome-ignore lint/suspicious/noControlCharactersInRegex: they are what it looks for.
+// biome-ignore lint/suspicious/noControlCharactersInRegex: it matches them on purpose.
 const SPECIAL = /[&<>"\u0000-\u0008\u000b-\u001f\ufffe\uffff]/;
 const UNREPRESENTABLE = /[^\t\n\x20-\ufffd]/g;

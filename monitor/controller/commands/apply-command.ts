@@ -1,15 +1,25 @@
 /**
- * What becomes of the draft by a command. Whichever it is, a map that must not be published is refused with what is wrong
- * about it, a refusal leaves everything as it was, and one that changes no row of the map gives the draft itself.
+ * Dispatches operator commands. A command is a pure function from the pending map to a new map.
+ *
+ * The result is validated here for all commands. A rejected command changes nothing, and a command
+ * without effect returns the pending map itself.
  */
-import { mapProblems } from "../../../cluster/map/map-problems.ts";
+
+import { hasSameContent } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { type PgTable, pgEntries, updatePgTable } from "../../../cluster/map/pg-table.ts";
+import { validateMap } from "../../../cluster/map/validate.ts";
 import type { Command, CommandName, CommandOf } from "../../../cluster/message/command.ts";
-import { refused } from "../edit/edit.ts";
-import { blocklistAdd, blocklistRemove } from "./blocklist.ts";
+import { rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
-import { crushRemoveDeviceClass, crushSetDeviceClass } from "./crush-class.ts";
-import { crushCreateRule, crushRemoveRule } from "./crush-rule.ts";
+import {
+  crushCreateRule,
+  crushRemoveDeviceClass,
+  crushRemoveRule,
+  crushSetDeviceClass,
+  crushSetMap,
+  crushTunables,
+} from "./crush-map.ts";
 import {
   crushAdd,
   crushAddBucket,
@@ -21,29 +31,55 @@ import {
   crushSwap,
   crushUnlink,
 } from "./crush-tree.ts";
-import { crushSetMap, crushTunables } from "./crush-whole.ts";
-import { flagSet, flagUnset, ratiosSet } from "./flags.ts";
+import { blocklistAdd, blocklistRemove, flagSet, flagUnset, ratiosSet } from "./flags.ts";
+import { formatList } from "./format.ts";
 import { osdDestroy, osdLost, osdNew, osdPurge } from "./osd-lifecycle.ts";
 import { osdDown, osdIn, osdOut, osdPrimaryAffinity, osdReweight } from "./osd-marks.ts";
 import { osdOkToStop, osdSafeToDestroy } from "./osd-safety.ts";
-import { pgRecreate } from "./pg-recreate.ts";
-import { pgTempClear, upmapItemsRemove, upmapItemsSet, upmapRemove, upmapSet } from "./pg-rows.ts";
-import { poolCreate } from "./pool-create.ts";
-import { poolDelete } from "./pool-delete.ts";
+import {
+  pgRecreate,
+  pgTempClear,
+  upmapItemsRemove,
+  upmapItemsSet,
+  upmapRemove,
+  upmapSet,
+} from "./pg.ts";
+import { poolCreate, poolDelete, poolRename, poolSet } from "./pool.ts";
 import { findPoolHazards } from "./pool-hazards.ts";
-import { poolRename, poolSet } from "./pool-settings.ts";
-import { withoutLongRows } from "./row-lengths.ts";
-import { hasSameRows } from "./same-rows.ts";
-import { listed } from "./sentence.ts";
 import { undoEpoch } from "./undo-epoch.ts";
 
-type Carry<Name extends CommandName> = (
-  draft: OsdMap,
+/**
+ * Drops the upmaps and pg_temp entries that list more OSDs than their pool's size, as happens after
+ * the size is lowered.
+ */
+export function dropOversizedMappings(map: OsdMap): OsdMap {
+  const pgUpmap = dropOversized(map, map.pgUpmap);
+  const pgTemp = dropOversized(map, map.pgTemp);
+  if (pgUpmap === map.pgUpmap && pgTemp === map.pgTemp) return map;
+  return { ...map, pgUpmap, pgTemp };
+}
+
+function dropOversized<T extends { readonly length: number }>(
+  { poolSettings }: OsdMap,
+  table: PgTable<T>,
+): PgTable<T> {
+  const oversized = [...pgEntries(table)].filter(
+    ([{ pool }, osds]) => osds.length > (poolSettings.get(pool)?.size ?? 0),
+  );
+  if (oversized.length === 0) return table;
+  return updatePgTable(
+    table,
+    oversized.map(([pg]) => [pg, undefined]),
+  );
+}
+
+type Handler<Name extends CommandName> = (
+  pending: OsdMap,
   command: CommandOf<Name>,
   context: CommandContext,
 ) => CommandResult;
 
-const COMMANDS: { readonly [Name in CommandName]: Carry<Name> } = {
+const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   osdNew,
   osdIn,
   osdOut,
@@ -89,29 +125,33 @@ const COMMANDS: { readonly [Name in CommandName]: Carry<Name> } = {
 };
 
 export function applyCommand(
-  draft: OsdMap,
+  pending: OsdMap,
   command: Command,
   context: CommandContext,
 ): CommandResult {
-  // The table has for each name a function that takes the command of that name.
-  const carryOut = COMMANDS[command.type] as Carry<CommandName>;
-  const result = carryOut(draft, command, context);
-  if (result.type === "refused" || result.map === draft) return result;
-  const map = withoutLongRows(result.map);
-  const problems = newProblems(draft, map);
-  if (problems.length > 0) return refused("INVALID", `it cannot be so: ${listed(problems)}`);
+  // The table guarantees that the handler matches the command type.
+  const handler = HANDLERS[command.type] as Handler<CommandName>;
+  const result = handler(pending, command, context);
+  if (result.type === "refused" || result.map === pending) return result;
+  const map = dropOversizedMappings(result.map);
+  const problems = findNewProblems(pending, map);
+  if (problems.length > 0)
+    return rejected("INVALID", `the resulting map would be invalid: ${formatList(problems)}`);
   // A purge removes an OSD that is already down, and has its own confirmation.
-  const hazards = context.force || command.type === "osdPurge" ? [] : findPoolHazards(draft, map);
+  const hazards = context.force || command.type === "osdPurge" ? [] : findPoolHazards(pending, map);
   if (hazards.length > 0) {
-    return refused("UNSAFE", `${listed(hazards)}; nothing was changed, add --force to override`);
+    return rejected(
+      "UNSAFE",
+      `${formatList(hazards)}; nothing was changed, add --force to override`,
+    );
   }
-  return { ...result, map: hasSameRows(draft, map) ? draft : map };
+  return { ...result, map: hasSameContent(pending, map) ? pending : map };
 }
 
-/** What was wrong before is not the fault of the command, which may be one to repair it. */
-function newProblems(draft: OsdMap, map: OsdMap): string[] {
-  const problems = mapProblems(map);
+/** Ignores existing problems, since the command may be an attempt to repair them. */
+function findNewProblems(pending: OsdMap, map: OsdMap): string[] {
+  const problems = validateMap(map);
   if (problems.length === 0) return problems;
-  const before = new Set(mapProblems(draft));
+  const before = new Set(validateMap(pending));
   return problems.filter((problem) => !before.has(problem));
 }

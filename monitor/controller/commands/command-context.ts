@@ -1,31 +1,29 @@
-/** What a command may know besides the map, and what comes of it. */
+/** The inputs and the result of a command, other than the map. */
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgState } from "../../../cluster/map/pg-state.ts";
-import type { Inverse } from "../../../cluster/map/undo.ts";
-import type { Edit, Refusal } from "../edit/edit.ts";
+import type { UndoRows } from "../../../cluster/map/undo.ts";
+import type { Edit, Rejection } from "../edit/edit.ts";
 
-/** What is known of a PG. Where it is may be taken from what its primary said, or from the newest map. */
+/** The last known status of a PG. */
 export interface PgReport {
   readonly pg: PgId;
-  /** As its primary said last; 0 if nobody has said anything, and then the PG may as well be left out. */
+  /** As last reported by the primary, or 0 if unknown. */
   readonly state: PgState;
-  /** Those that are to have it, up or not. */
   readonly up: readonly OsdId[];
-  /** Those that serve it. */
   readonly acting: readonly OsdId[];
-  /** Of the map that its primary had when it said so. */
+  /** The primary's map epoch at the time of the report. */
   readonly epoch: Epoch;
 }
 
 export interface PgReports {
-  /** At most one for each PG. */
+  /** At most one report per PG. Unreported PGs may be omitted. */
   reports(): Iterable<PgReport>;
-  /** Of the last epoch that may have moved PGs. An earlier report may be about another place than the PG has now. */
-  readonly movedAt: Epoch;
+  /** The last epoch that may have remapped PGs. Older reports may describe an old mapping. */
+  readonly remappedAt: Epoch;
 }
 
-/** Of the central configuration. */
+/** Values from the central configuration. */
 export interface CommandSettings {
   readonly poolDefaultSize: number;
   readonly poolDeleteAllowed: boolean;
@@ -38,8 +36,10 @@ export interface CommandContext {
   readonly force: boolean;
   readonly stats: PgReports;
   readonly settings: CommandSettings;
-  /** What an epoch did to intent; undefined if its history is gone. */
-  readonly inverseOf: (epoch: Epoch) => Inverse | undefined;
+  /**
+   * Returns the map entries needed to undo an epoch, or undefined if they are no longer available.
+   */
+  readonly findUndoRows: (epoch: Epoch) => UndoRows | undefined;
 }
 
 export type Json =
@@ -50,4 +50,4 @@ export type Json =
   | readonly Json[]
   | { readonly [key: string]: Json };
 
-export type CommandResult = (Edit & { readonly reply?: Json }) | Refusal;
+export type CommandResult = (Edit & { readonly reply?: Json }) | Rejection;

@@ -1,4 +1,6 @@
-/** Commands on the tree of the CRUSH map: what stands where, and how much it weighs. */
+/** Commands that edit the CRUSH hierarchy: buckets, devices and their weights. */
+
+import { hasSameContent } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import {
@@ -12,182 +14,238 @@ import {
   swapBuckets,
   unlinkItem,
 } from "../../../crush/map/builder.ts";
+import { CrushError, type CrushErrorCode } from "../../../crush/map/error.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
-import { idOf } from "../../../crush/map/map-draft.ts";
+import { findIdByName } from "../../../crush/map/map-draft.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
-import { DEVICE_WEIGHT_MAX, formatWeight, WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { edit, type Refusal, refused } from "../edit/edit.ts";
+import { formatWeight, MAX_DEVICE_WEIGHT, WEIGHT_ONE } from "../../../crush/map/weight.ts";
+import {
+  type EditResult,
+  edit,
+  type Rejection,
+  type RejectionCode,
+  rejected,
+} from "../edit/edit.ts";
 import type { CommandResult } from "./command-context.ts";
-import { changedCrush } from "./crush-change.ts";
-import { bucketNamed, itemName, itemNamed, parentsOf } from "./crush-names.ts";
-import { osdOf } from "./osd-table.ts";
-import { instead, isRefusal } from "./sentence.ts";
+import { formatChoices, isRejection } from "./format.ts";
+import { findBucket, findItem, findOsd, itemName, parentsOf } from "./lookup.ts";
+
+const REJECTION_BY_CRUSH_ERROR: Partial<Record<CrushErrorCode, RejectionCode>> = {
+  UNKNOWN: "NOT_FOUND",
+  DUPLICATE: "EXISTS",
+  IN_USE: "IN_USE",
+};
+
+export interface CrushChange {
+  readonly description: string;
+  /** The result message if the change has no effect. */
+  readonly unchanged: string;
+  change(crush: CrushMap): CrushMap;
+}
+
+/** Runs a CRUSH edit as a command, turning CRUSH errors into rejections. */
+export function editCrush(
+  pending: OsdMap,
+  { description, unchanged, change }: CrushChange,
+): EditResult {
+  try {
+    const map = { ...pending, crush: change(pending.crush) };
+    return hasSameContent(pending, map) ? edit(pending, unchanged) : edit(map, description);
+  } catch (error) {
+    if (!(error instanceof CrushError)) throw error;
+    return rejected(REJECTION_BY_CRUSH_ERROR[error.code] ?? "INVALID", error.message);
+  }
+}
 
 export function crushAddBucket(
-  draft: OsdMap,
+  pending: OsdMap,
   { name, bucketType, parent }: CommandOf<"crushAddBucket">,
 ): CommandResult {
-  const { crush } = draft;
-  const type = idOf(crush.typeNames, bucketType);
+  const { crush } = pending;
+  const type = findIdByName(crush.typeNames, bucketType);
   if (type === undefined || type === 0) {
     const names = [...crush.typeNames].filter(([id]) => id > 0).map(([, other]) => other);
-    return refused(
+    return rejected(
       "NOT_FOUND",
-      `there is no type "${bucketType}" of buckets${instead("types", names)}`,
+      `bucket type "${bucketType}" does not exist${formatChoices("types", names)}`,
     );
   }
-  const holder = parent === undefined ? undefined : bucketNamed(crush, parent);
-  if (holder !== undefined && isRefusal(holder)) return holder;
-  const what = `add ${bucketType} "${name}"${parent === undefined ? "" : ` to "${parent}"`}`;
-  const existing = bucketNamed(crush, name);
-  if (!isRefusal(existing)) {
-    const isThere = holder === undefined ? true : holder.items.includes(existing.id);
-    if (existing.type === type && isThere) {
-      return edit(draft, `${bucketType} "${name}" is there already`);
+  const parentBucket = parent === undefined ? undefined : findBucket(crush, parent);
+  if (parentBucket !== undefined && isRejection(parentBucket)) return parentBucket;
+  const description = `added ${bucketType} "${name}"${parent === undefined ? "" : ` to "${parent}"`}`;
+  const existing = findBucket(crush, name);
+  if (!isRejection(existing)) {
+    const isInParent = parentBucket === undefined ? true : parentBucket.items.includes(existing.id);
+    if (existing.type === type && isInParent) {
+      return edit(pending, `${bucketType} "${name}" already exists`);
     }
   }
   const bucket = { name, type: bucketType, ...(parent !== undefined && { parent }) };
-  return changedCrush(draft, { what, already: what, change: (map) => addBucket(map, bucket) });
+  return editCrush(pending, {
+    description,
+    unchanged: description,
+    change: (map) => addBucket(map, bucket),
+  });
 }
 
-/** Only for OSDs that the map has. One that stands nowhere, because it was unlinked, is put back. */
+/** The OSD must exist in the OSD map. A device that was unlinked is linked again. */
 export function crushAdd(
-  draft: OsdMap,
+  pending: OsdMap,
   { osd, weight: given, parent, deviceClass }: CommandOf<"crushAdd">,
 ): CommandResult {
-  const { crush } = draft;
-  const state = osdOf(draft, osd);
-  if (isRefusal(state)) return state;
-  const weight = deviceWeightOf(given);
+  const { crush } = pending;
+  const state = findOsd(pending, osd);
+  if (isRejection(state)) return state;
+  const weight = parseDeviceWeight(given);
   if (typeof weight !== "number") return weight;
-  const holder = bucketNamed(crush, parent);
-  if (isRefusal(holder)) return holder;
-  const what = `add osd.${osd} to "${parent}" with weight ${formatWeight(weight)}`;
+  const parentBucket = findBucket(crush, parent);
+  if (isRejection(parentBucket)) return parentBucket;
+  const description = `added osd.${osd} to "${parent}" with weight ${formatWeight(weight)}`;
   const name = crush.itemNames.get(osd);
   if (name === undefined) {
     const device = { id: osd, name: `osd.${osd}`, weight, parent };
-    const classed = deviceClass === undefined ? device : { ...device, deviceClass };
-    return changedCrush(draft, { what, already: what, change: (map) => addDevice(map, classed) });
+    const deviceWithClass = deviceClass === undefined ? device : { ...device, deviceClass };
+    return editCrush(pending, {
+      description,
+      unchanged: description,
+      change: (map) => addDevice(map, deviceWithClass),
+    });
   }
-  const [stands] = parentsOf(crush, osd);
-  if (stands === undefined) {
-    const put = (map: CrushMap): CrushMap =>
+  const [currentParent] = parentsOf(crush, osd);
+  if (currentParent === undefined) {
+    const relink = (map: CrushMap): CrushMap =>
       reweightItem(moveItem(map, { item: name, parent }), { item: name, weight });
-    return changedCrush(draft, { what, already: what, change: put });
+    return editCrush(pending, { description, unchanged: description, change: relink });
   }
-  if (stands.id === holder.id && weightIn(crush, osd) === weight) {
-    return edit(draft, `osd.${osd} is in "${parent}" with that weight already`);
+  if (currentParent.id === parentBucket.id && deviceWeight(crush, osd) === weight) {
+    return edit(pending, `osd.${osd} is already in "${parent}" with that weight`);
   }
-  const where = itemName(crush, stands.id);
-  return refused("EXISTS", `osd.${osd} stands in "${where}" already; move or reweight it`);
+  const where = itemName(crush, currentParent.id);
+  return rejected("EXISTS", `osd.${osd} is already in "${where}"; move or reweight it instead`);
 }
 
-export function crushMove(draft: OsdMap, { item, parent }: CommandOf<"crushMove">): CommandResult {
-  const wrong = unknownItem(draft.crush, item) ?? unknownBucket(draft.crush, parent);
-  if (wrong !== undefined) return wrong;
-  return changedCrush(draft, {
-    what: `move "${item}" to "${parent}"`,
-    already: `"${item}" is in "${parent}" already`,
+export function crushMove(
+  pending: OsdMap,
+  { item, parent }: CommandOf<"crushMove">,
+): CommandResult {
+  const error = checkItemExists(pending.crush, item) ?? checkBucketExists(pending.crush, parent);
+  if (error !== undefined) return error;
+  return editCrush(pending, {
+    description: `moved "${item}" to "${parent}"`,
+    unchanged: `"${item}" is already in "${parent}"`,
     change: (map) => moveItem(map, { item, parent }),
   });
 }
 
-export function crushLink(draft: OsdMap, { item, parent }: CommandOf<"crushLink">): CommandResult {
-  const { crush } = draft;
-  const id = itemNamed(crush, item);
+export function crushLink(
+  pending: OsdMap,
+  { item, parent }: CommandOf<"crushLink">,
+): CommandResult {
+  const { crush } = pending;
+  const id = findItem(crush, item);
   if (typeof id !== "number") return id;
-  const holder = bucketNamed(crush, parent);
-  if (isRefusal(holder)) return holder;
-  if (holder.items.includes(id)) return edit(draft, `"${item}" is in "${parent}" already`);
-  const what = `link "${item}" into "${parent}"`;
-  return changedCrush(draft, {
-    what,
-    already: what,
+  const parentBucket = findBucket(crush, parent);
+  if (isRejection(parentBucket)) return parentBucket;
+  if (parentBucket.items.includes(id)) return edit(pending, `"${item}" is already in "${parent}"`);
+  const description = `linked "${item}" into "${parent}"`;
+  return editCrush(pending, {
+    description,
+    unchanged: description,
     change: (map) => linkItem(map, { item, parent }),
   });
 }
 
 export function crushUnlink(
-  draft: OsdMap,
+  pending: OsdMap,
   { item, parent }: CommandOf<"crushUnlink">,
 ): CommandResult {
-  const { crush } = draft;
-  const id = itemNamed(crush, item);
+  const { crush } = pending;
+  const id = findItem(crush, item);
   if (typeof id !== "number") return id;
-  const holder = bucketNamed(crush, parent);
-  if (isRefusal(holder)) return holder;
-  if (!holder.items.includes(id)) return edit(draft, `"${item}" is not in "${parent}"`);
-  const what = `unlink "${item}" from "${parent}"`;
-  return changedCrush(draft, {
-    what,
-    already: what,
+  const parentBucket = findBucket(crush, parent);
+  if (isRejection(parentBucket)) return parentBucket;
+  if (!parentBucket.items.includes(id)) return edit(pending, `"${item}" is not in "${parent}"`);
+  const description = `unlinked "${item}" from "${parent}"`;
+  return editCrush(pending, {
+    description,
+    unchanged: description,
     change: (map) => unlinkItem(map, { item, parent }),
   });
 }
 
-export function crushRemove(draft: OsdMap, { item }: CommandOf<"crushRemove">): CommandResult {
-  const wrong = unknownItem(draft.crush, item);
-  if (wrong !== undefined) return wrong;
-  const what = `remove "${item}" from the CRUSH map`;
-  return changedCrush(draft, { what, already: what, change: (map) => removeItem(map, item) });
+export function crushRemove(pending: OsdMap, { item }: CommandOf<"crushRemove">): CommandResult {
+  const error = checkItemExists(pending.crush, item);
+  if (error !== undefined) return error;
+  const description = `removed "${item}" from the CRUSH map`;
+  return editCrush(pending, {
+    description,
+    unchanged: description,
+    change: (map) => removeItem(map, item),
+  });
 }
 
-export function crushRename(draft: OsdMap, { from, to }: CommandOf<"crushRename">): CommandResult {
-  const wrong = unknownBucket(draft.crush, from);
-  if (wrong !== undefined) return wrong;
-  if (from === to) return edit(draft, `bucket "${from}" has that name already`);
-  const what = `rename bucket "${from}" to "${to}"`;
-  return changedCrush(draft, {
-    what,
-    already: what,
+export function crushRename(
+  pending: OsdMap,
+  { from, to }: CommandOf<"crushRename">,
+): CommandResult {
+  const error = checkBucketExists(pending.crush, from);
+  if (error !== undefined) return error;
+  if (from === to) return edit(pending, `bucket "${from}" already has that name`);
+  const description = `renamed bucket "${from}" to "${to}"`;
+  return editCrush(pending, {
+    description,
+    unchanged: description,
     change: (map) => renameItem(map, { from, to }),
   });
 }
 
-export function crushSwap(draft: OsdMap, { first, second }: CommandOf<"crushSwap">): CommandResult {
-  const wrong = unknownBucket(draft.crush, first) ?? unknownBucket(draft.crush, second);
-  if (wrong !== undefined) return wrong;
-  return changedCrush(draft, {
-    what: `swap the buckets "${first}" and "${second}"`,
-    already: `"${first}" and "${second}" hold the same`,
+export function crushSwap(
+  pending: OsdMap,
+  { first, second }: CommandOf<"crushSwap">,
+): CommandResult {
+  const error = checkBucketExists(pending.crush, first) ?? checkBucketExists(pending.crush, second);
+  if (error !== undefined) return error;
+  return editCrush(pending, {
+    description: `swapped buckets "${first}" and "${second}"`,
+    unchanged: `"${first}" and "${second}" have the same contents`,
     change: (map) => swapBuckets(map, { first, second }),
   });
 }
 
 export function crushReweight(
-  draft: OsdMap,
+  pending: OsdMap,
   { item, weight: given }: CommandOf<"crushReweight">,
 ): CommandResult {
-  const wrong = unknownItem(draft.crush, item);
-  if (wrong !== undefined) return wrong;
-  const weight = deviceWeightOf(given);
+  const error = checkItemExists(pending.crush, item);
+  if (error !== undefined) return error;
+  const weight = parseDeviceWeight(given);
   if (typeof weight !== "number") return weight;
-  return changedCrush(draft, {
-    what: `give "${item}" the CRUSH weight ${formatWeight(weight)}`,
-    already: `"${item}" has the CRUSH weight ${formatWeight(weight)} already`,
+  return editCrush(pending, {
+    description: `set CRUSH weight of "${item}" to ${formatWeight(weight)}`,
+    unchanged: `"${item}" already has CRUSH weight ${formatWeight(weight)}`,
     change: (map) => reweightItem(map, { item, weight }),
   });
 }
 
-function unknownItem(crush: CrushMap, name: string): Refusal | undefined {
-  const item = itemNamed(crush, name);
+function checkItemExists(crush: CrushMap, name: string): Rejection | undefined {
+  const item = findItem(crush, name);
   return typeof item === "number" ? undefined : item;
 }
 
-function unknownBucket(crush: CrushMap, name: string): Refusal | undefined {
-  const bucket = bucketNamed(crush, name);
-  return isRefusal(bucket) ? bucket : undefined;
+function checkBucketExists(crush: CrushMap, name: string): Rejection | undefined {
+  const bucket = findBucket(crush, name);
+  return isRejection(bucket) ? bucket : undefined;
 }
 
-/** Through a 32-bit float and cut off, as Ceph's command line does. */
-function deviceWeightOf(given: number): number | Refusal {
+/** Converts to 16.16 fixed point as Ceph's CLI does: through a 32-bit float, truncating. */
+function parseDeviceWeight(given: number): number | Rejection {
   const weight = Math.trunc(Math.fround(given) * WEIGHT_ONE);
-  if (weight >= 0 && weight <= DEVICE_WEIGHT_MAX) return weight;
-  const most = DEVICE_WEIGHT_MAX / WEIGHT_ONE;
-  return refused("INVALID", `the CRUSH weight of a device is from 0 to ${most}, not ${given}`);
+  if (weight >= 0 && weight <= MAX_DEVICE_WEIGHT) return weight;
+  const max = MAX_DEVICE_WEIGHT / WEIGHT_ONE;
+  return rejected("INVALID", `CRUSH weight must be between 0 and ${max}, got ${given}`);
 }
 
-function weightIn(crush: CrushMap, device: number): number | undefined {
-  const [holder] = parentsOf(crush, device);
-  return holder && itemWeightsOf(holder)[holder.items.indexOf(device)];
+function deviceWeight(crush: CrushMap, device: number): number | undefined {
+  const [parentBucket] = parentsOf(crush, device);
+  return parentBucket && itemWeightsOf(parentBucket)[parentBucket.items.indexOf(device)];
 }

@@ -1,68 +1,76 @@
 /**
- * The life of an OSD's id: new, destroyed, purged; and the word that what it had is lost. An id belongs to one store (C6):
- * another store gets it only after it was destroyed, or purged, which forgets it.
+ * The commands osd new, destroy, purge and lost.
  *
- * What cannot be taken back asks for a confirmation, and tells before that whether data may hang on it.
+ * An OSD ID belongs to one store. Another store can take the ID only after a destroy or a purge
+ * (invariant C6). Irreversible commands require confirmation, and the prompt says whether data is
+ * at risk.
  */
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
-import { FULL_SHARE, NEW_OSD, type OsdInfo, type OsdShare } from "../../../cluster/map/osd-info.ts";
+import { nextEpoch } from "../../../cluster/map/incremental.ts";
+import {
+  DEFAULT_REWEIGHT,
+  NEW_OSD,
+  type OsdInfo,
+  type OsdReweight,
+} from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { nextEpoch } from "../../../cluster/map/osd-map-delta.ts";
+import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { type PgTable, pgEntries, updatePgTable } from "../../../cluster/map/pg-table.ts";
+import type { UpmapPair } from "../../../cluster/map/placement.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { removeItem } from "../../../crush/map/builder.ts";
-import { edit, type Refusal, refused } from "../edit/edit.ts";
+import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
-import { changedCrush } from "./crush-change.ts";
-import { dangerOfDestroying } from "./osd-safety.ts";
-import { type OsdState, osdOf, withOsds } from "./osd-table.ts";
-import { isRefusal, unconfirmed } from "./sentence.ts";
-import { withoutOsd } from "./without-osd.ts";
+import { editCrush } from "./crush-tree.ts";
+import { isRejection, rejectUnconfirmed } from "./format.ts";
+import { findOsd, type OsdState, withOsdStates } from "./lookup.ts";
+import { findDestroyRisk } from "./osd-safety.ts";
 
-/** Placement keeps an array entry for every id up to the largest. */
-export const OSD_ID_MAX = 65_535;
-const UUID_LENGTH_MAX = 64;
+/** The highest allowed OSD ID. Placement allocates arrays up to the highest ID in use. */
+export const MAX_OSD_ID = 65_535;
+const MAX_UUID_LENGTH = 64;
 
-/** Out until its first boot: the id alone has no disk that could take data. */
-const NEW_SHARE: OsdShare = { ...FULL_SHARE, weight: 0 };
+/** A new OSD is out until its first boot. */
+const NEW_OSD_REWEIGHT: OsdReweight = { ...DEFAULT_REWEIGHT, weight: 0 };
 
-export function osdNew(draft: OsdMap, { uuid, osd }: CommandOf<"osdNew">): CommandResult {
-  if (!/^[0-9A-Za-z-]+$/.test(uuid) || uuid.length > UUID_LENGTH_MAX) {
-    return refused("INVALID", `${JSON.stringify(uuid)} is no uuid of a store`);
+export function osdNew(pending: OsdMap, { uuid, osd }: CommandOf<"osdNew">): CommandResult {
+  if (!/^[0-9A-Za-z-]+$/.test(uuid) || uuid.length > MAX_UUID_LENGTH) {
+    return rejected("INVALID", `invalid store UUID ${JSON.stringify(uuid)}`);
   }
-  const owned = [...draft.osds].find(([, info]) => info.uuid === uuid)?.[0];
-  if (owned !== undefined) {
-    if (osd === undefined || osd === owned) {
-      return done(draft, `osd.${owned} has the uuid ${uuid} already`, owned);
+  const owner = [...pending.osds].find(([, info]) => info.uuid === uuid)?.[0];
+  if (owner !== undefined) {
+    if (osd === undefined || osd === owner) {
+      return resultWithOsd(pending, `osd.${owner} already has UUID ${uuid}`, owner);
     }
-    return refused("MISMATCH", `the store with the uuid ${uuid} is osd.${owned}, not osd.${osd}`);
+    return rejected("MISMATCH", `UUID ${uuid} belongs to osd.${owner}, not osd.${osd}`);
   }
-  const id = osd ?? freeId(draft);
-  if (id > OSD_ID_MAX) {
-    return refused("INVALID", `the ids of OSDs are from 0 to ${OSD_ID_MAX}, not ${id}`);
+  const id = osd ?? findFreeId(pending);
+  if (id > MAX_OSD_ID) {
+    return rejected("INVALID", `OSD ID must be between 0 and ${MAX_OSD_ID}, got ${id}`);
   }
-  const info = draft.osds.get(id);
+  const info = pending.osds.get(id);
   if (info === undefined) {
-    const state = { info: { ...NEW_OSD, uuid }, share: NEW_SHARE };
-    return done(withOsds(draft, new Map([[id, state]])), `add osd.${id}`, id);
+    const state = { info: { ...NEW_OSD, uuid }, reweight: NEW_OSD_REWEIGHT };
+    return resultWithOsd(withOsdStates(pending, new Map([[id, state]])), `added osd.${id}`, id);
   }
   if (!info.destroyed) {
-    return refused("EXISTS", `osd.${id} belongs to another store; destroy it first`);
+    return rejected("EXISTS", `osd.${id} belongs to another store; destroy it first`);
   }
-  const given = new Map(draft.osds).set(id, { ...info, uuid, destroyed: false });
-  return done({ ...draft, osds: given }, `give osd.${id} to a new store`, id);
+  const osds = new Map(pending.osds).set(id, { ...info, uuid, destroyed: false });
+  return resultWithOsd({ ...pending, osds }, `assigned osd.${id} to a new store`, id);
 }
 
-/** Keeps the id and its place in the CRUSH map for another store. */
+/** Keeps the ID and the CRUSH location for a replacement store. */
 export function osdDestroy(
-  draft: OsdMap,
+  pending: OsdMap,
   { osd, confirm }: CommandOf<"osdDestroy">,
   context: CommandContext,
 ): CommandResult {
-  const state = downOsd(draft, osd, "destroyed");
-  if (isRefusal(state)) return state;
-  const { info, share } = state;
-  if (info.destroyed) return edit(draft, `osd.${osd} is destroyed already`);
-  if (!confirm) return warned(draft, { osd, context, word: "destroyed" });
+  const state = findDownOsd(pending, osd, "destroyed");
+  if (isRejection(state)) return state;
+  const { info, reweight } = state;
+  if (info.destroyed) return edit(pending, `osd.${osd} is already destroyed`);
+  if (!confirm) return requireConfirmation(pending, { osd, context, action: "destroyed" });
   const destroyed: OsdInfo = {
     ...info,
     uuid: "",
@@ -70,79 +78,124 @@ export function osdDestroy(
     address: "",
     heartbeatAddress: "",
     fullness: "ok",
-    // Nobody waits for what it had, also when another disk has its id.
+    // Destroying an OSD also marks it lost, so PGs do not wait for the old store's data.
     lostAt: info.downAt,
     destroyed: true,
   };
-  return edit(withOsds(draft, new Map([[osd, { info: destroyed, share }]])), `destroy osd.${osd}`);
+  return edit(
+    withOsdStates(pending, new Map([[osd, { info: destroyed, reweight }]])),
+    `destroyed osd.${osd}`,
+  );
 }
 
-/** Forgets the OSD: its id is free. */
+/** Removes the OSD from the map and frees its ID. */
 export function osdPurge(
-  draft: OsdMap,
+  pending: OsdMap,
   { osd, confirm }: CommandOf<"osdPurge">,
   context: CommandContext,
 ): CommandResult {
-  const state = downOsd(draft, osd, "purged");
-  if (isRefusal(state)) return state;
-  if (!confirm) return warned(draft, { osd, context, word: "purged" });
-  const name = draft.crush.itemNames.get(osd);
-  const what = `purge osd.${osd}`;
-  const placed =
+  const state = findDownOsd(pending, osd, "purged");
+  if (isRejection(state)) return state;
+  if (!confirm) return requireConfirmation(pending, { osd, context, action: "purged" });
+  const name = pending.crush.itemNames.get(osd);
+  const description = `purged osd.${osd}`;
+  const removed =
     name === undefined
-      ? edit(draft, what)
-      : changedCrush(draft, { what, already: what, change: (crush) => removeItem(crush, name) });
-  return isRefusal(placed) ? placed : edit(withoutOsd(placed.map, osd), what);
+      ? edit(pending, description)
+      : editCrush(pending, {
+          description,
+          unchanged: description,
+          change: (crush) => removeItem(crush, name),
+        });
+  return isRejection(removed) ? removed : edit(withoutOsd(removed.map, osd), description);
 }
 
 export function osdLost(
-  draft: OsdMap,
+  pending: OsdMap,
   { osd, confirm }: CommandOf<"osdLost">,
   context: CommandContext,
 ): CommandResult {
-  const state = downOsd(draft, osd, "lost");
-  if (isRefusal(state)) return state;
-  const { info, share } = state;
+  const state = findDownOsd(pending, osd, "lost");
+  if (isRejection(state)) return state;
+  const { info, reweight } = state;
   if (info.downAt === NEW_OSD.downAt) {
-    return refused("INVALID", `osd.${osd} was never up, so it has nothing to lose`);
+    return rejected("INVALID", `osd.${osd} has never been up, so it cannot be marked lost`);
   }
-  if (info.lostAt >= info.downAt) return edit(draft, `osd.${osd} is lost already`);
-  if (!confirm) return warned(draft, { osd, context, word: "given up as lost" });
-  const lost = { info: { ...info, lostAt: info.downAt }, share };
-  return edit(withOsds(draft, new Map([[osd, lost]])), `give osd.${osd} up as lost`);
+  if (info.lostAt >= info.downAt) return edit(pending, `osd.${osd} is already marked lost`);
+  if (!confirm) return requireConfirmation(pending, { osd, context, action: "marked lost" });
+  const lost = { info: { ...info, lostAt: info.downAt }, reweight };
+  return edit(withOsdStates(pending, new Map([[osd, lost]])), `osd.${osd} marked lost`);
 }
 
-/** Down in a map that was published: one increment never holds two states of one OSD (C5). */
-function downOsd(draft: OsdMap, osd: OsdId, word: string): OsdState | Refusal {
-  const state = osdOf(draft, osd);
-  if (isRefusal(state)) return state;
+/** The OSD must be down in a published map: its state changes once per epoch (invariant C5). */
+function findDownOsd(pending: OsdMap, osd: OsdId, action: string): OsdState | Rejection {
+  const state = findOsd(pending, osd);
+  if (isRejection(state)) return state;
   const { up, downAt } = state.info;
-  if (up)
-    return refused("IN_USE", `osd.${osd} is up; it must be down to be ${word}: stop it first`);
-  if (downAt === nextEpoch(draft)) {
-    return refused("LATER", `osd.${osd} goes down in the epoch that is being made; ask again`);
+  if (up) return rejected("IN_USE", `osd.${osd} is up and cannot be ${action}; stop it first`);
+  if (downAt === nextEpoch(pending)) {
+    return rejected("LATER", `osd.${osd} is being marked down; try again`);
   }
   return state;
 }
 
-interface Warning {
+interface ConfirmationSubject {
   readonly osd: OsdId;
   readonly context: CommandContext;
-  readonly word: string;
+  readonly action: string;
 }
 
-function warned(draft: OsdMap, { osd, context, word }: Warning): Refusal {
-  const danger = dangerOfDestroying(draft, [osd], context.stats);
-  const safety = danger === undefined ? "no data depends on it" : `this is not safe: ${danger}`;
-  return unconfirmed(`osd.${osd} would be ${word}, which cannot be undone; ${safety}`);
+function requireConfirmation(
+  pending: OsdMap,
+  { osd, context, action }: ConfirmationSubject,
+): Rejection {
+  const risk = findDestroyRisk(pending, [osd], context.stats);
+  const safety = risk === undefined ? "no data depends on it" : `this is not safe: ${risk}`;
+  return rejectUnconfirmed(`osd.${osd} would be ${action}, which cannot be undone; ${safety}`);
 }
 
-function freeId({ osds }: OsdMap): OsdId {
+function findFreeId({ osds }: OsdMap): OsdId {
   let id = 0;
   while (osds.has(osdId(id))) id += 1;
   return osdId(id);
 }
 
-function done(map: OsdMap, what: string, osd: OsdId): CommandResult {
-  return { ...edit(map, what), reply: { osd } };
+function resultWithOsd(map: OsdMap, description: string, osd: OsdId): CommandResult {
+  return { ...edit(map, description), reply: { osd } };
+}
+
+/** Removes the OSD and every upmap and pg_temp entry that refers to it. */
+export function withoutOsd(map: OsdMap, osd: OsdId): OsdMap {
+  const osds = new Map(map.osds);
+  const reweights = new Map(map.reweights);
+  osds.delete(osd);
+  reweights.delete(osd);
+  return {
+    ...map,
+    osds,
+    reweights,
+    pgUpmap: dropEntries(map.pgUpmap, (list) => list.includes(osd)),
+    pgUpmapItems: withoutUpmapItems(map, osd),
+    pgTemp: dropEntries(map.pgTemp, (list) => list.includes(osd)),
+    primaryTemp: dropEntries(map.primaryTemp, (primary) => primary === osd),
+  };
+}
+
+/** Removes the upmap items that refer to the OSD, keeping each PG's other items. */
+function withoutUpmapItems({ pgUpmapItems }: OsdMap, osd: OsdId): OsdMap["pgUpmapItems"] {
+  const changes: [PgId, readonly UpmapPair[] | undefined][] = [];
+  for (const [pg, items] of pgEntries(pgUpmapItems)) {
+    const kept = items.filter(({ from, to }) => from !== osd && to !== osd);
+    if (kept.length < items.length) changes.push([pg, kept.length > 0 ? kept : undefined]);
+  }
+  return changes.length === 0 ? pgUpmapItems : updatePgTable(pgUpmapItems, changes);
+}
+
+function dropEntries<T>(table: PgTable<T>, shouldDrop: (value: T) => boolean): PgTable<T> {
+  const dropped = [...pgEntries(table)].filter(([, value]) => shouldDrop(value));
+  if (dropped.length === 0) return table;
+  return updatePgTable(
+    table,
+    dropped.map(([pg]) => [pg, undefined]),
+  );
 }

@@ -1,120 +1,125 @@
-/** In, out and down, and the shares of OSDs. Each may be asked for again: what is so already is left as it is. */
+/** The commands osd in, out, down, reweight and primary-affinity. All are idempotent. */
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { nextEpoch } from "../../../cluster/map/osd-map-delta.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { edit, type Refusal, refused } from "../edit/edit.ts";
+import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandResult } from "./command-context.ts";
-import { type OsdState, osdsOf, withOsds } from "./osd-table.ts";
-import { are, isRefusal, osdNames } from "./sentence.ts";
+import { isOrAre, isRejection, osdNames } from "./format.ts";
+import { findOsds, type OsdState, withOsdStates } from "./lookup.ts";
 
-interface Change {
-  /** The OSD as it is to be: the same object if it is so already. */
-  of(state: OsdState, osd: OsdId): OsdState | Refusal;
-  readonly done: (names: string) => string;
-  readonly already: (namesAre: string) => string;
+interface OsdUpdate {
+  /** Returns the new state, or the same object if nothing needs to change. */
+  apply(state: OsdState, osd: OsdId): OsdState | Rejection;
+  readonly describe: (names: string) => string;
+  readonly describeUnchanged: (subjectAndVerb: string) => string;
 }
 
-/** Of all of them or none. */
-function change(
-  draft: OsdMap,
+/** Applies the change to all of the OSDs or to none. */
+function updateOsds(
+  pending: OsdMap,
   osds: readonly OsdId[],
-  { of, done, already }: Change,
+  { apply, describe, describeUnchanged }: OsdUpdate,
 ): CommandResult {
-  const found = osdsOf(draft, osds);
-  if (isRefusal(found)) return found;
+  const found = findOsds(pending, osds);
+  if (isRejection(found)) return found;
   const changed = new Map<OsdId, OsdState>();
   for (const [osd, state] of found) {
-    const next = of(state, osd);
-    if (isRefusal(next)) return next;
+    const next = apply(state, osd);
+    if (isRejection(next)) return next;
     if (next !== state) changed.set(osd, next);
   }
-  if (changed.size > 0) return edit(withOsds(draft, changed), done(osdNames([...changed.keys()])));
-  return edit(draft, already(`${osdNames([...found.keys()])} ${are(found.size)}`));
+  if (changed.size > 0)
+    return edit(withOsdStates(pending, changed), describe(osdNames([...changed.keys()])));
+  return edit(pending, describeUnchanged(`${osdNames([...found.keys()])} ${isOrAre(found.size)}`));
 }
 
-function marks(word: string): Omit<Change, "of"> {
+function markMessages(mark: string): Omit<OsdUpdate, "apply"> {
   return {
-    done: (names) => `mark ${names} ${word}`,
-    already: (namesAre) => `${namesAre} ${word} already`,
+    describe: (names) => `${names} marked ${mark}`,
+    describeUnchanged: (subjectAndVerb) => `${subjectAndVerb} already ${mark}`,
   };
 }
 
-/** With the weight that it had before it was marked out for being down, else with the whole of it. */
-export function osdIn(draft: OsdMap, { osds }: CommandOf<"osdIn">): CommandResult {
-  return change(draft, osds, {
-    ...marks("in"),
-    of(state) {
-      const { info, share } = state;
-      return share.weight > 0 ? state : withWeight(state, info.weightBeforeOut ?? WEIGHT_ONE);
+/** Restores the reweight from before an automatic mark-out, or else sets it to 1. */
+export function osdIn(pending: OsdMap, { osds }: CommandOf<"osdIn">): CommandResult {
+  return updateOsds(pending, osds, {
+    ...markMessages("in"),
+    apply(state) {
+      const { info, reweight } = state;
+      return reweight.weight > 0 ? state : withWeight(state, info.weightBeforeOut ?? WEIGHT_ONE);
     },
   });
 }
 
-/** An operator's word outlasts a boot, which brings back in what was marked out for being down. */
-export function osdOut(draft: OsdMap, { osds }: CommandOf<"osdOut">): CommandResult {
-  return change(draft, osds, { ...marks("out"), of: (state) => withWeight(state, 0) });
+/** Unlike an automatic mark-out, this is not reverted when the OSD boots. */
+export function osdOut(pending: OsdMap, { osds }: CommandOf<"osdOut">): CommandResult {
+  return updateOsds(pending, osds, {
+    ...markMessages("out"),
+    apply: (state) => withWeight(state, 0),
+  });
 }
 
-export function osdDown(draft: OsdMap, { osds }: CommandOf<"osdDown">): CommandResult {
-  const made = nextEpoch(draft);
-  return change(draft, osds, {
-    ...marks("down"),
-    of(state, osd) {
+export function osdDown(pending: OsdMap, { osds }: CommandOf<"osdDown">): CommandResult {
+  const pendingEpoch = nextEpoch(pending);
+  return updateOsds(pending, osds, {
+    ...markMessages("down"),
+    apply(state, osd) {
       const { info } = state;
       if (!info.up) return state;
-      // One increment never holds two states of one OSD (C5).
-      if (info.upFrom === made) {
-        return refused("LATER", `osd.${osd} comes up in the epoch that is being made; ask again`);
+      // An OSD's state changes at most once per epoch (invariant C5).
+      if (info.upFrom === pendingEpoch) {
+        return rejected("LATER", `osd.${osd} is being marked up; try again`);
       }
-      return { ...state, info: { ...info, up: false, downAt: made } };
+      return { ...state, info: { ...info, up: false, downAt: pendingEpoch } };
     },
   });
 }
 
 export function osdReweight(
-  draft: OsdMap,
+  pending: OsdMap,
   { osd, weight: given }: CommandOf<"osdReweight">,
 ): CommandResult {
-  const weight = shareOf(given, "weight");
+  const weight = parseFraction(given, "weight");
   if (typeof weight !== "number") return weight;
-  return change(draft, [osd], {
-    done: (name) => `reweight ${name} to ${given}`,
-    already: (nameIs) => `${nameIs} of weight ${given} already`,
-    of: (state) => withWeight(state, weight),
+  return updateOsds(pending, [osd], {
+    describe: (name) => `reweighted ${name} to ${given}`,
+    describeUnchanged: (subjectAndVerb) => `${subjectAndVerb} already reweighted to ${given}`,
+    apply: (state) => withWeight(state, weight),
   });
 }
 
 export function osdPrimaryAffinity(
-  draft: OsdMap,
+  pending: OsdMap,
   { osd, affinity }: CommandOf<"osdPrimaryAffinity">,
 ): CommandResult {
-  const primaryAffinity = shareOf(affinity, "primary affinity");
+  const primaryAffinity = parseFraction(affinity, "primary affinity");
   if (typeof primaryAffinity !== "number") return primaryAffinity;
-  return change(draft, [osd], {
-    done: (name) => `set the primary affinity of ${name} to ${affinity}`,
-    already: (nameIs) => `${nameIs} of primary affinity ${affinity} already`,
-    of: (state) =>
-      state.share.primaryAffinity === primaryAffinity
+  return updateOsds(pending, [osd], {
+    describe: (name) => `set primary affinity of ${name} to ${affinity}`,
+    describeUnchanged: (subjectAndVerb) =>
+      `${subjectAndVerb} already at primary affinity ${affinity}`,
+    apply: (state) =>
+      state.reweight.primaryAffinity === primaryAffinity
         ? state
-        : { ...state, share: { ...state.share, primaryAffinity } },
+        : { ...state, reweight: { ...state.reweight, primaryAffinity } },
   });
 }
 
-/** What was kept for its next boot is forgotten: from now on its weight is the operator's. */
+/** Also clears `weightBeforeOut` and `isNew`, so that a boot does not override the operator. */
 function withWeight(state: OsdState, weight: number): OsdState {
-  const { info, share } = state;
-  const isSettled = info.weightBeforeOut === undefined && !info.isNew;
-  if (share.weight === weight && isSettled) return state;
+  const { info, reweight } = state;
+  const isOperatorManaged = info.weightBeforeOut === undefined && !info.isNew;
+  if (reweight.weight === weight && isOperatorManaged) return state;
   return {
-    info: isSettled ? info : { ...info, weightBeforeOut: undefined, isNew: false },
-    share: share.weight === weight ? share : { ...share, weight },
+    info: isOperatorManaged ? info : { ...info, weightBeforeOut: undefined, isNew: false },
+    reweight: reweight.weight === weight ? reweight : { ...reweight, weight },
   };
 }
 
-/** As 16.16; cut off as Ceph does, so that the same command gives the same placement. */
-function shareOf(value: number, what: string): number | Refusal {
+/** Converts to 16.16 fixed point, truncating as Ceph does so that placement matches. */
+function parseFraction(value: number, description: string): number | Rejection {
   if (value >= 0 && value <= 1) return Math.trunc(value * WEIGHT_ONE);
-  return refused("INVALID", `a ${what} is from 0 to 1, not ${value}`);
+  return rejected("INVALID", `${description} must be between 0 and 1, got ${value}`);
 }

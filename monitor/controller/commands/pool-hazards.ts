@@ -2,7 +2,9 @@
  * Detects map changes that would take a pool out of service. The checks compare the map before and
  * after a command, so they cover every command that can have the effect, including undo.
  */
+
 import type { PoolId } from "../../../cluster/base/ids.ts";
+import { plural } from "../../../cluster/base/plural.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
@@ -40,7 +42,7 @@ function checkPlacement(before: OsdMap, after: OsdMap, pool: PoolId): string | u
   for (let seed = 0; seed < sampled; seed++) {
     const count = countOsds(after, { pool, seed });
     if (count >= minSize || count >= countOsds(before, { pool, seed })) continue;
-    const osds = count === 1 ? "1 OSD" : `${count} OSDs`;
+    const osds = plural(count, "OSD");
     return `pool "${name}" would have PGs mapped to ${osds} (min_size is ${minSize})`;
   }
   return undefined;

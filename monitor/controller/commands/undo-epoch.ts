@@ -1,60 +1,64 @@
-/** Takes back what an epoch did to intent (C8), where nothing that came after it is in the way. */
+/** The undo command: reverts the configuration changes made in an epoch (invariant C8). */
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntries } from "../../../cluster/map/pg-table.ts";
-import { type Inverse, type UndoResult, undo } from "../../../cluster/map/undo.ts";
+import { type UndoResult, type UndoRows, undo } from "../../../cluster/map/undo.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import { edit, refused } from "../edit/edit.ts";
+import { edit, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
-import { listed } from "./sentence.ts";
+import { formatList } from "./format.ts";
 
 export function undoEpoch(
-  draft: OsdMap,
+  pending: OsdMap,
   { epoch }: CommandOf<"undo">,
-  { inverseOf }: CommandContext,
+  { findUndoRows }: CommandContext,
 ): CommandResult {
-  if (epoch > draft.epoch) {
-    return refused("NOT_FOUND", `there is no epoch ${epoch} yet; the newest is ${draft.epoch}`);
-  }
-  const inverse = inverseOf(epoch);
-  if (inverse === undefined) {
-    return refused(
+  if (epoch > pending.epoch) {
+    return rejected(
       "NOT_FOUND",
-      `what epoch ${epoch} changed is not kept any more; see "kelp epochs"`,
+      `epoch ${epoch} does not exist; the current epoch is ${pending.epoch}`,
     );
   }
-  if (inverse.length === 0) {
-    return edit(draft, `epoch ${epoch} changed nothing that can be undone`);
+  const undoRows = findUndoRows(epoch);
+  if (undoRows === undefined) {
+    return rejected(
+      "NOT_FOUND",
+      `undo information for epoch ${epoch} is no longer available; see "kelp epochs"`,
+    );
   }
-  const result = undone(draft, inverse);
-  const conflicts = result.type === "refused" ? result.conflicts : newMisfits(draft, result.map);
+  if (undoRows.length === 0) {
+    return edit(pending, `epoch ${epoch} changed nothing that can be undone`);
+  }
+  const result = tryUndo(pending, undoRows);
+  const conflicts =
+    result.type === "refused" ? result.conflicts : findNewOversizedUpmaps(pending, result.map);
   if (result.type === "undone" && conflicts.length === 0) {
-    return edit(result.map, `undo epoch ${epoch}`);
+    return edit(result.map, `undid epoch ${epoch}`);
   }
-  return refused("IN_USE", `epoch ${epoch} cannot be undone any more: ${listed(conflicts)}`);
+  return rejected("IN_USE", `cannot undo epoch ${epoch}: ${formatList(conflicts)}`);
 }
 
-function newMisfits(draft: OsdMap, map: OsdMap): string[] {
-  const before = new Set(misfits(draft));
-  return [...misfits(map)].filter((misfit) => !before.has(misfit));
+function findNewOversizedUpmaps(pending: OsdMap, map: OsdMap): string[] {
+  const before = new Set(findOversizedUpmaps(pending));
+  return [...findOversizedUpmaps(map)].filter((conflict) => !before.has(conflict));
 }
 
-/** Upmaps that fitted when they were made: a pool is narrower by now, or becomes so by the undo. */
-function* misfits({ poolSettings, pgUpmap }: OsdMap): Generator<string> {
+/** Finds upmaps that list more OSDs than their pool's size. */
+function* findOversizedUpmaps({ poolSettings, pgUpmap }: OsdMap): Generator<string> {
   for (const [pg, { length }] of pgEntries(pgUpmap)) {
     const size = poolSettings.get(pg.pool)?.size ?? 0;
     if (length <= size) continue;
-    yield `the upmap of PG ${formatPgId(pg)} names ${length} OSDs, and its pool would have size ${size}`;
+    yield `upmap of PG ${formatPgId(pg)} has ${length} OSDs, but the pool would have size ${size}`;
   }
 }
 
-function undone(draft: OsdMap, inverse: Inverse): UndoResult {
+function tryUndo(pending: OsdMap, undoRows: UndoRows): UndoResult {
   try {
-    return undo(draft, inverse);
+    return undo(pending, undoRows);
   } catch (error) {
     if (!(error instanceof CodecError)) throw error;
-    const conflicts = [`it was written by another version of this program (${error.message})`];
+    const conflicts = [`it was written by a different version of Kelp (${error.message})`];
     return { type: "refused", conflicts };
   }
 }

@@ -1,54 +1,61 @@
 /**
- * The controller: the one writer of the map, for as long as its term is. What OSDs report, what operators ask for and what
- * time brings becomes edits of a draft (drafting.ts), the draft an epoch, and whoever waits for the epoch is answered when
- * it is published. All that it knows beside the map it learnt in this term, so that the next one needs nothing from it.
+ * The controller's state machine (Ceph's OSDMonitor and the PG statistics of ceph-mgr). It performs
+ * no I/O. Controllers elect a leader, which is the only writer of the OSD map. A term is one
+ * controller's uninterrupted period as leader.
  *
- *   report ---> membership, boards --\
- *   command --> apply-command --------+--> edits --> draft --> publish --> published --> answers
- *   tick -----> downs, outs, balancer /
+ * OSD reports, operator commands and timers edit the pending map, which is published as the next
+ * epoch. A request gets its response only once its epoch is published (invariant C2). All other
+ * state is rebuilt in each term, so a new leader needs nothing from its predecessor.
+ *
+ *   report ---> membership, stats ---+
+ *   command --> applyCommand --------+--> pending map --> publish --> responses
+ *   tick -----> down, out, balancer -+
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { Tick } from "../../../cluster/runtime/core.ts";
-import { balanceEdit } from "../commands/balance-edit.ts";
-import { probed, registrationsListed, sessionSeen } from "../membership/membership.ts";
+import { addRule } from "../../../crush/map/builder.ts";
+import { applyBalancerPlan } from "../commands/balancer-plan.ts";
+import { DEFAULT_ROOT, withRoot } from "../edit/crush-location.ts";
+import { type Edit, edit } from "../edit/edit.ts";
+import { handleProbeResult, setRegistrations, updateSession } from "../membership/membership.ts";
 import { createMembership } from "../membership/membership-state.ts";
-import { createOsdBoard, followOsds } from "../stats/osd-stats.ts";
-import { createPgBoard, followPgs, pgSummary } from "../stats/pg-stats.ts";
-import { createProgress, mapChanged } from "../stats/progress.ts";
-import type { ControllerSettings } from "./controller-settings.ts";
+import { createOsdStats, syncOsdStats } from "../stats/osd-stats.ts";
+import { createPgStats, summarizePgs, syncPgStats } from "../stats/pg-stats.ts";
+import { createProgress, syncProgress } from "../stats/progress.ts";
 import type {
   ControllerEffect,
   ControllerEvent,
+  ControllerSettings,
   ControllerState,
-  Term,
-  TermEvent,
+  LeaderEvent,
+  LeaderState,
 } from "./controller-state.ts";
-import { controllerTick, judge } from "./controller-tick.ts";
+import { controllerTick, proposeDownsAndOuts } from "./controller-tick.ts";
+import { NO_HEALTH, updateHealth } from "./health-updates.ts";
+import { handleOperatorRequest } from "./operator-messages.ts";
+import { handleOsdRequest, retryBoots } from "./osd-messages.ts";
 import {
-  abandon,
-  baseOf,
-  createDrafting,
-  GATHER_MS,
-  notePublished,
-  takePublication,
-} from "./drafting.ts";
-import { proposeEdit } from "./edits.ts";
-import { firstMap } from "./first-map.ts";
-import { healthRound, NO_HEALTH } from "./health-rounds.ts";
-import { askedByOperator } from "./operator-messages.ts";
-import { askedByOsd, retryBoots } from "./osd-messages.ts";
+  abandonUnpublished,
+  BATCH_WINDOW_MS,
+  baseMapOf,
+  createPipeline,
+  finishPublication,
+  startPublication,
+} from "./pending-map.ts";
+import { proposeEdit } from "./propose-edit.ts";
 import { RecentRequests } from "./recent-requests.ts";
 
-/** Of epochs of this term, so that what was just done can be undone. */
-const INVERSES_MAX = 1_000;
+/** Only this many of the current leader's most recent epochs can be undone. */
+const MAX_UNDOABLE_EPOCHS = 1_000;
 
-/** Their answers say whether a monitor is down. */
-const HEALTH_QUESTIONS: readonly ControllerMessage["type"][] = [
-  "askStatus",
-  "askHealth",
-  "askQuorum",
+/** Requests whose responses depend on the state of the monitors. */
+const HEALTH_REQUESTS: readonly ControllerMessage["type"][] = [
+  "queryStatus",
+  "queryHealth",
+  "queryQuorum",
   "mute",
   "unmute",
 ];
@@ -59,7 +66,7 @@ export function createController(options: {
   readonly settings: ControllerSettings;
   readonly wallOffsetMs: number;
 }): ControllerState {
-  return { ...options, monitors: [], isAwaitingMonitors: false, term: undefined, out: [] };
+  return { ...options, monitors: [], isAwaitingMonitors: false, leader: undefined, out: [] };
 }
 
 export function stepController(
@@ -69,213 +76,241 @@ export function stepController(
 ): ControllerEffect[] {
   switch (event.type) {
     case "elected":
-      elected(state, event, nowMs);
+      onElected(state, event, nowMs);
       break;
     case "deposed":
-      deposed(state);
+      onDeposed(state);
       break;
     case "published":
-      if (state.term !== undefined) published(state, state.term, nowMs);
+      if (state.leader !== undefined) onPublished(state, state.leader, nowMs);
       break;
-    case "asked":
-      asked(state, event, nowMs);
+    case "request":
+      onRequest(state, event, nowMs);
       break;
     case "settingsChanged":
       state.settings = event.settings;
-      if (state.term !== undefined) state.term.membership.options = event.settings;
+      if (state.leader !== undefined) state.leader.membership.options = event.settings;
       break;
-    case "monitorsAsked":
+    case "monitorPollStarted":
       state.isAwaitingMonitors = true;
       break;
-    case "monitorsSeen":
-      monitorsSeen(state, event, nowMs);
+    case "monitorsPolled":
+      onMonitorsPolled(state, event, nowMs);
       break;
     case "wallClock":
       state.wallOffsetMs = event.offsetMs;
       break;
     default:
-      if (state.term !== undefined) stepTerm(state, state.term, event, nowMs);
+      if (state.leader !== undefined) handleLeaderEvent(state, state.leader, event, nowMs);
       break;
   }
-  if (state.term !== undefined) advance(state, state.term, nowMs);
+  if (state.leader !== undefined) flushPending(state, state.leader, nowMs);
   const { out } = state;
   state.out = [];
   return out;
 }
 
-function stepTerm(state: ControllerState, term: Term, event: TermEvent, nowMs: number): void {
+function handleLeaderEvent(
+  state: ControllerState,
+  leader: LeaderState,
+  event: LeaderEvent,
+  nowMs: number,
+): void {
   switch (event.type) {
     case "registrationsListed":
-      registrationsListed(term.membership, event.registrations);
+      setRegistrations(leader.membership, event.registrations);
       break;
-    case "sessionSeen":
-      sessionSeen(term.membership, event.osd, event.registration);
+    case "sessionChanged":
+      updateSession(leader.membership, event.osd, event.registration);
       break;
-    case "jobAlertsSeen":
-      term.jobAlerts = event.alerts;
+    case "jobAlertsChanged":
+      leader.jobAlerts = event.alerts;
       break;
-    case "gatewaysSeen":
-      term.membership.gateways = event.gateways;
+    case "gatewaysChanged":
+      leader.membership.gateways = event.gateways;
       break;
     case "probed":
-      probed(term.membership, event.osd, event.result, nowMs);
-      judge(state, term, nowMs);
+      handleProbeResult(leader.membership, event.osd, event.result, nowMs);
+      proposeDownsAndOuts(state, leader, nowMs);
       break;
     case "balanced":
-      balanced(state, term, event, nowMs);
+      onBalanced(state, leader, event, nowMs);
       break;
     case "trimmed":
-      term.isTrimming = false;
-      term.oldest = event.oldest;
+      leader.isTrimming = false;
+      leader.oldest = event.oldest;
       break;
-    case "woken":
-      term.isWakePlanned = false;
+    case "timerFired":
+      leader.isWakeScheduled = false;
       break;
     case "tick":
-      controllerTick(state, term, event, nowMs);
+      controllerTick(state, leader, event, nowMs);
       break;
   }
 }
 
-function elected(
+function onElected(
   state: ControllerState,
   { map, requests, oldest, mutes }: ControllerEvent & { type: "elected" },
   nowMs: number,
 ): void {
-  assert(state.term === undefined, "a term ends before the next begins");
+  assert(state.leader === undefined, "an elected event must not arrive while already leading");
   const recent = new RecentRequests();
   for (const { ids, epoch } of requests) recent.add(ids, epoch);
-  const term: Term = {
+  const leader: LeaderState = {
     sinceMs: nowMs,
-    drafting: createDrafting(map),
+    pipeline: createPipeline(map),
     membership: createMembership(state.settings),
-    pgs: createPgBoard(),
-    osds: createOsdBoard(),
+    pgs: createPgStats(),
+    osds: createOsdStats(),
     progress: createProgress(),
     requests: recent,
-    inverses: new Map(),
+    undoRowsByEpoch: new Map(),
     publishing: undefined,
     boots: new Map(),
-    triedBase: undefined,
+    bootRetryBase: undefined,
     mutes,
     jobAlerts: [],
     health: NO_HEALTH,
-    healthQuestions: [],
+    heldRequests: [],
     oldest,
     isTrimming: false,
     isBalancing: false,
-    balancedMs: nowMs,
-    secondDueMs: nowMs,
-    trimDueMs: nowMs,
-    isWakePlanned: false,
+    lastBalanceMs: nowMs,
+    nextPeriodicMs: nowMs,
+    nextTrimMs: nowMs,
+    isWakeScheduled: false,
   };
-  followPgs(term.pgs, map, nowMs);
-  followOsds(term.osds, map, nowMs);
-  state.term = term;
-  healthRound(state, term, pgSummary(term.pgs, map), nowMs);
-  if (map.epoch === 0) proposeEdit(state, term, firstMap, { author: state.name }, nowMs);
+  syncPgStats(leader.pgs, map, nowMs);
+  syncOsdStats(leader.osds, map, nowMs);
+  state.leader = leader;
+  updateHealth(state, leader, summarizePgs(leader.pgs, map), nowMs);
+  if (map.epoch === 0) proposeEdit(state, leader, createInitialMap, { author: state.name }, nowMs);
 }
 
-/** Whoever waits asks the next one, which knows from the history what was published. */
-function deposed(state: ControllerState): void {
-  const { term } = state;
-  // Only who leads looks at them, and what it saw last may not hold when it leads again.
+/**
+ * Fails all waiting requests. Clients retry with the next leader, which deduplicates by request ID.
+ */
+function onDeposed(state: ControllerState): void {
+  const { leader } = state;
+  // Only the leader polls the monitors, so this list would be outdated in the next term.
   state.monitors = [];
-  if (term === undefined) return;
-  state.term = undefined;
-  const waiting = [...term.boots.values(), ...term.healthQuestions];
-  const calls = [...abandon(term.drafting), ...waiting.map(({ call }) => call)];
-  for (const call of calls) {
-    state.out.push({ type: "answer", call, message: { type: "notController" } });
+  if (leader === undefined) return;
+  state.leader = undefined;
+  const waiting = [...leader.boots.values(), ...leader.heldRequests];
+  const callIds = [...abandonUnpublished(leader.pipeline), ...waiting.map(({ callId }) => callId)];
+  for (const callId of callIds) {
+    state.out.push({ type: "respond", callId, message: { type: "notController" } });
   }
 }
 
-function monitorsSeen(
+function onMonitorsPolled(
   state: ControllerState,
-  { monitors }: ControllerEvent & { type: "monitorsSeen" },
+  { monitors }: ControllerEvent & { type: "monitorsPolled" },
   nowMs: number,
 ): void {
-  const { term, isAwaitingMonitors: isFirst } = state;
+  const { leader, isAwaitingMonitors: isFirstPoll } = state;
   state.monitors = monitors;
   state.isAwaitingMonitors = false;
-  if (term === undefined || !isFirst) return;
-  healthRound(state, term, pgSummary(term.pgs, term.drafting.published), nowMs);
-  for (const question of term.healthQuestions.splice(0)) asked(state, question, nowMs);
+  if (leader === undefined || !isFirstPoll) return;
+  updateHealth(state, leader, summarizePgs(leader.pgs, leader.pipeline.published), nowMs);
+  for (const request of leader.heldRequests.splice(0)) onRequest(state, request, nowMs);
 }
 
-function asked(
+function onRequest(
   state: ControllerState,
-  { from, message, call }: ControllerEvent & { type: "asked" },
+  { from, message, callId }: ControllerEvent & { type: "request" },
   nowMs: number,
 ): void {
-  const { term } = state;
-  if (term === undefined) {
-    state.out.push({ type: "answer", call, message: { type: "notController" } });
+  const { leader } = state;
+  if (leader === undefined) {
+    state.out.push({ type: "respond", callId, message: { type: "notController" } });
     return;
   }
-  const question = { from, message, call };
-  if (state.isAwaitingMonitors && HEALTH_QUESTIONS.includes(message.type)) {
-    term.healthQuestions.push({ type: "asked", ...question });
+  const request = { from, message, callId };
+  if (state.isAwaitingMonitors && HEALTH_REQUESTS.includes(message.type)) {
+    leader.heldRequests.push({ type: "request", ...request });
     return;
   }
-  if (askedByOsd(state, term, question, nowMs)) return;
-  if (askedByOperator(state, term, question, nowMs)) return;
-  const why = `a controller does not answer ${message.type}`;
-  const refusal = { type: "refused", code: "INVALID", message: why } as const;
-  state.out.push({ type: "answer", call, message: refusal });
+  if (handleOsdRequest(state, leader, request, nowMs)) return;
+  if (handleOperatorRequest(state, leader, request, nowMs)) return;
+  const reason = `the controller does not handle ${message.type} messages`;
+  const rejection = { type: "refused", code: "INVALID", message: reason } as const;
+  state.out.push({ type: "respond", callId, message: rejection });
 }
 
-function published(state: ControllerState, term: Term, nowMs: number): void {
-  const before = term.drafting.published;
-  for (const { call, answer } of notePublished(term.drafting)) {
-    state.out.push({ type: "answer", call, message: answer });
+function onPublished(state: ControllerState, leader: LeaderState, nowMs: number): void {
+  const before = leader.pipeline.published;
+  for (const { callId, response } of finishPublication(leader.pipeline)) {
+    state.out.push({ type: "respond", callId, message: response });
   }
-  const after = term.drafting.published;
-  const { news = [], wallMs = 0 } = term.publishing ?? {};
-  term.publishing = undefined;
-  for (const text of news) state.out.push({ type: "event", level: "info", text, wallMs });
-  followPgs(term.pgs, after, nowMs);
-  followOsds(term.osds, after, nowMs);
-  mapChanged(term.progress, { before, after }, nowMs);
+  const after = leader.pipeline.published;
+  const { logLines = [], wallMs = 0 } = leader.publishing ?? {};
+  leader.publishing = undefined;
+  for (const text of logLines) state.out.push({ type: "event", level: "info", text, wallMs });
+  syncPgStats(leader.pgs, after, nowMs);
+  syncOsdStats(leader.osds, after, nowMs);
+  syncProgress(leader.progress, { before, after }, nowMs);
 }
 
-function balanced(
+function onBalanced(
   state: ControllerState,
-  term: Term,
+  leader: LeaderState,
   { base, changes }: ControllerEvent & { type: "balanced" },
   nowMs: number,
 ): void {
-  term.isBalancing = false;
+  leader.isBalancing = false;
   if (changes === undefined) return;
   const author = `${state.name} balancer`;
-  proposeEdit(state, term, (draft) => balanceEdit(draft, base, changes), { author }, nowMs);
+  proposeEdit(
+    state,
+    leader,
+    (pending) => applyBalancerPlan(pending, base, changes),
+    { author },
+    nowMs,
+  );
 }
 
-/** Boots that had to wait may go into this draft; the draft is published if it is time; else the clock says when. */
-function advance(state: ControllerState, term: Term, nowMs: number): void {
-  const { drafting } = term;
+/** Retries deferred boots, then publishes the pending map or schedules a wakeup to do so. */
+function flushPending(state: ControllerState, leader: LeaderState, nowMs: number): void {
+  const { pipeline } = leader;
   do {
-    retryBoots(state, term, nowMs);
-    publish(state, term, nowMs);
-  } while (term.triedBase !== baseOf(drafting));
-  if (drafting.draft === undefined || drafting.inFlight !== undefined || term.isWakePlanned) return;
-  term.isWakePlanned = true;
-  state.out.push({ type: "wake", afterMs: GATHER_MS });
+    retryBoots(state, leader, nowMs);
+    publish(state, leader, nowMs);
+  } while (leader.bootRetryBase !== baseMapOf(pipeline));
+  if (pipeline.pending === undefined || pipeline.inFlight !== undefined || leader.isWakeScheduled)
+    return;
+  leader.isWakeScheduled = true;
+  state.out.push({ type: "wake", afterMs: BATCH_WINDOW_MS });
 }
 
-function publish(state: ControllerState, term: Term, nowMs: number): void {
+function publish(state: ControllerState, leader: LeaderState, nowMs: number): void {
   const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));
   const writer = { controller: state.name, wallMs };
-  const { publication, answers } = takePublication(term.drafting, writer, nowMs);
-  for (const { call, answer } of answers) state.out.push({ type: "answer", call, message: answer });
+  const { publication, completions } = startPublication(leader.pipeline, writer, nowMs);
+  for (const { callId, response } of completions)
+    state.out.push({ type: "respond", callId, message: response });
   if (publication === undefined) return;
-  const { record, inverse, map, news } = publication;
-  term.requests.add(record.requests, record.epoch);
-  term.inverses.set(record.epoch, inverse);
-  for (const oldest of term.inverses.keys()) {
-    if (term.inverses.size <= INVERSES_MAX) break;
-    term.inverses.delete(oldest);
+  const { record, undoRows, map, logLines } = publication;
+  leader.requests.add(record.requests, record.epoch);
+  leader.undoRowsByEpoch.set(record.epoch, undoRows);
+  for (const oldest of leader.undoRowsByEpoch.keys()) {
+    if (leader.undoRowsByEpoch.size <= MAX_UNDOABLE_EPOCHS) break;
+    leader.undoRowsByEpoch.delete(oldest);
   }
-  term.publishing = { news, wallMs };
-  state.out.push({ type: "publish", map, record, inverse });
+  leader.publishing = { logLines, wallMs };
+  state.out.push({ type: "publish", map, record, undoRows });
+}
+
+const DEFAULT_RULE = "replicated_rule";
+
+/** The map of a new cluster: a default root and a host-level replicated rule, as in Ceph. */
+export function createInitialMap(pending: OsdMap): Edit {
+  const crush = addRule(withRoot(pending.crush), {
+    name: DEFAULT_RULE,
+    root: DEFAULT_ROOT,
+    failureDomain: "host",
+    type: "replicated",
+  });
+  return edit({ ...pending, crush }, "created the initial OSD map");
 }

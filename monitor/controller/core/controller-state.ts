@@ -1,89 +1,98 @@
-/** What the controller's core is told, keeps and wants; controller-core.ts is what it does. */
+/** The events, effects and state of the controller's state machine (controller-core.ts). */
 
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import type { Epoch, OsdId, PeerName } from "../../../cluster/base/ids.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import type { Inverse } from "../../../cluster/map/undo.ts";
+import type { UndoRows } from "../../../cluster/map/undo.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { JobAlert } from "../../../cluster/message/job-report.ts";
 import type { BootMessage } from "../../../cluster/message/osd-report.ts";
-import type { HealthReport, MonitorRow } from "../../../cluster/message/query.ts";
+import type { HealthReport, MonitorStatus } from "../../../cluster/message/query.ts";
 import type { Tick } from "../../../cluster/runtime/core.ts";
+import type { CommandSettings } from "../commands/command-context.ts";
 import type { Mute } from "../health/mutes.ts";
 import type { Registration } from "../membership/membership.ts";
+import type { MembershipOptions } from "../membership/membership-options.ts";
 import type { Membership } from "../membership/membership-state.ts";
 import type { ProbeResult } from "../membership/probes.ts";
-import type { OsdBoard } from "../stats/osd-stats.ts";
-import type { PgBoard } from "../stats/pg-stats.ts";
+import type { OsdStatsTable } from "../stats/osd-stats.ts";
+import type { PgStatsTable } from "../stats/pg-stats.ts";
 import type { Progress } from "../stats/progress.ts";
-import type { ControllerSettings } from "./controller-settings.ts";
-import type { Drafting } from "./drafting.ts";
+import type { MapPipeline } from "./pending-map.ts";
 import type { RecentRequests } from "./recent-requests.ts";
 
-/** What only means something within a term. */
-export type TermEvent =
-  /** Everybody who is registered; told after each election before any change of it. */
+/** Declared in daemon/controller-config.ts. Times are in milliseconds. */
+export interface ControllerSettings extends MembershipOptions, CommandSettings {
+  readonly balancer: "on" | "off";
+  readonly balancerInterval: number;
+  readonly maxMisplacedRatio: number;
+  readonly epochsKept: number;
+}
+
+/** Events that are ignored unless this controller is the leader. */
+export type LeaderEvent =
+  /** All OSD registrations. Sent once after each election, before any `sessionChanged`. */
   | {
       readonly type: "registrationsListed";
       readonly registrations: ReadonlyMap<OsdId, Registration>;
     }
   | {
-      readonly type: "sessionSeen";
+      readonly type: "sessionChanged";
       readonly osd: OsdId;
       readonly registration: Registration | undefined;
     }
-  | { readonly type: "jobAlertsSeen"; readonly alerts: readonly JobAlert[] }
-  | { readonly type: "gatewaysSeen"; readonly gateways: Membership["gateways"] }
+  | { readonly type: "jobAlertsChanged"; readonly alerts: readonly JobAlert[] }
+  | { readonly type: "gatewaysChanged"; readonly gateways: Membership["gateways"] }
   | { readonly type: "probed"; readonly osd: OsdId; readonly result: ProbeResult }
-  /** Undefined: it came to nothing. */
+  /** `changes` is undefined if the balancer failed. */
   | {
       readonly type: "balanced";
       readonly base: OsdMap;
       readonly changes: UpmapChanges | undefined;
     }
-  /** The oldest epoch that is kept now. */
+  /** `oldest` is the oldest epoch still stored. */
   | { readonly type: "trimmed"; readonly oldest: Epoch }
-  /** As was asked for by `wake`. */
-  | { readonly type: "woken" }
+  /** The timer of a `wake` effect fired. */
+  | { readonly type: "timerFired" }
   | Tick;
 
 export type ControllerEvent =
-  /** From here on until `deposed` this one alone changes the map. */
+  /** This controller became the leader. Until `deposed`, no other controller can change the map. */
   | {
       readonly type: "elected";
       readonly map: OsdMap;
-      /** Of the history that is kept, from old to new. */
+      /** The request IDs in the stored history, oldest first. */
       readonly requests: readonly { readonly ids: readonly string[]; readonly epoch: Epoch }[];
       readonly oldest: Epoch;
       readonly mutes: readonly Mute[];
     }
   | { readonly type: "deposed" }
-  /** The epoch in flight is. */
+  /** The in-flight epoch was committed. */
   | { readonly type: "published" }
   | {
-      readonly type: "asked";
+      readonly type: "request";
       readonly from: PeerName;
       readonly message: ControllerMessage;
-      /** To answer it by. */
-      readonly call: number;
+      /** Matches the response to this request. */
+      readonly callId: number;
     }
   | { readonly type: "settingsChanged"; readonly settings: ControllerSettings }
-  /** Before `elected`, by a shell that looks at them: health is not known until `monitorsSeen`. */
-  | { readonly type: "monitorsAsked" }
-  | { readonly type: "monitorsSeen"; readonly monitors: readonly MonitorRow[] }
+  /** Sent before `elected`. Health is unknown until the first `monitorsPolled`. */
+  | { readonly type: "monitorPollStarted" }
+  | { readonly type: "monitorsPolled"; readonly monitors: readonly MonitorStatus[] }
   | { readonly type: "wallClock"; readonly offsetMs: number }
-  | Exclude<TermEvent, Tick>;
+  | Exclude<LeaderEvent, Tick>;
 
-/** What is written to the tree, in the term's name. */
-export type TreeEffect =
+/** Writes to the coordinator, fenced by the leader's election znode. */
+export type CoordinatorEffect =
   | {
       readonly type: "publish";
       readonly map: OsdMap;
       readonly record: EpochRecord;
-      readonly inverse: Inverse;
+      readonly undoRows: UndoRows;
     }
-  /** Epochs below are needed by nobody. */
+  /** Deletes the epochs before `below`. */
   | { readonly type: "trim"; readonly below: Epoch }
   | { readonly type: "storeMutes"; readonly mutes: readonly Mute[] }
   | {
@@ -94,69 +103,72 @@ export type TreeEffect =
     };
 
 export type ControllerEffect =
-  | TreeEffect
-  | { readonly type: "answer"; readonly call: number; readonly message: ControllerMessage }
+  | CoordinatorEffect
+  | { readonly type: "respond"; readonly callId: number; readonly message: ControllerMessage }
   | {
       readonly type: "probe";
       readonly osd: OsdId;
       readonly address: string;
-      /** Of the process that is looked for. */
+      /** Boot nonce of the OSD process that should respond. */
       readonly nonce: number;
       readonly epoch: Epoch;
     }
-  | { readonly type: "balance"; readonly map: OsdMap; readonly misplacedRatioMax: number }
+  | { readonly type: "balance"; readonly map: OsdMap; readonly maxMisplacedRatio: number }
   | { readonly type: "wake"; readonly afterMs: number };
 
 export interface PendingBoot {
   readonly from: PeerName;
   readonly message: BootMessage;
-  readonly call: number;
+  readonly callId: number;
   readonly sinceMs: number;
-  /** It has to wait that long, whatever is published meanwhile. */
+  /** The earliest time for the next attempt, even if a new epoch is published. */
   notBeforeMs: number;
   triedMs: number;
 }
 
-/** All of a term; the next begins with nothing. */
-export interface Term {
+/** State that exists only while this controller is the leader. */
+export interface LeaderState {
   readonly sinceMs: number;
-  readonly drafting: Drafting<ControllerMessage>;
+  readonly pipeline: MapPipeline<ControllerMessage>;
   readonly membership: Membership;
-  readonly pgs: PgBoard;
-  readonly osds: OsdBoard;
+  readonly pgs: PgStatsTable;
+  readonly osds: OsdStatsTable;
   readonly progress: Progress;
   readonly requests: RecentRequests;
-  /** By epoch, of those that were published in this term. */
-  readonly inverses: Map<Epoch, Inverse>;
-  /** Of the epoch in flight: what it does is told when it is done. */
-  publishing: { readonly news: readonly string[]; readonly wallMs: number } | undefined;
+  /** The undo data of the epochs that this leader published. */
+  readonly undoRowsByEpoch: Map<Epoch, UndoRows>;
+  /** Cluster log lines to write once the in-flight epoch is committed. */
+  publishing: { readonly logLines: readonly string[]; readonly wallMs: number } | undefined;
   readonly boots: Map<OsdId, PendingBoot>;
-  /** They were tried on top of it. */
-  triedBase: OsdMap | undefined;
+  /** The base map against which the deferred boots were last retried. */
+  bootRetryBase: OsdMap | undefined;
   mutes: readonly Mute[];
   jobAlerts: readonly JobAlert[];
   health: HealthReport;
-  /** They wait until the monitors are seen. The shell refuses more calls than CALLS_MAX. */
-  readonly healthQuestions: (ControllerEvent & { readonly type: "asked" })[];
+  /** Requests waiting for the first monitor poll. Bounded by MAX_OUTSTANDING_REQUESTS. */
+  readonly heldRequests: (ControllerEvent & { readonly type: "request" })[];
+  /** The oldest epoch still stored. */
   oldest: Epoch;
   isTrimming: boolean;
   isBalancing: boolean;
-  /** Or else when the term began. */
-  balancedMs: number;
-  secondDueMs: number;
-  trimDueMs: number;
-  isWakePlanned: boolean;
+  /** When the balancer interval last elapsed. Initially the time of the election. */
+  lastBalanceMs: number;
+  /** When the once-a-second tasks (health, quotas, balancing, trimming) run next. */
+  nextPeriodicMs: number;
+  nextTrimMs: number;
+  isWakeScheduled: boolean;
 }
 
 export interface ControllerState {
   readonly name: PeerName;
   readonly clusterId: string;
   settings: ControllerSettings;
-  monitors: readonly MonitorRow[];
-  /** The first look at them is under way, which takes longest when one of them hangs. */
+  monitors: readonly MonitorStatus[];
+  /** The first poll of the monitors is in progress. A hung monitor delays it. */
   isAwaitingMonitors: boolean;
   /** Wall clock minus monotonic clock. */
   wallOffsetMs: number;
-  term: Term | undefined;
+  leader: LeaderState | undefined;
+  /** The effects of the current step. */
   out: ControllerEffect[];
 }

@@ -1,103 +1,126 @@
-/** What time brings: OSDs that go down and out, and once a second whatever is computed from everything. */
+/** Periodic work: marking OSDs down and out, probes, health, quotas, balancing and trimming. */
+
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
+import { plural } from "../../../cluster/base/plural.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { Tick } from "../../../cluster/runtime/core.ts";
 import { edit } from "../edit/edit.ts";
-import { dueEdits, probesDue, timeMissed } from "../membership/membership.ts";
-import { type PgSummary, pgFloor, pgSummary, tickPgs } from "../stats/pg-stats.ts";
-import { quotaFullDue } from "../stats/pool-df.ts";
+import { decideDownsAndOuts, recordStall, startProbes } from "../membership/membership.ts";
+import {
+  findMinRequiredEpoch,
+  type PgSummary,
+  summarizePgs,
+  tickPgStats,
+} from "../stats/pg-stats.ts";
+import { findQuotaFlagChanges } from "../stats/pool-df.ts";
 import { tickProgress } from "../stats/progress.ts";
-import type { ControllerState, Term } from "./controller-state.ts";
-import { hasRoom, propose } from "./drafting.ts";
-import { proposeEdit, viewOf } from "./edits.ts";
-import { healthRound } from "./health-rounds.ts";
+import type { ControllerState, LeaderState } from "./controller-state.ts";
+import { updateHealth } from "./health-updates.ts";
+import { hasCapacity, propose } from "./pending-map.ts";
+import { pendingViewOf, proposeEdit } from "./propose-edit.ts";
 
-const SECOND_MS = 1_000;
-const TRIM_MS = 10_000;
-/** Less is not worth the reading. */
-const TRIMMED_MIN = 100;
+const PERIODIC_INTERVAL_MS = 1_000;
+const TRIM_INTERVAL_MS = 10_000;
+/** Trim in batches of at least this many epochs. */
+const MIN_TRIM_EPOCHS = 100;
 
 export function controllerTick(
   state: ControllerState,
-  term: Term,
+  leader: LeaderState,
   { lateMs }: Tick,
   nowMs: number,
 ): void {
-  if (lateMs > 0) timeMissed(term.membership, lateMs);
-  tickPgs(term.pgs, { lateMs }, nowMs);
-  judge(state, term, nowMs);
-  for (const osd of probesDue(term.membership, viewOf(term).base, nowMs)) {
-    const info = viewOf(term).base.osds.get(osd);
+  if (lateMs > 0) recordStall(leader.membership, lateMs);
+  tickPgStats(leader.pgs, { lateMs }, nowMs);
+  proposeDownsAndOuts(state, leader, nowMs);
+  for (const osd of startProbes(leader.membership, pendingViewOf(leader).base, nowMs)) {
+    const info = pendingViewOf(leader).base.osds.get(osd);
     if (info !== undefined) {
       const { heartbeatAddress: address, nonce } = info;
-      state.out.push({ type: "probe", osd, address, nonce, epoch: viewOf(term).base.epoch });
+      state.out.push({
+        type: "probe",
+        osd,
+        address,
+        nonce,
+        epoch: pendingViewOf(leader).base.epoch,
+      });
     }
   }
-  if (nowMs < term.secondDueMs) return;
-  term.secondDueMs = nowMs + SECOND_MS;
-  everySecond(state, term, nowMs);
+  if (nowMs < leader.nextPeriodicMs) return;
+  leader.nextPeriodicMs = nowMs + PERIODIC_INTERVAL_MS;
+  runPeriodicTasks(state, leader, nowMs);
 }
 
-/** Whoever is to go down or out by all that is known now. */
-export function judge(state: ControllerState, term: Term, nowMs: number): void {
-  for (const due of dueEdits(term.membership, viewOf(term), nowMs)) {
-    if (hasRoom(term.drafting)) propose(term.drafting, due, { author: state.name }, nowMs);
+/** Proposes the mark-downs and mark-outs that are due. */
+export function proposeDownsAndOuts(
+  state: ControllerState,
+  leader: LeaderState,
+  nowMs: number,
+): void {
+  for (const due of decideDownsAndOuts(leader.membership, pendingViewOf(leader), nowMs)) {
+    if (hasCapacity(leader.pipeline)) propose(leader.pipeline, due, { author: state.name }, nowMs);
   }
 }
 
-function everySecond(state: ControllerState, term: Term, nowMs: number): void {
-  const { published } = term.drafting;
-  const summary = pgSummary(term.pgs, published);
-  tickProgress(term.progress, summary, nowMs);
-  const full = quotaFullDue(published, summary);
-  if (full.length > 0) {
-    const make = (draft: OsdMap) =>
-      edit(withQuotaFull(draft, full), `quotas of ${full.length} pools`);
-    proposeEdit(state, term, make, { author: state.name }, nowMs);
+function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: number): void {
+  const { published } = leader.pipeline;
+  const summary = summarizePgs(leader.pgs, published);
+  tickProgress(leader.progress, summary, nowMs);
+  const quotaFlagChanges = findQuotaFlagChanges(published, summary);
+  if (quotaFlagChanges.length > 0) {
+    const make = (pending: OsdMap) =>
+      edit(
+        withQuotaFull(pending, quotaFlagChanges),
+        `updated the quota status of ${plural(quotaFlagChanges.length, "pool")}`,
+      );
+    proposeEdit(state, leader, make, { author: state.name }, nowMs);
   }
-  healthRound(state, term, summary, nowMs);
-  maybeBalance(state, term, summary, nowMs);
-  maybeTrim(state, term, nowMs);
+  updateHealth(state, leader, summary, nowMs);
+  maybeBalance(state, leader, summary, nowMs);
+  maybeTrim(state, leader, nowMs);
 }
 
-function withQuotaFull(draft: OsdMap, full: readonly (readonly [PoolId, boolean])[]): OsdMap {
-  const pools = new Map(draft.pools);
-  for (const [id, isQuotaFull] of full) {
-    const facts = pools.get(id);
-    if (facts !== undefined) pools.set(id, { ...facts, isQuotaFull });
+function withQuotaFull(
+  pending: OsdMap,
+  quotaFlagChanges: readonly (readonly [PoolId, boolean])[],
+): OsdMap {
+  const pools = new Map(pending.pools);
+  for (const [id, isQuotaFull] of quotaFlagChanges) {
+    const info = pools.get(id);
+    if (info !== undefined) pools.set(id, { ...info, isQuotaFull });
   }
-  return { ...draft, pools };
+  return { ...pending, pools };
 }
 
-/** Not while much is on its way already, or too little is known to tell (the misplaced-ratio brake). */
+/** Skips balancing while objects are degraded or too many are misplaced. */
 function maybeBalance(
   { settings, out }: ControllerState,
-  term: Term,
+  leader: LeaderState,
   summary: PgSummary,
   nowMs: number,
 ): void {
-  if (settings.balancer === "off" || term.isBalancing) return;
-  if (nowMs - term.balancedMs < settings.balancerInterval) return;
-  term.balancedMs = nowMs;
-  const { published } = term.drafting;
+  if (settings.balancer === "off" || leader.isBalancing) return;
+  if (nowMs - leader.lastBalanceMs < settings.balancerInterval) return;
+  leader.lastBalanceMs = nowMs;
+  const { published } = leader.pipeline;
   const { misplaced, degraded } = summary.sums;
   const isBusy = summary.copies > 0 && misplaced / summary.copies >= settings.maxMisplacedRatio;
   if (published.flags.has("norebalance") || isBusy || degraded > 0) return;
   if (summary.pgCount === 0 || published.osds.size === 0) return;
-  term.isBalancing = true;
-  out.push({ type: "balance", map: published, misplacedRatioMax: settings.maxMisplacedRatio });
+  leader.isBalancing = true;
+  out.push({ type: "balance", map: published, maxMisplacedRatio: settings.maxMisplacedRatio });
 }
 
-/** Never what a PG may need (C7), nor the newest, which people look at. */
-function maybeTrim({ settings, out }: ControllerState, term: Term, nowMs: number): void {
-  if (term.isTrimming || nowMs < term.trimDueMs) return;
-  term.trimDueMs = nowMs + TRIM_MS;
-  const { published } = term.drafting;
-  const floor = pgFloor(term.pgs, published);
-  if (floor === undefined) return;
-  const below = Math.min(floor, published.epoch - settings.epochsKept);
-  if (below - term.oldest < TRIMMED_MIN) return;
-  term.isTrimming = true;
+/** Keeps every epoch that a PG may need (invariant C7), and the last `epochsKept` epochs. */
+function maybeTrim({ settings, out }: ControllerState, leader: LeaderState, nowMs: number): void {
+  if (leader.isTrimming || nowMs < leader.nextTrimMs) return;
+  leader.nextTrimMs = nowMs + TRIM_INTERVAL_MS;
+  const { published } = leader.pipeline;
+  const minEpoch = findMinRequiredEpoch(leader.pgs, published);
+  if (minEpoch === undefined) return;
+  const below = Math.min(minEpoch, published.epoch - settings.epochsKept);
+  if (below - leader.oldest < MIN_TRIM_EPOCHS) return;
+  leader.isTrimming = true;
   out.push({ type: "trim", below: epoch(below) });
 }

@@ -1,115 +1,126 @@
-/** What operators ask for: commands, which change the map or not at all, and questions, which are answered at once. */
+/** Handles operator requests: commands, mutes and read-only queries. */
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import { PG_PAGE_MAX, type PgRow } from "../../../cluster/message/query.ts";
+import {
+  type ClusterStatus,
+  type HealthReport,
+  MAX_LISTED_PG_STATES,
+  MAX_PG_PAGE_SIZE,
+  type PgRow,
+  type ProgressEvent,
+} from "../../../cluster/message/query.ts";
 import { applyCommand } from "../commands/apply-command.ts";
 import type { CommandContext, PgReport } from "../commands/command-context.ts";
-import { refused } from "../edit/edit.ts";
+import { rejected } from "../edit/edit.ts";
 import { HEALTH_CODES } from "../health/health-codes.ts";
-import { reportOf, withMute, withoutMute } from "../health/mutes.ts";
-import { osdDfOf } from "../stats/osd-df.ts";
-import { osdLoads } from "../stats/osd-load.ts";
-import { pgAdvice } from "../stats/pg-advice.ts";
-import { pgPage } from "../stats/pg-query.ts";
-import { pgSummary } from "../stats/pg-stats.ts";
-import { poolDfOf } from "../stats/pool-df.ts";
-import { progressEvents } from "../stats/progress.ts";
-import type { ControllerState, Term } from "./controller-state.ts";
-import { awaitRequest } from "./drafting.ts";
-import { answerRefusal, proposeEdit } from "./edits.ts";
-import type { Question } from "./osd-messages.ts";
-import { statusOf } from "./status.ts";
+import type { HealthInput } from "../health/health-input.ts";
+import { buildHealthReport, withMute, withoutMute } from "../health/mutes.ts";
+import { computeOsdDf, computeOsdLoads } from "../stats/osd-df.ts";
+import { clusterCapacity, clusterRates } from "../stats/osd-stats.ts";
+import { recommendPgNum } from "../stats/pg-num-recommendation.ts";
+import { listPgPage } from "../stats/pg-query.ts";
+import { summarizePgs } from "../stats/pg-stats.ts";
+import { computePoolDf } from "../stats/pool-df.ts";
+import { listProgressEvents } from "../stats/progress.ts";
+import type { ControllerState, LeaderState } from "./controller-state.ts";
+import type { ControllerRequest } from "./osd-messages.ts";
+import { attachToPendingRequest } from "./pending-map.ts";
+import { proposeEdit, sendRejection } from "./propose-edit.ts";
 
-/** Of a code that is none. */
-const CODE_SHOWN_MAX = 64;
+/** Maximum length of an unknown health code quoted in an error message. */
+const MAX_SHOWN_CODE_LENGTH = 64;
 
 type MessageOf<Type extends ControllerMessage["type"]> = Extract<
   ControllerMessage,
   { readonly type: Type }
 >;
 
-/** False if it is nothing that operators ask. */
-export function askedByOperator(
+/** Returns false if the message is not an operator request. */
+export function handleOperatorRequest(
   state: ControllerState,
-  term: Term,
-  { from, message, call }: Question,
+  leader: LeaderState,
+  { from, message, callId }: ControllerRequest,
   nowMs: number,
 ): boolean {
   switch (message.type) {
     case "command":
-      command(state, term, { from, message, call }, nowMs);
+      handleCommand(state, leader, { from, message, callId }, nowMs);
       return true;
     case "mute":
     case "unmute":
-      mute(state, term, message, call, nowMs);
+      handleMute(state, leader, message, callId, nowMs);
       return true;
     default: {
-      const answer = answerTo(state, term, message, nowMs);
-      if (answer === undefined) return false;
-      state.out.push({ type: "answer", call, message: answer });
+      const response = handleQuery(state, leader, message, nowMs);
+      if (response === undefined) return false;
+      state.out.push({ type: "respond", callId, message: response });
       return true;
     }
   }
 }
 
-/** One that was done is not done again: it is answered with what the history has of it (C2). */
-function command(
+/** A retried command is not executed again; it returns its original epoch (invariant C2). */
+function handleCommand(
   state: ControllerState,
-  term: Term,
+  leader: LeaderState,
   {
     from,
     message,
-    call,
-  }: { readonly from: PeerName; readonly message: MessageOf<"command">; readonly call: number },
+    callId,
+  }: { readonly from: PeerName; readonly message: MessageOf<"command">; readonly callId: number },
   nowMs: number,
 ): void {
-  const { requestId, author, command: order, force = false } = message;
-  const again = (epoch: number): ControllerMessage => ({
+  const { requestId, author, command, force = false } = message;
+  const duplicateResponse = (epoch: number): ControllerMessage => ({
     type: "commandDone",
     epoch: epoch as MessageOf<"commandDone">["epoch"],
-    text: `was done before, in epoch ${epoch}`,
+    text: `already applied in epoch ${epoch}`,
   });
-  const isWaitedFor = awaitRequest(term.drafting, requestId, { call, answer: again });
-  if (isWaitedFor) return;
-  const done = term.requests.epochOf(requestId);
-  if (done !== undefined) {
-    state.out.push({ type: "answer", call, message: again(done) });
+  const isInProgress = attachToPendingRequest(leader.pipeline, requestId, {
+    callId,
+    respond: duplicateResponse,
+  });
+  if (isInProgress) return;
+  const appliedEpoch = leader.requests.epochOf(requestId);
+  if (appliedEpoch !== undefined) {
+    state.out.push({ type: "respond", callId, message: duplicateResponse(appliedEpoch) });
     return;
   }
   proposeEdit(
     state,
-    term,
-    (draft) => applyCommand(draft, order, { force, ...contextOf(state, term, nowMs) }),
-    { author: author === "" ? from : author, request: requestId, call },
+    leader,
+    (pending) =>
+      applyCommand(pending, command, { force, ...buildCommandContext(state, leader, nowMs) }),
+    { author: author === "" ? from : author, requestId, callId },
     nowMs,
-    (epoch, { what, reply }) => ({
+    (epoch, { description, reply }) => ({
       type: "commandDone",
       epoch,
-      text: what,
+      text: description,
       ...(reply !== undefined && { json: JSON.stringify(reply) }),
     }),
   );
 }
 
-function contextOf(
+function buildCommandContext(
   state: ControllerState,
-  term: Term,
+  leader: LeaderState,
   nowMs: number,
 ): Omit<CommandContext, "force"> {
   return {
     wallMs: Math.max(0, Math.floor(nowMs + state.wallOffsetMs)),
-    stats: { reports: () => reportsOf(term, nowMs), movedAt: term.pgs.movedAt },
+    stats: { reports: () => listPgReports(leader, nowMs), remappedAt: leader.pgs.remappedAt },
     settings: state.settings,
-    inverseOf: (epoch) => term.inverses.get(epoch),
+    findUndoRows: (epoch) => leader.undoRowsByEpoch.get(epoch),
   };
 }
 
-function* reportsOf({ pgs, drafting }: Term, nowMs: number): Generator<PgReport> {
+function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generator<PgReport> {
   const filter = { states: 0, unknown: false };
   let after: PgRow["pg"] | undefined;
   do {
-    const question = { filter, after, limit: PG_PAGE_MAX };
-    const page = pgPage(pgs, drafting.published, question, nowMs);
+    const request = { filter, after, limit: MAX_PG_PAGE_SIZE };
+    const page = listPgPage(pgs, pipeline.published, request, nowMs);
     for (const { pg, state, up, acting, reportEpoch } of page.rows) {
       yield { pg, state, up, acting, epoch: reportEpoch } as PgReport;
     }
@@ -117,89 +128,140 @@ function* reportsOf({ pgs, drafting }: Term, nowMs: number): Generator<PgReport>
   } while (after !== undefined);
 }
 
-function mute(
+function handleMute(
   state: ControllerState,
-  term: Term,
+  leader: LeaderState,
   message: MessageOf<"mute" | "unmute">,
-  call: number,
+  callId: number,
   nowMs: number,
 ): void {
   const { code } = message;
   if (message.type === "mute" && !Object.hasOwn(HEALTH_CODES, code)) {
-    const what = `there is no health check ${JSON.stringify(code.slice(0, CODE_SHOWN_MAX))}`;
-    answerRefusal(
+    const problem = `unknown health check ${JSON.stringify(code.slice(0, MAX_SHOWN_CODE_LENGTH))}`;
+    sendRejection(
       state,
-      call,
-      refused("NOT_FOUND", `${what}; "kelp health" shows those there are`),
+      callId,
+      rejected("NOT_FOUND", `${problem}; "kelp health" lists the current checks`),
     );
     return;
   }
   const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));
   const mutes =
     message.type === "unmute"
-      ? withoutMute(term.mutes, code)
+      ? withoutMute(leader.mutes, code)
       : withMute(
-          term.mutes,
+          leader.mutes,
           {
             code,
             isSticky: message.isSticky,
             untilWallMs: message.durationMs === undefined ? undefined : wallMs + message.durationMs,
           },
-          term.health.checks,
+          leader.health.checks,
         );
   if (mutes === undefined) {
-    answerRefusal(state, call, refused("IN_USE", "too many checks are muted; unmute some first"));
+    sendRejection(
+      state,
+      callId,
+      rejected("IN_USE", "too many checks are muted; unmute some first"),
+    );
     return;
   }
-  term.mutes = mutes;
-  // Shown muted at once, and not only from the next round on.
-  term.secondDueMs = nowMs;
+  leader.mutes = mutes;
+  // Recompute health on the next tick, so that the mute shows immediately.
+  leader.nextPeriodicMs = nowMs;
   state.out.push({ type: "storeMutes", mutes });
-  const health = reportOf(term.health.checks, mutes);
-  state.out.push({ type: "answer", call, message: { type: "health", health } });
+  const health = buildHealthReport(leader.health.checks, mutes);
+  state.out.push({ type: "respond", callId, message: { type: "health", health } });
 }
 
-function answerTo(
+function handleQuery(
   state: ControllerState,
-  term: Term,
+  leader: LeaderState,
   message: ControllerMessage,
   nowMs: number,
 ): ControllerMessage | undefined {
-  const map = term.drafting.published;
-  const { pgs, osds, progress } = term;
+  const map = leader.pipeline.published;
+  const { pgs, osds, progress } = leader;
   switch (message.type) {
-    case "askStatus": {
-      const status = statusOf({
+    case "queryStatus": {
+      const status = buildStatus({
         map,
         nowMs,
-        pgs: pgSummary(pgs, map),
-        osdBoard: osds,
+        pgs: summarizePgs(pgs, map),
+        osdStats: osds,
         monitors: state.monitors,
         clusterId: state.clusterId,
-        controller: { name: state.name, electedMs: term.sinceMs },
-        health: term.health,
-        progress: progressEvents(progress, nowMs),
+        controller: { name: state.name, electedMs: leader.sinceMs },
+        health: leader.health,
+        progress: listProgressEvents(progress, nowMs),
       });
       return { type: "status", status };
     }
-    case "askHealth":
-      return { type: "health", health: term.health };
-    case "askPgs":
-      return { type: "pgs", ...pgPage(pgs, map, message, nowMs) };
-    case "askOsdDf":
-      return { type: "osdDf", df: osdDfOf(osds, map, osdLoads(pgs, map), nowMs) };
-    case "askPoolDf": {
-      const summary = pgSummary(pgs, map);
-      const advice = [...pgAdvice(osds, map, summary)].map(
-        ([id, { target: pgNum, isFarOff }]) => [id, { pgNum, isFarOff }] as const,
+    case "queryHealth":
+      return { type: "health", health: leader.health };
+    case "queryPgs":
+      return { type: "pgs", ...listPgPage(pgs, map, message, nowMs) };
+    case "queryOsdDf":
+      return { type: "osdDf", df: computeOsdDf(osds, map, computeOsdLoads(pgs, map), nowMs) };
+    case "queryPoolDf": {
+      const summary = summarizePgs(pgs, map);
+      const recommendations = [...recommendPgNum(osds, map, summary)].map(
+        ([id, { target: pgNum, exceedsThreshold: isFarOff }]) => [id, { pgNum, isFarOff }] as const,
       );
-      return { type: "poolDf", rows: poolDfOf(osds, map, summary, new Map(advice)) };
+      return { type: "poolDf", rows: computePoolDf(osds, map, summary, new Map(recommendations)) };
     }
-    case "askProgress":
-      return { type: "progress", events: progressEvents(progress, nowMs) };
-    case "askQuorum":
+    case "queryProgress":
+      return { type: "progress", events: listProgressEvents(progress, nowMs) };
+    case "queryQuorum":
       return { type: "quorum", monitors: state.monitors };
     default:
       return undefined;
   }
+}
+
+export interface StatusInput
+  extends Pick<HealthInput, "map" | "nowMs" | "pgs" | "osdStats" | "monitors"> {
+  readonly clusterId: string;
+  readonly controller: { readonly name: string; readonly electedMs: number };
+  readonly health: HealthReport;
+  readonly progress: readonly ProgressEvent[];
+}
+
+export function buildStatus(input: StatusInput): ClusterStatus {
+  const { map, nowMs, pgs, osdStats, controller } = input;
+  const { objects, bytes, degraded, misplaced, unfound } = pgs.sums;
+  const ago = (sinceMs: number): number => Math.max(0, Math.floor(nowMs - sinceMs));
+  const agoIfKnown = (sinceMs: number | undefined): number | undefined =>
+    sinceMs === undefined ? undefined : ago(sinceMs);
+  // Most common state first.
+  const pgStates = [...pgs.states]
+    .map(([state, count]) => ({ state, count }))
+    .sort((left, right) => right.count - left.count || left.state - right.state)
+    .slice(0, MAX_LISTED_PG_STATES);
+  return {
+    clusterId: input.clusterId,
+    epoch: map.epoch,
+    health: input.health,
+    monitors: input.monitors,
+    controller: { name: controller.name, electedAgoMs: ago(controller.electedMs) },
+    osds: {
+      count: map.osds.size,
+      up: osdStats.up,
+      in: osdStats.in,
+      upChangedAgoMs: agoIfKnown(osdStats.upChangedMs),
+      inChangedAgoMs: agoIfKnown(osdStats.inChangedMs),
+    },
+    poolCount: map.pools.size,
+    pgCount: pgs.pgCount,
+    pgStates,
+    objects,
+    copies: pgs.copies,
+    degraded,
+    misplaced,
+    unfound,
+    storedBytes: bytes,
+    ...clusterCapacity(osdStats),
+    rates: clusterRates(osdStats, nowMs),
+    progress: input.progress,
+  };
 }

@@ -1,39 +1,45 @@
-/** What OSDs say. An OSD speaks for itself alone: whose name the connection does not have is not listened to. */
+/** Handles requests from OSDs. The OSD ID in a request must match the authenticated peer. */
 
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import { edit, type Refusal, refused } from "../edit/edit.ts";
-import { bootRequested } from "../membership/boot.ts";
+import { edit, type Rejection, rejected } from "../edit/edit.ts";
+import { handleBootRequest, handleOsdCreate } from "../membership/boot.ts";
 import {
-  aliveReported,
-  failureReported,
-  osdHeard,
-  statsReceived,
+  handleAlive,
+  handleFailure,
+  recordOsdMessage,
+  recordStatsMessage,
 } from "../membership/membership.ts";
-import { osdCreateRequested } from "../membership/osd-create.ts";
 import {
-  fullnessReported,
-  pgsCreated,
-  pgTempRequested,
-  stoppingAnnounced,
-  upThruRequested,
-} from "../membership/osd-facts.ts";
-import { takeOsdStat } from "../stats/osd-stats.ts";
-import { takeStats } from "../stats/pg-stats.ts";
-import { worked } from "../stats/progress.ts";
-import type { ControllerState, PendingBoot, Term } from "./controller-state.ts";
-import { draftOf, hasRoom, propose } from "./drafting.ts";
-import { answerRefusal, proposeEdit, taken, viewOf } from "./edits.ts";
+  handleFullness,
+  handlePgsCreated,
+  handlePgTemp,
+  handleStopping,
+  handleUpThru,
+} from "../membership/osd-requests.ts";
+import { recordOsdStat } from "../stats/osd-stats.ts";
+import { recordPgStats } from "../stats/pg-stats.ts";
+import { updateRemainingWork } from "../stats/progress.ts";
+import type { ControllerState, LeaderState, PendingBoot } from "./controller-state.ts";
+import { hasCapacity, pendingMapOf, propose } from "./pending-map.ts";
+import { acknowledgment, pendingViewOf, proposeEdit, sendRejection } from "./propose-edit.ts";
 
-/** Whoever asked has given up by then, and asks again if it is there. */
-const BOOT_WAIT_MS = 30_000;
-/** What a boot waits for may be no change of the map: that another process lets go of its session, say. */
-const RETRY_MS = 100;
+/**
+ * Maximum time that a boot request stays deferred. By then the OSD has timed out and sent a new
+ * request.
+ */
+const MAX_BOOT_WAIT_MS = 30_000;
+/**
+ * Retry interval for deferred boots. A boot can wait for an event that changes no map, such as the
+ * expiry of an old session.
+ */
+const BOOT_RETRY_MS = 100;
 
-export interface Question {
+export interface ControllerRequest {
   readonly from: PeerName;
   readonly message: ControllerMessage;
-  readonly call: number;
+  /** Matches the response to this request. */
+  readonly callId: number;
 }
 
 type MessageOf<Type extends ControllerMessage["type"]> = Extract<
@@ -41,42 +47,45 @@ type MessageOf<Type extends ControllerMessage["type"]> = Extract<
   { readonly type: Type }
 >;
 
-/** False if it is nothing that OSDs say. */
-export function askedByOsd(
+/** Returns false if the message is not an OSD request. */
+export function handleOsdRequest(
   state: ControllerState,
-  term: Term,
-  { from, message, call }: Question,
+  leader: LeaderState,
+  { from, message, callId }: ControllerRequest,
   nowMs: number,
 ): boolean {
-  const asker = { author: from, call };
+  const requester = { author: from, callId };
   switch (message.type) {
     case "osdCreate":
       proposeEdit(
         state,
-        term,
-        (draft) => osdCreateRequested(draft, message),
-        asker,
+        leader,
+        (pending) => handleOsdCreate(pending, message),
+        requester,
         nowMs,
         (epoch, { osd }) => ({ type: "osdCreated", osd, epoch }),
       );
       return true;
     case "failure":
     case "alive":
-      if (isOwn(state, from, message.reporter, call)) reported(state, term, message, call, nowMs);
+      if (checkSender(state, from, message.reporter, callId))
+        handleFailureReport(state, leader, message, callId, nowMs);
       return true;
     case "boot":
-      if (isOwn(state, from, message.osd, call)) boot(state, term, { from, message, call }, nowMs);
+      if (checkSender(state, from, message.osd, callId))
+        handleBoot(state, leader, { from, message, callId }, nowMs);
       return true;
     case "stats":
-      if (isOwn(state, from, message.osd, call)) stats(state, term, { from, message, call }, nowMs);
+      if (checkSender(state, from, message.osd, callId))
+        handleStats(state, leader, { from, message, callId }, nowMs);
       return true;
     case "upThru":
     case "pgTemp":
     case "pgsCreated":
     case "stopping":
-      if (isOwn(state, from, message.osd, call)) {
-        osdHeard(term.membership, nowMs);
-        proposeEdit(state, term, () => factEdit(term, message), asker, nowMs);
+      if (checkSender(state, from, message.osd, callId)) {
+        recordOsdMessage(leader.membership, nowMs);
+        proposeEdit(state, leader, () => editOsdState(leader, message), requester, nowMs);
       }
       return true;
     default:
@@ -84,130 +93,150 @@ export function askedByOsd(
   }
 }
 
-/** When there is another base, or after a while; one that still has to wait stays. */
-export function retryBoots(state: ControllerState, term: Term, nowMs: number): void {
-  const { base } = viewOf(term);
-  const isNewBase = base !== term.triedBase;
-  term.triedBase = base;
-  for (const [osd, pending] of term.boots) {
-    if (nowMs - pending.sinceMs > BOOT_WAIT_MS) {
-      term.boots.delete(osd);
-      answerRefusal(state, pending.call, refused("LATER", `osd.${osd} cannot boot yet`));
+/** Retries deferred boots when the base map has changed or BOOT_RETRY_MS has passed. */
+export function retryBoots(state: ControllerState, leader: LeaderState, nowMs: number): void {
+  const { base } = pendingViewOf(leader);
+  const isNewBase = base !== leader.bootRetryBase;
+  leader.bootRetryBase = base;
+  for (const [osd, pendingBoot] of leader.boots) {
+    if (nowMs - pendingBoot.sinceMs > MAX_BOOT_WAIT_MS) {
+      leader.boots.delete(osd);
+      sendRejection(state, pendingBoot.callId, rejected("LATER", `osd.${osd} cannot boot yet`));
       continue;
     }
-    const isDue = isNewBase || nowMs - pending.triedMs >= RETRY_MS;
-    if (isDue && nowMs >= pending.notBeforeMs) tryBoot(state, term, pending, nowMs);
+    const isDue = isNewBase || nowMs - pendingBoot.triedMs >= BOOT_RETRY_MS;
+    if (isDue && nowMs >= pendingBoot.notBeforeMs) tryBoot(state, leader, pendingBoot, nowMs);
   }
 }
 
-function isOwn(state: ControllerState, from: PeerName, osd: number, call: number): boolean {
+function checkSender(state: ControllerState, from: PeerName, osd: number, callId: number): boolean {
   if (from === `osd.${osd}`) return true;
-  answerRefusal(state, call, refused("MISMATCH", `${from} cannot speak for osd.${osd}`));
+  sendRejection(state, callId, rejected("MISMATCH", `${from} cannot send requests for osd.${osd}`));
   return false;
 }
 
-function reported(
+function handleFailureReport(
   state: ControllerState,
-  term: Term,
+  leader: LeaderState,
   message: MessageOf<"failure" | "alive">,
-  call: number,
+  callId: number,
   nowMs: number,
 ): void {
-  const { base } = viewOf(term);
-  const refusal =
+  const { base } = pendingViewOf(leader);
+  const rejection =
     message.type === "failure"
-      ? failureReported(term.membership, base, message, nowMs)
-      : aliveReported(term.membership, base, message, nowMs);
-  if (refusal !== undefined) answerRefusal(state, call, refusal);
-  else state.out.push({ type: "answer", call, message: taken(term.drafting.published.epoch) });
+      ? handleFailure(leader.membership, base, message, nowMs)
+      : handleAlive(leader.membership, base, message, nowMs);
+  if (rejection !== undefined) sendRejection(state, callId, rejection);
+  else
+    state.out.push({
+      type: "respond",
+      callId,
+      message: acknowledgment(leader.pipeline.published.epoch),
+    });
 }
 
-function factEdit(term: Term, message: MessageOf<"upThru" | "pgTemp" | "pgsCreated" | "stopping">) {
-  const { draft } = viewOf(term);
+function editOsdState(
+  leader: LeaderState,
+  message: MessageOf<"upThru" | "pgTemp" | "pgsCreated" | "stopping">,
+) {
+  const { pending } = pendingViewOf(leader);
   switch (message.type) {
     case "upThru":
-      return upThruRequested(draft, message);
+      return handleUpThru(pending, message);
     case "pgTemp":
-      return pgTempRequested(viewOf(term), message);
+      return handlePgTemp(pendingViewOf(leader), message);
     case "pgsCreated":
-      return pgsCreated(draft, message);
+      return handlePgsCreated(pending, message);
     case "stopping": {
-      const result = stoppingAnnounced(term.membership, viewOf(term), message);
-      return result.type === "later" ? refused("LATER", result.why) : result;
+      const result = handleStopping(leader.membership, pendingViewOf(leader), message);
+      return result.type === "deferred" ? rejected("LATER", result.reason) : result;
     }
   }
 }
 
-function boot(
+function handleBoot(
   state: ControllerState,
-  term: Term,
-  { from, message, call }: Question & { readonly message: MessageOf<"boot"> },
+  leader: LeaderState,
+  { from, message, callId }: ControllerRequest & { readonly message: MessageOf<"boot"> },
   nowMs: number,
 ): void {
-  const ahead = aheadOf(term, message);
-  if (ahead !== undefined) {
-    answerRefusal(state, call, ahead);
+  const epochRejection = checkOsdEpoch(leader, message);
+  if (epochRejection !== undefined) {
+    sendRejection(state, callId, epochRejection);
     return;
   }
-  const earlier = term.boots.get(message.osd);
+  const earlier = leader.boots.get(message.osd);
   if (earlier !== undefined) {
-    const why = `osd.${message.osd} has asked again since`;
-    answerRefusal(state, earlier.call, refused("LATER", why));
+    const reason = `superseded by a newer boot request from osd.${message.osd}`;
+    sendRejection(state, earlier.callId, rejected("LATER", reason));
   }
-  const pending = { from, message, call, sinceMs: nowMs, notBeforeMs: nowMs, triedMs: nowMs };
-  term.boots.set(message.osd, pending);
-  tryBoot(state, term, pending, nowMs);
+  const pendingBoot = { from, message, callId, sinceMs: nowMs, notBeforeMs: nowMs, triedMs: nowMs };
+  leader.boots.set(message.osd, pendingBoot);
+  tryBoot(state, leader, pendingBoot, nowMs);
 }
 
-/** A map that the newest controller does not know; so this is not the newest, and must not judge by what it knows. */
-function aheadOf(term: Term, { osd, epoch }: MessageOf<"boot">): Refusal | undefined {
-  const { base } = viewOf(term);
+/** Rejects a boot from an OSD with a newer map, because this controller may have been deposed. */
+function checkOsdEpoch(
+  leader: LeaderState,
+  { osd, epoch }: MessageOf<"boot">,
+): Rejection | undefined {
+  const { base } = pendingViewOf(leader);
   if (epoch <= base.epoch) return undefined;
-  const what = `osd.${osd} has the map of epoch ${epoch}, and this controller that of ${base.epoch}`;
-  return refused("LATER", `${what}; another has taken over, or the OSD is of another cluster`);
+  const problem = `osd.${osd} has epoch ${epoch}, but this controller is at epoch ${base.epoch}`;
+  return rejected(
+    "LATER",
+    `${problem}; another controller has taken over, or the OSD belongs to another cluster`,
+  );
 }
 
-function tryBoot(state: ControllerState, term: Term, pending: PendingBoot, nowMs: number): void {
-  const { from, message, call } = pending;
-  // A full epoch is published at once, and then it is tried again.
-  if (!hasRoom(term.drafting)) return;
-  const result = bootRequested(term.membership, viewOf(term), message, nowMs);
-  if (result.type !== "later") {
-    term.boots.delete(message.osd);
-    proposeEdit(state, term, () => result, { author: from, call }, nowMs);
-    return;
-  }
-  pending.triedMs = nowMs;
-  pending.notBeforeMs = result.retryMs ?? nowMs;
-  if (result.first === undefined) return;
-  const { map, what } = result.first;
-  propose(term.drafting, edit(map, what), { author: from }, nowMs);
-}
-
-function stats(
+function tryBoot(
   state: ControllerState,
-  term: Term,
-  { from, message, call }: Question & { readonly message: MessageOf<"stats"> },
+  leader: LeaderState,
+  pendingBoot: PendingBoot,
   nowMs: number,
 ): void {
-  const { published } = term.drafting;
-  const { type, ...rest } = takeStats(term.pgs, published, message, nowMs);
-  if (type !== "taken") {
-    const why =
+  const { from, message, callId } = pendingBoot;
+  // The pending epoch has reached its edit limit. It will be published immediately, after which the
+  // boot is retried.
+  if (!hasCapacity(leader.pipeline)) return;
+  const result = handleBootRequest(leader.membership, pendingViewOf(leader), message, nowMs);
+  if (result.type !== "deferred") {
+    leader.boots.delete(message.osd);
+    proposeEdit(state, leader, () => result, { author: from, callId }, nowMs);
+    return;
+  }
+  pendingBoot.triedMs = nowMs;
+  pendingBoot.notBeforeMs = result.retryMs ?? nowMs;
+  if (result.prerequisite === undefined) return;
+  const { map, description } = result.prerequisite;
+  propose(leader.pipeline, edit(map, description), { author: from }, nowMs);
+}
+
+function handleStats(
+  state: ControllerState,
+  leader: LeaderState,
+  { from, message, callId }: ControllerRequest & { readonly message: MessageOf<"stats"> },
+  nowMs: number,
+): void {
+  const { published } = leader.pipeline;
+  const { type, ...rest } = recordPgStats(leader.pgs, published, message, nowMs);
+  if (type !== "recorded") {
+    const reason =
       type === "ahead" ? "its map is newer than the controller's" : "it is not up in the map";
-    answerRefusal(
+    sendRejection(
       state,
-      call,
-      refused(type === "ahead" ? "LATER" : "MISMATCH", `osd.${message.osd}: ${why}`),
+      callId,
+      rejected(type === "ahead" ? "LATER" : "MISMATCH", `osd.${message.osd}: ${reason}`),
     );
     return;
   }
-  statsReceived(term.membership, message.osd, nowMs);
-  if ("work" in rest) worked(term.progress, rest.work, nowMs);
-  takeOsdStat(term.osds, published, message, nowMs);
-  const fullness = fullnessReported(draftOf(term.drafting), message);
+  recordStatsMessage(leader.membership, message.osd, nowMs);
+  if ("work" in rest) updateRemainingWork(leader.progress, rest.work, nowMs);
+  recordOsdStat(leader.osds, published, message, nowMs);
+  const fullness = handleFullness(pendingMapOf(leader.pipeline), message);
   if (fullness.type === "edit") {
-    proposeEdit(state, term, () => fullness, { author: from }, nowMs);
+    proposeEdit(state, leader, () => fullness, { author: from }, nowMs);
   }
-  state.out.push({ type: "answer", call, message: taken(published.epoch) });
+  state.out.push({ type: "respond", callId, message: acknowledgment(published.epoch) });
 }

@@ -1,18 +1,20 @@
 /**
- * Requests that were carried out, by their ids: one that is repeated because its answer was lost, or because another
- * controller has taken over, is answered with its epoch and not done again (C2). They are in the history of the map, from
- * which a new controller learns of them.
+ * Recently completed request IDs, used to deduplicate retries (invariant C2). A new controller
+ * loads them from the map history.
  */
 import type { Epoch } from "../../../cluster/base/ids.ts";
 
-/** Nobody repeats a request after so many others. */
-export const RECENT_REQUESTS_MAX = 65_536;
+/**
+ * Number of request IDs remembered. A retry is executed again if more requests than this have
+ * completed since the original.
+ */
+const MAX_RECENT_REQUESTS = 65_536;
 
 export class RecentRequests {
   readonly #epochs = new Map<string, Epoch>();
   readonly #max: number;
 
-  constructor(max = RECENT_REQUESTS_MAX) {
+  constructor(max = MAX_RECENT_REQUESTS) {
     this.#max = max;
   }
 

@@ -1,37 +1,40 @@
 /**
- * The balancer's work as a thread does it. What goes there is copied by the thread that is not to be held up, so it is what
- * placement needs and no more, and what there is much of goes as arrays of numbers.
+ * Runs the balancer on a worker thread. The main thread pays for copying the input, so a task holds
+ * only what placement needs, with the large tables packed into typed arrays.
  */
 
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { type OsdId, osdId, poolId } from "../../../cluster/base/ids.ts";
-import { CrushMapper } from "../../../cluster/map/crush-mapper.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntries, pgTable } from "../../../cluster/map/pg-table.ts";
-import type { PlacementOsd, UpmapPair } from "../../../cluster/map/placement-map.ts";
+import type { PlacementOsd, UpmapPair } from "../../../cluster/map/placement.ts";
+import { CrushMapper } from "../../../cluster/map/placement.ts";
 import type { PlacementPool } from "../../../cluster/map/pool.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 
 export interface BalanceTask {
   readonly crush: CrushMap;
-  /** Four numbers of each: exists, up, weight, primary affinity. */
+  /** Per OSD: exists, up, reweight, primary affinity. */
   readonly osds: Uint32Array;
   readonly pools: readonly PlacementPool[];
-  /** By PG: pool, seed, number of OSDs, and these. */
+  /** Per PG: pool, seed, count, then that many OSD IDs. */
   readonly upmaps: Float64Array;
-  /** By PG: pool, seed, number of pairs, and these. */
+  /** Per PG: pool, seed, count, then that many numbers forming from/to pairs. */
   readonly items: Float64Array;
-  readonly misplacedRatioMax: number;
+  readonly maxMisplacedRatio: number;
 }
 
 const OSD_FIELDS = 4;
-/** What a round changes at most: each is looked at once more before it is published, and moves data when it is. */
-export const ROUND_CHANGES_MAX = 1_000;
+/**
+ * Maximum PGs changed per balancer run. Each change is rechecked on the main thread and then moves
+ * data.
+ */
+export const MAX_CHANGES_PER_RUN = 1_000;
 
-export function balanceTask(map: OsdMap, misplacedRatioMax: number): BalanceTask {
+export function buildBalanceTask(map: OsdMap, maxMisplacedRatio: number): BalanceTask {
   const { crush, osds, pools, pgUpmap, pgUpmapItems } = placementMapOf(map);
   const columns = new Uint32Array(osds.length * OSD_FIELDS);
   for (const [id, { exists, up, weight, primaryAffinity }] of osds.entries()) {
@@ -42,14 +45,14 @@ export function balanceTask(map: OsdMap, misplacedRatioMax: number): BalanceTask
     crush: { ...crush.map, itemNames: none, ruleNames: none },
     osds: columns,
     pools: [...pools.values()],
-    upmaps: packed(pgEntries(pgUpmap), (row) => row),
-    items: packed(pgEntries(pgUpmapItems), (pairs) => pairs.flatMap(({ from, to }) => [from, to])),
-    misplacedRatioMax,
+    upmaps: pack(pgEntries(pgUpmap), (osdList) => osdList),
+    items: pack(pgEntries(pgUpmapItems), (pairs) => pairs.flatMap(({ from, to }) => [from, to])),
+    maxMisplacedRatio,
   };
 }
 
 export function work(task: BalanceTask): UpmapChanges {
-  const { crush, osds: columns, pools, misplacedRatioMax } = task;
+  const { crush, osds: columns, pools, maxMisplacedRatio } = task;
   const osds: PlacementOsd[] = [];
   for (let at = 0; at < columns.length; at += OSD_FIELDS) {
     const [exists, up, weight = 0, primaryAffinity = 0] = columns.subarray(at, at + OSD_FIELDS);
@@ -59,27 +62,27 @@ export function work(task: BalanceTask): UpmapChanges {
     crush: new CrushMapper(crush),
     osds,
     pools: new Map(pools.map((pool) => [pool.id, pool])),
-    pgUpmap: pgTable(unpacked(task.upmaps, (numbers) => numbers.map(osdId))),
-    pgUpmapItems: pgTable(unpacked(task.items, pairsOf)),
+    pgUpmap: pgTable(unpack(task.upmaps, (numbers) => numbers.map(osdId))),
+    pgUpmapItems: pgTable(unpack(task.items, toPairs)),
     pgTemp: pgTable<readonly OsdId[]>(),
     primaryTemp: pgTable<OsdId>(),
   };
-  return balanceUpmaps(map, { misplacedRatioMax, changesMax: ROUND_CHANGES_MAX }).changes;
+  return balanceUpmaps(map, { maxMisplacedRatio, maxChanges: MAX_CHANGES_PER_RUN }).changes;
 }
 
-function packed<T>(
+function pack<T>(
   entries: Iterable<readonly [PgId, T]>,
   numbersOf: (value: T) => readonly number[],
 ): Float64Array {
   const numbers: number[] = [];
   for (const [{ pool, seed }, value] of entries) {
-    const own = numbersOf(value);
-    numbers.push(pool, seed, own.length, ...own);
+    const values = numbersOf(value);
+    numbers.push(pool, seed, values.length, ...values);
   }
   return Float64Array.from(numbers);
 }
 
-function* unpacked<T>(
+function* unpack<T>(
   numbers: Float64Array,
   valueFrom: (numbers: number[]) => T,
 ): Generator<readonly [PgId, T]> {
@@ -90,7 +93,7 @@ function* unpacked<T>(
   }
 }
 
-function pairsOf(numbers: readonly number[]): UpmapPair[] {
+function toPairs(numbers: readonly number[]): UpmapPair[] {
   const pairs: UpmapPair[] = [];
   for (let at = 0; at < numbers.length; at += 2) {
     pairs.push({ from: osdId(numbers[at] ?? 0), to: osdId(numbers[at + 1] ?? 0) });

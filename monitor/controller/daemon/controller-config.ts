@@ -1,112 +1,115 @@
-/** The controller's settings: each takes effect at once, in whichever process is the controller. */
+/** The controller's settings. All of them take effect at runtime. */
 import { defineConfig } from "../../../cluster/config/config.ts";
 import { boolean, choice, duration, integer, ratio } from "../../../cluster/config/config-value.ts";
 
 export const controllerConfig = defineConfig({
   heartbeatGrace: duration({
-    about: "How long an OSD is silent to a peer before that counts as a report of its failure.",
+    about: "How long an OSD may miss heartbeats before a peer's failure report counts.",
     default: "5s",
     min: "1s",
     max: "10m",
     runtime: true,
   }),
   heartbeatGraceMax: duration({
-    about: "The most that the grace grows to for an OSD that was wrongly reported.",
+    about:
+      "Upper limit of the heartbeat grace period for a laggy OSD that was wrongly marked down.",
     default: "20s",
     min: "1s",
     max: "10m",
     runtime: true,
   }),
   absenceInterval: duration({
-    about: "How long an OSD is without a session before that alone marks it down.",
+    about:
+      "How long an OSD may be without a session before it is marked down without failure reports.",
     default: "60s",
     min: "5s",
     max: "1h",
     runtime: true,
   }),
   downOutInterval: duration({
-    about: "How long an OSD is down before its data is moved elsewhere; 0s for never.",
+    about: "How long an OSD may be down before it is marked out; 0s disables this.",
     default: "10m",
     min: "0s",
     max: "7d",
     runtime: true,
   }),
   minInRatio: ratio({
-    about: "No OSD is marked out by itself if fewer than this share of all would be left in.",
+    about: "Do not mark OSDs out automatically if the fraction of in OSDs would fall below this.",
     default: 0.75,
     runtime: true,
   }),
   downOutSubtreeLimit: choice({
     of: ["none", "host", "rack", "row", "room", "datacenter"],
-    about: "OSDs are not marked out by themselves while all of a bucket of this type is down.",
+    about: "Do not mark OSDs out automatically if an entire CRUSH bucket of this type is down.",
     default: "rack",
     runtime: true,
   }),
   markdownCountMax: integer({
-    about: "An OSD that went down more often within the markdown period has to wait to come back.",
+    about:
+      "Delay the boot of an OSD that went down more than this many times in the markdown period.",
     default: 5,
     min: 1,
     max: 1_000,
     runtime: true,
   }),
   markdownPeriod: duration({
-    about: "The time over which the times that an OSD went down are counted.",
+    about: "The period over which an OSD's mark-downs are counted.",
     default: "10m",
     min: "1s",
     max: "1d",
     runtime: true,
   }),
   readmissionDelayMax: duration({
-    about: "The longest delay before an OSD that was repeatedly unreachable may come back up.",
+    about: "Maximum delay before an OSD that was repeatedly unreachable may boot again.",
     default: "5m",
     min: "0s",
     max: "1h",
     runtime: true,
   }),
   crushUpdateOnStart: boolean({
-    about: "A booting OSD is put under the host that it runs on.",
+    about: "Move a booting OSD under its host in the CRUSH map.",
     default: true,
     runtime: true,
   }),
   balancer: choice({
     of: ["on", "off"],
-    about: "Whether the placement groups of OSDs are evened out by upmaps.",
+    about: "Whether to even out the PGs per OSD with upmaps.",
     default: "on",
     runtime: true,
   }),
   balancerInterval: duration({
-    about: "How often the balancer looks.",
+    about: "How often the balancer runs.",
     default: "60s",
     min: "1s",
     max: "1d",
     runtime: true,
   }),
   maxMisplacedRatio: ratio({
-    about: "The balancer waits while more than this share of all copies is not where it belongs.",
+    about: "Pause the balancer while this fraction of all replicas is misplaced.",
     default: 0.05,
     runtime: true,
   }),
   poolDefaultSize: integer({
-    about: "The number of copies in a pool that is created without a size.",
+    about: "The default number of replicas for a new pool.",
     default: 3,
     min: 1,
     max: 64,
     runtime: true,
   }),
   poolDeleteAllowed: boolean({
-    about: "Whether pools can be deleted at all.",
+    about: "Whether pools can be deleted.",
     default: false,
     runtime: true,
   }),
   pgsPerOsdMax: integer({
-    about: "No pool is created that would give OSDs more placement groups than this on average.",
+    about: "Reject pool changes that would raise the average number of PGs per OSD above this.",
     default: 250,
     min: 1,
     max: 100_000,
     runtime: true,
   }),
   epochsKept: integer({
-    about: "The number of epochs whose history is kept, whether OSDs still need it or not.",
+    about: "Minimum number of OSD map epochs to keep.",
     default: 500,
     min: 1,
     max: 1_000_000,

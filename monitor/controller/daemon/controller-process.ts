@@ -1,51 +1,55 @@
 /**
- * Shell: everything that a controller's process is made of: a session with the tree, a port where it is asked, the settings
- * that people made, a thread for the balancer. It stands for election for as long as it runs.
+ * Starts a controller: its coordinator session, request port, central configuration watch and
+ * balancer thread. The controller is an election candidate for as long as it runs.
  */
 import { randomBytes } from "node:crypto";
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
-import { CentralConfigWatch } from "../../../cluster/coordination/central-config-watch.ts";
+import { CentralConfigWatch } from "../../../cluster/coordination/central-config.ts";
 import type { ClusterIdentity } from "../../../cluster/coordination/cluster-node.ts";
-import { openTree, treeIdentity } from "../../../cluster/coordination/identity.ts";
-import { waitForCluster } from "../../../cluster/coordination/wait-for-cluster.ts";
+import { waitForCluster } from "../../../cluster/coordination/cluster-node.ts";
+import {
+  deriveCoordinatorIdentity,
+  openCoordinator,
+} from "../../../cluster/coordination/identity.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
-import { earlyMessenger } from "../../../cluster/net/early-messenger.ts";
-import { tcpNetwork } from "../../../cluster/net/tcp.ts";
-import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
+import { DEFAULT_MACHINE, type Machine } from "../../../cluster/runtime/machine.ts";
 import type { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { WorkerPool } from "../../../cluster/runtime/worker-pool.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
-import { type BalanceTask, balanceTask } from "./balancer-worker.ts";
+import { type BalanceTask, buildBalanceTask } from "./balancer-worker.ts";
 import { Controller } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
 import { QuorumWatch } from "./quorum-watch.ts";
 
 export const CONTROLLER_SESSION_TIMEOUT_MS = 10_000;
 const ID_SIZE = 8;
-const BALANCE_WORK = new URL("./balancer-worker.js", import.meta.url);
+const BALANCER_MODULE = new URL("./balancer-worker.js", import.meta.url);
 
 export interface RunControllerOptions {
-  /** "a" of controller.a, or "mon.1" of controller.mon.1: tells controllers apart in the history. */
+  /** The clock and network to run on. */
+  readonly machine?: Machine;
+  /** The name after "controller.", such as "a" or "mon.1". Recorded in the map history. */
   readonly name: string;
   /**
-   * Of its place in the election; random if there is none. One that stays lets it remove at once what the process before it
-   * left there, for whoever is sure to be the only one of that id.
+   * The election ID; random by default. With a stable ID, a restarted controller can delete its
+   * predecessor's election znode at once. Two live processes must never share an ID.
    */
   readonly id?: string;
   readonly coordinator: string;
   readonly key: Uint8Array;
-  /** `host:port`; port 0 for any that is free. */
+  /** `host:port`. Port 0 picks a free port. */
   readonly listen: string;
-  /** Where others reach it, if that is not where it listens. */
+  /** The address to publish, if it differs from `listen`. */
   readonly advertise?: string;
   readonly sessionTimeoutMs: number;
   readonly log: Log;
   readonly shutdown: Shutdown;
-  /** Ends the process. */
+  /** Called on a fatal error. Must end the process. */
   readonly fail: (error: unknown) => void;
 }
 
@@ -55,18 +59,18 @@ export interface RunningController {
 }
 
 export async function runController(options: RunControllerOptions): Promise<RunningController> {
-  const { coordinator, key, sessionTimeoutMs, log, shutdown } = options;
-  const client = openTree({
+  const { machine = DEFAULT_MACHINE, coordinator, key, sessionTimeoutMs, log, shutdown } = options;
+  const client = openCoordinator({
     coordinator,
     key,
-    clock: realClock,
-    network: tcpNetwork,
+    clock: machine.clock,
+    network: machine.network,
     sessionTimeoutMs,
     log,
     onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
   });
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
-  const cluster = await waitForCluster(client, { log, shutdown, clock: realClock });
+  const cluster = await waitForCluster(client, { log, shutdown, clock: machine.clock });
   return await start(client, cluster, options);
 }
 
@@ -75,49 +79,50 @@ async function start(
   cluster: ClusterIdentity,
   options: RunControllerOptions,
 ): Promise<RunningController> {
-  const { coordinator, key, log, shutdown, fail } = options;
+  const { machine = DEFAULT_MACHINE, coordinator, key, log, shutdown, fail } = options;
   const name = peerName(`controller.${options.name}`);
   const config = loadConfig(controllerConfig, {});
   const pool = new WorkerPool<BalanceTask, UpmapChanges>({
-    module: BALANCE_WORK,
+    module: BALANCER_MODULE,
     threadCount: 1,
-    waitingMax: 1,
+    maxQueuedTasks: 1,
   });
-  shutdown.register({ name: "balancer", phase: "finish running", close: () => pool.close() });
-  // Its address is in what it says at the election, so the port comes first; whoever asks meanwhile waits.
-  const { attach, messenger } = earlyMessenger({
+  shutdown.register({ name: "balancer", phase: "drain", close: () => pool.close() });
+  // The election znode contains the address, so listen first. Early requests are queued.
+  const { attach, messenger } = createDeferredMessenger({
+    machine,
     name,
     clusterKey: key,
     registry: controllerRegistry,
     log,
     fail,
   });
-  const taken = await messenger.listen(options.listen);
-  const address = options.advertise ?? taken;
+  const boundAddress = await messenger.listen(options.listen);
+  const address = options.advertise ?? boundAddress;
   let quorum: QuorumWatch | undefined;
   const watchQuorum = (): QuorumWatch =>
     new QuorumWatch({
       servers: parseConnectString(coordinator).servers,
-      network: tcpNetwork,
-      clock: realClock,
-      onRows: (monitors) => controller.submit({ type: "monitorsSeen", monitors }),
+      network: machine.network,
+      clock: machine.clock,
+      onStatus: (monitors) => controller.submit({ type: "monitorsPolled", monitors }),
     });
   const controller = new Controller({
     name,
     id: options.id ?? randomBytes(ID_SIZE).toString("hex"),
     clusterId: cluster.id,
     client,
-    acl: treeIdentity(key).acl,
-    clock: realClock,
+    acl: deriveCoordinatorIdentity(key).acl,
+    clock: machine.clock,
     log,
-    network: tcpNetwork,
+    network: machine.network,
     address,
     attach,
     settings: config.values,
-    balance: (map, { misplacedRatioMax }) => pool.run(balanceTask(map, misplacedRatioMax)),
+    balance: (map, { maxMisplacedRatio }) => pool.run(buildBalanceTask(map, maxMisplacedRatio)),
     onLeading: (isLeading) => {
       quorum?.stop();
-      if (isLeading) controller.submit({ type: "monitorsAsked" });
+      if (isLeading) controller.submit({ type: "monitorPollStarted" });
       quorum = isLeading ? watchQuorum() : undefined;
     },
     fail,
@@ -133,7 +138,7 @@ async function start(
   });
   shutdown.register({
     name: "controller",
-    phase: "finish running",
+    phase: "drain",
     close: async () => {
       await controller.close();
       await settings.stop();

@@ -1,6 +1,9 @@
 /**
- * Shell: one term of a controller, from the election that it won until its node is gone. It begins with reading what is
- * published and the history, and whatever it writes carries the check of that node (C2), so it can do no harm after its end.
+ * The I/O of one controller term: the period from winning the election until the election znode is
+ * lost.
+ *
+ * A term starts by loading the newest map and the recent history. Every write is fenced by a check
+ * of the election znode, so a deposed controller cannot change anything (invariant C2).
  */
 
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -8,7 +11,7 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import { type Epoch, epoch, osdId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { ClusterLogWriter } from "../../../cluster/coordination/cluster-log.ts";
-import { guardedWrite, type Mandate } from "../../../cluster/coordination/guarded-write.ts";
+import { guardedWrite, type LeaderTerm } from "../../../cluster/coordination/guarded-write.ts";
 import { MapPublisher } from "../../../cluster/coordination/map-publisher.ts";
 import { readHistory, readNewestMap } from "../../../cluster/coordination/map-reader.ts";
 import { trimMap } from "../../../cluster/coordination/map-trimmer.ts";
@@ -22,31 +25,34 @@ import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { Acl } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
-import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/node-records.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
-import { persistently } from "../../../cluster/zookeeper/recipe/retry.ts";
+import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/records.ts";
+import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { MemberList } from "../../../cluster/zookeeper/recipe/service-registry.ts";
-import type { ControllerEvent, TreeEffect } from "../core/controller-state.ts";
+import type { ControllerEvent, CoordinatorEffect } from "../core/controller-state.ts";
 import { formatMutes, type Mute, parseMutes } from "../health/mutes.ts";
 import type { Registration } from "../membership/membership.ts";
 
-type EffectOf<Type extends TreeEffect["type"]> = Extract<TreeEffect, { readonly type: Type }>;
+type EffectOf<Type extends CoordinatorEffect["type"]> = Extract<
+  CoordinatorEffect,
+  { readonly type: Type }
+>;
 
 export interface TermOptions {
   readonly client: ZooKeeperClient;
   readonly check: MultiOp;
   readonly acl: readonly Acl[];
   readonly log: Log;
-  /** In order; nothing after the term's end. */
+  /** Delivers events in order. Not called after the term has ended. */
   readonly submit: (event: ControllerEvent) => void;
-  /** Somebody else has the mandate by now, whatever the election says yet, or nobody knows who has it. */
-  readonly lost: () => void;
+  /** Called when leadership is lost or uncertain, possibly before the election notices. */
+  readonly onLost: () => void;
   readonly fail: (error: unknown) => void;
   readonly checkpointEpochs?: number;
 }
 
-interface Instruments {
+interface TermResources {
   readonly publisher: MapPublisher;
   readonly events: ClusterLogWriter;
   readonly registrations: RegistrationWatch;
@@ -57,17 +63,17 @@ interface Instruments {
 export class ControllerTerm {
   readonly #options: TermOptions;
   readonly #abort = new AbortController();
-  readonly #mandate: Mandate;
-  #instruments: Instruments | undefined;
-  /** Still to be stored; what is being stored may be older. */
+  readonly #fence: LeaderTerm;
+  #resources: TermResources | undefined;
+  /** The newest mutes that still have to be written. */
   #mutes: readonly Mute[] | undefined;
   #isStoringMutes = false;
 
   constructor(options: TermOptions) {
     const { client, check } = options;
     this.#options = options;
-    this.#mandate = { client, check, signal: this.#abort.signal };
-    this.#begin().catch((error: unknown) => this.#failed(error));
+    this.#fence = { client, check, signal: this.#abort.signal };
+    this.#start().catch((error: unknown) => this.#handleError(error));
   }
 
   get isOver(): boolean {
@@ -76,24 +82,24 @@ export class ControllerTerm {
 
   end(): void {
     this.#abort.abort();
-    void this.#instruments?.registrations.stop();
-    void this.#instruments?.gateways.stop();
-    void this.#instruments?.jobReports.stop();
+    void this.#resources?.registrations.stop();
+    void this.#resources?.gateways.stop();
+    void this.#resources?.jobReports.stop();
   }
 
-  perform(effect: TreeEffect): void {
-    if (this.#instruments === undefined || this.isOver) return;
-    const { publisher, events } = this.#instruments;
+  perform(effect: CoordinatorEffect): void {
+    if (this.#resources === undefined || this.isOver) return;
+    const { publisher, events } = this.#resources;
     switch (effect.type) {
       case "publish":
-        this.#publish(publisher, effect).catch((error: unknown) => this.#failed(error));
+        this.#publish(publisher, effect).catch((error: unknown) => this.#handleError(error));
         return;
       case "trim":
-        this.#trim(effect.below).catch((error: unknown) => this.#failed(error));
+        this.#trim(effect.below).catch((error: unknown) => this.#handleError(error));
         return;
       case "storeMutes":
         this.#mutes = effect.mutes;
-        this.#storeMutes().catch((error: unknown) => this.#failed(error));
+        this.#storeMutes().catch((error: unknown) => this.#handleError(error));
         return;
       case "event": {
         const { wallMs, level, text } = effect;
@@ -103,37 +109,37 @@ export class ControllerTerm {
     }
   }
 
-  async #begin(): Promise<void> {
+  async #start(): Promise<void> {
     const { client, acl, log, checkpointEpochs } = this.#options;
-    const newest = await persistently(client, async () => {
-      // What others published before they lost the election.
+    const newest = await withRetries(client, async () => {
+      // Make sure to see everything that earlier controllers published.
       await client.sync(PATHS.mapEpoch);
       return await readNewestMap(client);
     });
-    const { requests, oldest } = await persistently(client, () =>
+    const { requests, oldest } = await withRetries(client, () =>
       this.#readHistory(newest.map.epoch),
     );
-    const mutes = await persistently(client, () => this.#readMutes());
+    const mutes = await withRetries(client, () => this.#readMutes());
     if (this.isOver) return;
     const publisher = new MapPublisher({
-      ...this.#mandate,
+      ...this.#fence,
       newest,
       acl,
       log,
       ...(checkpointEpochs !== undefined && { checkpointEpochs }),
     });
     this.#submit({ type: "elected", map: newest.map, requests, oldest, mutes });
-    log.info(`leads from epoch ${newest.map.epoch} on`);
-    this.#instruments = {
+    log.info(`elected as the active controller at epoch ${newest.map.epoch}`);
+    this.#resources = {
       publisher,
-      events: new ClusterLogWriter({ ...this.#mandate, acl, log }),
+      events: new ClusterLogWriter({ ...this.#fence, acl, log }),
       registrations: this.#watchRegistrations(),
       gateways: this.#watchGateways(),
       jobReports: this.#watchJobReports(),
     };
   }
 
-  /** Requests that were answered, so that none is carried out again (C2); the newest of them are enough. */
+  /** Loads the request IDs of recent epochs, to deduplicate retries (invariant C2). */
   async #readHistory(newest: Epoch): Promise<{
     requests: { ids: readonly string[]; epoch: Epoch }[];
     oldest: Epoch;
@@ -157,19 +163,19 @@ export class ControllerTerm {
       kind: "osd",
       log,
       onChange: (changes) => {
-        const seen = changes.flatMap((change) => [...sessionsIn(change)]);
+        const sessions = changes.flatMap((change) => [...toSessions(change)]);
         if (!isListed) {
           isListed = true;
-          const present = seen.filter(([, registration]) => registration !== undefined);
+          const present = sessions.filter(([, registration]) => registration !== undefined);
           const registrations = new Map(present as [OsdId, Registration][]);
           this.#submit({ type: "registrationsListed", registrations });
           return;
         }
-        for (const [osd, registration] of seen) {
-          this.#submit({ type: "sessionSeen", osd, registration });
+        for (const [osd, registration] of sessions) {
+          this.#submit({ type: "sessionChanged", osd, registration });
         }
       },
-      onFailure: (error) => this.#failed(error),
+      onFailure: (error) => this.#handleError(error),
     });
     return watch;
   }
@@ -182,9 +188,9 @@ export class ControllerTerm {
       log,
       onChange: (changes) => {
         if (changes.length === 0) return;
-        this.#submit({ type: "gatewaysSeen", gateways: [...watch.daemons.values()] });
+        this.#submit({ type: "gatewaysChanged", gateways: [...watch.daemons.values()] });
       },
-      onFailure: (error) => this.#failed(error),
+      onFailure: (error) => this.#handleError(error),
     });
     return watch;
   }
@@ -204,24 +210,24 @@ export class ControllerTerm {
       client,
       path: JOB_REPORTS_PATH,
       onChange: (reports) =>
-        this.#submit({ type: "jobAlertsSeen", alerts: [...reports].flatMap(decodeAlerts) }),
-      onFailure: (error) => this.#failed(error),
+        this.#submit({ type: "jobAlertsChanged", alerts: [...reports].flatMap(decodeAlerts) }),
+      onFailure: (error) => this.#handleError(error),
     });
   }
 
   async #publish(
     publisher: MapPublisher,
-    { map, record, inverse }: EffectOf<"publish">,
+    { map, record, undoRows }: EffectOf<"publish">,
   ): Promise<void> {
-    const undo = { epoch: map.epoch, inverse };
+    const undo = { epoch: map.epoch, undoRows };
     const outcome = await publisher.publish({ map, record, undo });
     if (outcome === "published") this.#submit({ type: "published" });
-    else this.#lost();
+    else this.#notifyLost();
   }
 
   async #trim(below: Epoch): Promise<void> {
-    const outcome = await trimMap(this.#mandate, below);
-    if (outcome.type === "deposed") this.#lost();
+    const outcome = await trimMap(this.#fence, below);
+    if (outcome.type === "deposed") this.#notifyLost();
     else this.#submit({ type: "trimmed", oldest: outcome.floor });
   }
 
@@ -230,11 +236,14 @@ export class ControllerTerm {
     const { data } = await client.getData(PATHS.mutes);
     if (data.byteLength === 0) return [];
     const mutes = parseMutes(Buffer.from(data).toString("utf8"));
-    if (mutes === undefined) log.warn("what is muted cannot be read; nothing is");
+    if (mutes === undefined) log.warn("cannot parse the stored health mutes; ignoring them");
     return mutes ?? [];
   }
 
-  /** One after the other: of two under way the older could be repeated after the newer. */
+  /**
+   * Writes the mutes, with one write in flight at a time. Otherwise a retry of an older value could
+   * overwrite a newer one.
+   */
   async #storeMutes(): Promise<void> {
     if (this.#isStoringMutes) return;
     this.#isStoringMutes = true;
@@ -242,9 +251,9 @@ export class ControllerTerm {
       this.#mutes = undefined;
       const data = Buffer.from(formatMutes(mutes));
       const op = { type: "setData", path: PATHS.mutes, data, version: ANY_VERSION } as const;
-      // Written again it is the same.
-      const { type } = await guardedWrite(this.#mandate, [op], async () => false);
-      if (type === "deposed") this.#lost();
+      // The write is idempotent, so it can simply be retried.
+      const { type } = await guardedWrite(this.#fence, [op], async () => false);
+      if (type === "deposed") this.#notifyLost();
     }
     this.#isStoringMutes = false;
   }
@@ -253,29 +262,32 @@ export class ControllerTerm {
     if (!this.isOver) this.#options.submit(event);
   }
 
-  #lost(): void {
-    if (!this.isOver) this.#options.lost();
+  #notifyLost(): void {
+    if (!this.isOver) this.#options.onLost();
   }
 
-  #failed(error: unknown): void {
+  #handleError(error: unknown): void {
     if (this.isOver) return;
-    if (this.#endsTerm(error)) this.#lost();
+    if (this.#endsTerm(error)) this.#notifyLost();
     else this.#options.fail(error);
   }
 
-  /** No server for a session's time, or the session has run out: the next term, of whomever, reads everything anew. */
+  /**
+   * Whether the error ends only the term, not the process: true if the session expired or the
+   * coordinator is unreachable.
+   */
   #endsTerm(error: unknown): boolean {
     const isRenewed = this.#options.client.renews && isZooKeeperError(error, "SESSIONEXPIRED");
     return isRenewed || isClusterError(error, "UNREACHABLE");
   }
 }
 
-/** Nobody repeats a request after so many epochs. */
+/** Number of recent epochs whose request IDs a new leader loads for deduplication. */
 const HISTORY_EPOCHS = 1_000;
 
-function* sessionsIn(change: RegistrationChange): Generator<[OsdId, Registration | undefined]> {
+function* toSessions(change: RegistrationChange): Generator<[OsdId, Registration | undefined]> {
   const osd = /^\d{1,9}$/.test(change.name) ? osdId(Number(change.name)) : undefined;
   if (osd === undefined) return;
-  if (change.type === "vanished") yield [osd, undefined];
+  if (change.type === "removed") yield [osd, undefined];
   else yield [osd, { nonce: change.daemon.nonce }];
 }

@@ -1,6 +1,6 @@
 /**
- * Shell: a controller in a process, standing for election. It ties the core to the tree, of which it is an ordinary
- * ZooKeeper client, and to whoever asks: OSDs and operators. It decides nothing.
+ * The I/O driver of the controller. It runs the election and connects the state machine in core/ to
+ * the coordinator, OSDs and operators. All decisions are made in core/.
  */
 
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
@@ -17,8 +17,8 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { type ControllerMessage, controllerAddress } from "../../../cluster/message/controller.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import type {
-  Outgoing,
-  Received,
+  InboundMessage,
+  OutboundMessage,
   Transport,
   TransportHandler,
 } from "../../../cluster/net/transport.ts";
@@ -32,45 +32,47 @@ import {
   LeaderElection,
 } from "../../../cluster/zookeeper/recipe/leader-election.ts";
 import { createController, stepController } from "../core/controller-core.ts";
-import type { ControllerSettings } from "../core/controller-settings.ts";
 import type {
   ControllerEffect,
   ControllerEvent,
+  ControllerSettings,
   ControllerState,
 } from "../core/controller-state.ts";
 import { ControllerTerm } from "./controller-term.ts";
 
-/** Questions that wait for an answer, of which there may be none for as long as nothing can be published; more are refused. */
-export const CALLS_MAX = 16_384;
-const QUEUE_CAPACITY = 2 * CALLS_MAX;
-const WALL_CLOCK_MS = 1_000;
-/** After a term that ended although its election node may be there. */
-const NEXT_TERM_MS = 1_000;
+/** Maximum outstanding requests. They pile up while the coordinator is unavailable. */
+export const MAX_OUTSTANDING_REQUESTS = 16_384;
+const QUEUE_CAPACITY = 2 * MAX_OUTSTANDING_REQUESTS;
+const WALL_CLOCK_INTERVAL_MS = 1_000;
+/**
+ * The delay before resuming leadership after a term ended while the election znode may still exist.
+ */
+const TERM_RETRY_MS = 1_000;
 
 export interface ControllerOptions {
   readonly name: PeerName;
-  /** Of this process alone. */
+  /** The election ID, unique to this process. */
   readonly id: string;
   readonly clusterId: string;
-  /** With the cluster's identity. */
+  /** Must be authenticated with the cluster's identity. */
   readonly client: ZooKeeperClient;
   readonly acl: readonly Acl[];
   readonly clock: Clock;
   readonly log: Log;
-  /** To see whether somebody listens where an OSD should be. */
+  /** Used to probe OSDs. */
   readonly network: StreamNetwork;
-  /** Where this controller is asked. */
+  /** The address that is published for clients. */
   readonly address: string;
   readonly attach: (handler: TransportHandler<ControllerMessage>) => Transport<ControllerMessage>;
   readonly settings: ControllerSettings;
-  /** Evens out the map's PGs; anywhere but in the way. */
+  /** Computes a balancer plan. Must not block the event loop. */
   readonly balance: (
     map: OsdMap,
-    options: { readonly misplacedRatioMax: number },
+    options: { readonly maxMisplacedRatio: number },
   ) => Promise<UpmapChanges>;
-  /** What only the one that leads has to look at, the others need not. */
+  /** Called when this controller gains or loses leadership. */
   readonly onLeading?: (isLeading: boolean) => void;
-  /** Must not go on. Ends the process. */
+  /** Called on a fatal error. Must end the process. */
   readonly fail: (error: unknown) => void;
   readonly checkpointEpochs?: number;
 }
@@ -82,9 +84,9 @@ export class Controller {
   readonly #loop: Loop<ControllerState, ControllerEvent, ControllerEffect>;
   readonly #election: LeaderElection;
   readonly #calls = new Map<number, (message: ControllerMessage) => void>();
-  /** What found the queue full, in order; of its own making, so that no peer can let it grow. */
+  /** Internal events that found the queue full. Requests never go here, so peers cannot grow it. */
   readonly #overflow: ControllerEvent[] = [];
-  #lastCall = 0;
+  #lastCallId = 0;
   #term: { readonly term: ControllerTerm; readonly path: string } | undefined;
   #wallClockTimer: Timer | undefined;
 
@@ -98,14 +100,14 @@ export class Controller {
       wallOffsetMs: clock.wallMs() - clock.nowMs(),
     });
     this.#transport = options.attach({
-      receive: () => {}, // Everything that is said to a controller is a request.
-      answer: (received) => this.#answer(received),
+      receive: () => {}, // The controller receives only requests.
+      handleRequest: (received) => this.#handleRequest(received),
     });
     this.#loop = new Loop<ControllerState, ControllerEvent, ControllerEffect>({
       state: this.state,
       step: stepController,
       perform: (effect) => this.#perform(effect),
-      // What it knows is in the tree; it keeps nothing itself.
+      // All durable state is in the coordinator.
       store: new MemoryStore(),
       clock,
       fail: options.fail,
@@ -113,54 +115,55 @@ export class Controller {
       tickSlackMs: LONG_TICK_SLACK_MS,
     });
     this.#loop.start();
-    this.#tellWallClock();
+    this.#scheduleWallClockUpdate();
     this.#election = new LeaderElection({
       client,
       path: PATHS.controller,
       id: options.id,
       address: encode(controllerAddress, { name, address }),
-      onRole: (role, error) => this.#roleChanged(role, error),
+      onRole: (role, error) => this.#onRoleChanged(role, error),
     });
   }
 
   get isLeading(): boolean {
-    return this.state.term !== undefined;
+    return this.state.leader !== undefined;
   }
 
   submit(event: ControllerEvent): void {
     if (this.#overflow.length === 0 && this.#loop.submit(event)) return;
-    if (this.#overflow.push(event) === 1) this.#drainWithRoom();
+    if (this.#overflow.push(event) === 1) this.#drainOverflow();
   }
 
-  #drainWithRoom(): void {
-    this.#loop.room().then(
+  #drainOverflow(): void {
+    this.#loop.waitForCapacity().then(
       () => {
         while (this.#overflow[0] !== undefined && this.#loop.submit(this.#overflow[0])) {
           this.#overflow.shift();
         }
-        if (this.#overflow.length > 0) this.#drainWithRoom();
+        if (this.#overflow.length > 0) this.#drainOverflow();
       },
       () => {}, // The loop has stopped.
     );
   }
 
-  /** The next one leads as soon as it notices. */
+  /** Resigns, so that the next candidate takes over immediately. */
   async close(): Promise<void> {
     this.#wallClockTimer?.cancel();
     this.#endTerm();
     await this.#election.stop();
     this.#loop.stop();
-    for (const answer of this.#calls.values()) answer({ type: "notController" });
+    for (const respond of this.#calls.values()) respond({ type: "notController" });
     this.#calls.clear();
   }
 
-  #roleChanged(role: ElectionRole, error: unknown): void {
+  #onRoleChanged(role: ElectionRole, error: unknown): void {
     switch (role) {
       case "leading":
-        this.#lead();
+        this.#startTerm();
         return;
-      case "doubtful":
-        // Its node is there as long as nobody else leads. What it writes waits, and tells.
+      case "suspended":
+        // The connection is down, but the election znode may still exist. If it has been deleted,
+        // the next fenced write fails.
         return;
       case "waiting":
         this.#endTerm();
@@ -172,11 +175,11 @@ export class Controller {
     }
   }
 
-  #lead(): void {
+  #startTerm(): void {
     const check = this.#election.check();
     const path = this.#election.ownPath;
     if (check === undefined || path === undefined) return;
-    // After a doubt: the same node, so the same term.
+    // A reconnect with the same znode continues the same term.
     if (this.#term?.path === path) return;
     this.#endTerm();
     const { client, acl, log, fail, checkpointEpochs } = this.#options;
@@ -186,11 +189,11 @@ export class Controller {
       acl,
       log,
       submit: (event) => this.submit(event),
-      lost: () => {
+      onLost: () => {
         if (this.#term?.term !== term) return;
         this.#endTerm();
-        // If its node is still there nobody else can lead, and what is published has to be read anew.
-        this.#options.clock.after(NEXT_TERM_MS, () => this.#lead());
+        // If the znode still exists, no other candidate can win, so start a new term.
+        this.#options.clock.after(TERM_RETRY_MS, () => this.#startTerm());
       },
       fail,
       ...(checkpointEpochs !== undefined && { checkpointEpochs }),
@@ -205,37 +208,40 @@ export class Controller {
     this.#term = undefined;
     this.submit({ type: "deposed" });
     this.#options.onLeading?.(false);
-    this.#options.log.info("leads no more");
+    this.#options.log.info("no longer the active controller");
   }
 
-  #answer({ from, message }: Received<ControllerMessage>): Promise<Outgoing<ControllerMessage>> {
+  #handleRequest({
+    from,
+    message,
+  }: InboundMessage<ControllerMessage>): Promise<OutboundMessage<ControllerMessage>> {
     return new Promise((resolve, reject) => {
-      const call = this.#lastCall + 1;
-      const event = { type: "asked", from, message, call } as const;
-      const hasRoom = this.#calls.size < CALLS_MAX && this.#overflow.length === 0;
-      if (!hasRoom || !this.#loop.submit(event)) {
-        reject(new ClusterError("OVERLOADED", "the controller has too much to do"));
+      const callId = this.#lastCallId + 1;
+      const event = { type: "request", from, message, callId } as const;
+      const canAccept = this.#calls.size < MAX_OUTSTANDING_REQUESTS && this.#overflow.length === 0;
+      if (!canAccept || !this.#loop.submit(event)) {
+        reject(new ClusterError("OVERLOADED", "the controller has too many outstanding requests"));
         return;
       }
-      this.#lastCall = call;
-      this.#calls.set(call, (answer) => resolve({ message: answer }));
+      this.#lastCallId = callId;
+      this.#calls.set(callId, (response) => resolve({ message: response }));
     });
   }
 
   #perform(effect: ControllerEffect): void {
     switch (effect.type) {
-      case "answer":
-        this.#calls.get(effect.call)?.(effect.message);
-        this.#calls.delete(effect.call);
+      case "respond":
+        this.#calls.get(effect.callId)?.(effect.message);
+        this.#calls.delete(effect.callId);
         return;
       case "probe":
         void this.#probe(effect);
         return;
       case "balance":
-        void this.#balance(effect.map, effect.misplacedRatioMax);
+        void this.#balance(effect.map, effect.maxMisplacedRatio);
         return;
       case "wake":
-        this.#options.clock.after(effect.afterMs, () => this.submit({ type: "woken" }));
+        this.#options.clock.after(effect.afterMs, () => this.submit({ type: "timerFired" }));
         return;
       case "publish":
       case "trim":
@@ -244,7 +250,7 @@ export class Controller {
         this.#term?.term.perform(effect);
         return;
       default:
-        unreachable(effect, "an effect of the controller");
+        unreachable(effect, "controller effect");
     }
   }
 
@@ -258,29 +264,29 @@ export class Controller {
     const { network, clock } = this.#options;
     const transport = this.#transport;
     const result = await probe({ peer, address, nonce, epoch, network, clock, transport });
-    // It has nothing else to say to an OSD: a connection would be kept alive, or dialled, for as long as this process runs.
+    // Drop the route, or the messenger would keep the connection alive forever.
     transport.route(peer, undefined);
     this.submit({ type: "probed", osd, result });
   }
 
-  async #balance(map: OsdMap, misplacedRatioMax: number): Promise<void> {
+  async #balance(map: OsdMap, maxMisplacedRatio: number): Promise<void> {
     const { balance, log } = this.#options;
     try {
-      const changes = await balance(map, { misplacedRatioMax });
+      const changes = await balance(map, { maxMisplacedRatio });
       this.submit({ type: "balanced", base: map, changes });
     } catch (error) {
       if (!isClusterError(error)) throw error;
-      log.warn("the balancer came to nothing", { error });
+      log.warn("the balancer failed", { error });
       this.submit({ type: "balanced", base: map, changes: undefined });
     }
   }
 
-  #tellWallClock(): void {
+  #scheduleWallClockUpdate(): void {
     const { clock } = this.#options;
-    const tell = (): void => {
+    const update = (): void => {
       this.submit({ type: "wallClock", offsetMs: clock.wallMs() - clock.nowMs() });
-      this.#tellWallClock();
+      this.#scheduleWallClockUpdate();
     };
-    this.#wallClockTimer = clock.after(WALL_CLOCK_MS, tell, LONG_TICK_SLACK_MS);
+    this.#wallClockTimer = clock.after(WALL_CLOCK_INTERVAL_MS, update, LONG_TICK_SLACK_MS);
   }
 }

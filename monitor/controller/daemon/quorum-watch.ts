@@ -1,33 +1,34 @@
 /**
- * Shell: who of the coordinator's servers is there. Each is asked with `srvr`, the one word that Apache ZooKeeper answers as
- * shipped (C3); only who leads or follows belongs to the quorum.
+ * Polls the coordinator's servers to find out which are in the quorum. It uses `srvr`, the only
+ * four-letter command that Apache ZooKeeper enables by default (invariant C3).
  */
-import type { Clock, Timer } from "../../../cluster/base/clock.ts";
-import { askWord } from "../../../cluster/coordination/four-letter-word.ts";
-import type { MonitorRow } from "../../../cluster/message/query.ts";
+import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../../cluster/base/clock.ts";
+import { sendFourLetterWord } from "../../../cluster/coordination/four-letter-word.ts";
+import type { MonitorStatus } from "../../../cluster/message/query.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 
-const LOOK_MS = 2_000;
-const ANSWER_MS = 1_500;
-const LEADING = ["leader", "standalone"];
-const IN_QUORUM = [...LEADING, "follower", "observer"];
+const POLL_INTERVAL_MS = 2_000;
+const POLL_TIMEOUT_MS = 1_500;
+const LEADER_MODES = ["leader", "standalone"];
+const QUORUM_MODES = [...LEADER_MODES, "follower", "observer"];
 
 export interface QuorumWatchOptions {
-  /** `host:port` of each. */
+  /** The `host:port` of each server. */
   readonly servers: readonly string[];
   readonly network: StreamNetwork;
   readonly clock: Clock;
-  readonly onRows: (rows: readonly MonitorRow[]) => void;
+  readonly onStatus: (monitors: readonly MonitorStatus[]) => void;
 }
 
 export class QuorumWatch {
   readonly #options: QuorumWatchOptions;
   #timer: Timer | undefined;
   #isStopped = false;
+  #wasDiscarded = false;
 
   constructor(options: QuorumWatchOptions) {
     this.#options = options;
-    this.#look();
+    void this.#poll(options.clock.nowMs());
   }
 
   stop(): void {
@@ -35,19 +36,32 @@ export class QuorumWatch {
     this.#timer?.cancel();
   }
 
-  #look(): void {
-    const { servers, clock, onRows } = this.#options;
-    void Promise.all(servers.map((server) => this.#ask(server))).then((rows) => {
-      if (this.#isStopped) return;
-      onRows(rows);
-      this.#timer = clock.after(LOOK_MS, () => this.#look());
-    });
+  async #poll(dueMs: number): Promise<void> {
+    const { servers, clock, onStatus } = this.#options;
+    const startMs = clock.nowMs();
+    const monitors = await Promise.all(servers.map((server) => this.#query(server)));
+    if (this.#isStopped) return;
+    const endMs = clock.nowMs();
+    // If this process was paused, its queries time out, and monitors that were paused with it need
+    // a moment to renew their leases. Discard such a poll, but never two polls in a row.
+    const lateMs = Math.max(startMs - dueMs, endMs - startMs - POLL_TIMEOUT_MS);
+    this.#wasDiscarded = lateMs > STALL_THRESHOLD_MS && !this.#wasDiscarded;
+    if (!this.#wasDiscarded) onStatus(monitors);
+    this.#timer = clock.after(POLL_INTERVAL_MS, () => void this.#poll(endMs + POLL_INTERVAL_MS));
   }
 
-  async #ask(server: string): Promise<MonitorRow> {
+  async #query(server: string): Promise<MonitorStatus> {
     const { network, clock } = this.#options;
-    const answer = await askWord(server, "srvr", { network, clock, timeoutMs: ANSWER_MS });
-    const mode = "text" in answer ? (/^Mode: (\w+)/m.exec(answer.text)?.[1] ?? "") : "";
-    return { name: server, isInQuorum: IN_QUORUM.includes(mode), isLeader: LEADING.includes(mode) };
+    const response = await sendFourLetterWord(server, "srvr", {
+      network,
+      clock,
+      timeoutMs: POLL_TIMEOUT_MS,
+    });
+    const mode = "text" in response ? (/^Mode: (\w+)/m.exec(response.text)?.[1] ?? "") : "";
+    return {
+      name: server,
+      isInQuorum: QUORUM_MODES.includes(mode),
+      isLeader: LEADER_MODES.includes(mode),
+    };
   }
 }

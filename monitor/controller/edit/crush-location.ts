@@ -1,20 +1,22 @@
 /**
- * An OSD's place in CRUSH, found when it boots: below the bucket of its host, which is made below the root if there is none.
- * Only who has no place yet, or runs on another host than before, is moved: where people put an OSD it stays.
+ * Sets the CRUSH location of a booting OSD (Ceph's osd_crush_update_on_start).
+ *
+ * The OSD goes under its host bucket, which is created under the default root if necessary. An OSD
+ * that already has a location moves only if its host name changed, so manual placement is kept.
  */
 
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { addBucket, addDevice, moveItem, setDeviceClass } from "../../../crush/map/builder.ts";
 import { CrushError } from "../../../crush/map/error.ts";
-import { idOf } from "../../../crush/map/map-draft.ts";
+import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
-import { DEVICE_WEIGHT_MAX, parseWeight, WEIGHT_ONE } from "../../../crush/map/weight.ts";
+import { MAX_DEVICE_WEIGHT, parseWeight, WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { parentsOf } from "./crush-ancestry.ts";
 
-/** Where hosts go that nobody has placed. */
-export const ROOT = "default";
+/** The root for new host buckets. */
+export const DEFAULT_ROOT = "default";
 
-/** Ceph's; a map without any gets these. */
+/** Ceph's default bucket types, used if the map has none. */
 const TYPE_NAMES = [
   "osd",
   "host",
@@ -31,89 +33,88 @@ const TYPE_NAMES = [
 ] as const;
 
 const TEBIBYTE = 2 ** 40;
-/** An OSD of the smallest disk weighs something: at 0 it would take no data and nobody would see why. */
-const WEIGHT_LEAST = 0.0001;
+/** Minimum CRUSH weight. A tiny disk must not round to 0, where it would silently get no data. */
+const MIN_WEIGHT = 0.0001;
 
-export interface Home {
+export interface OsdLocation {
   readonly osd: OsdId;
   readonly host: string;
-  /** Empty if it has none. */
+  /** Empty if the OSD has no device class. */
   readonly deviceClass: string;
   readonly bytes: number;
-  /** It said before that it runs elsewhere. */
+  /** The OSD reported a different host at its previous boot. */
   readonly isHostNew: boolean;
 }
 
-export type HomeResult =
+export type LocationResult =
   | { readonly type: "placed"; readonly crush: CrushMap }
-  /** A sentence. */
-  | { readonly type: "impossible"; readonly why: string };
+  | { readonly type: "failed"; readonly reason: string };
 
-/** The map itself if the OSD stands where it should. */
-export function settle(crush: CrushMap, home: Home): HomeResult {
+/** Adds or moves the OSD under its host. Returns the same CRUSH map if it needs no change. */
+export function placeOsd(crush: CrushMap, location: OsdLocation): LocationResult {
   try {
-    return { type: "placed", crush: classified(placed(crush, home), home) };
+    return { type: "placed", crush: withDeviceClass(linkUnderHost(crush, location), location) };
   } catch (error) {
     if (!(error instanceof CrushError)) throw error;
-    return { type: "impossible", why: error.message };
+    return { type: "failed", reason: error.message };
   }
 }
 
-export function isPlaced(crush: CrushMap, osd: OsdId): boolean {
+export function hasLocation(crush: CrushMap, osd: OsdId): boolean {
   return parentsOf(crush, osd).length > 0;
 }
 
-/** In TiB with four digits, as Ceph gives it, and as 16.16. */
-export function weightOf(bytes: number): number {
+/** The size in TiB, rounded to four decimals as in Ceph, in 16.16 fixed point. */
+export function crushWeightForSize(bytes: number): number {
   const tebibytes = Math.min(
-    Math.max(bytes / TEBIBYTE, WEIGHT_LEAST),
-    DEVICE_WEIGHT_MAX / WEIGHT_ONE,
+    Math.max(bytes / TEBIBYTE, MIN_WEIGHT),
+    MAX_DEVICE_WEIGHT / WEIGHT_ONE,
   );
   return parseWeight(tebibytes.toFixed(4), "device");
 }
 
-function placed(crush: CrushMap, home: Home): CrushMap {
-  const { osd, host, bytes, deviceClass, isHostNew } = home;
-  if (isPlaced(crush, osd) && (!isHostNew || isBelow(crush, osd, host))) return crush;
+function linkUnderHost(crush: CrushMap, location: OsdLocation): CrushMap {
+  const { osd, host, bytes, deviceClass, isHostNew } = location;
+  if (hasLocation(crush, osd) && (!isHostNew || isUnderHost(crush, osd, host))) return crush;
   const withBucket = withHost(crush, host);
-  // A device that was taken out of every bucket keeps its name and has lost its weight.
+  // A device that was unlinked from all buckets still has a name, but no weight.
   const item = withBucket.itemNames.get(osd);
-  if (item !== undefined && isPlaced(crush, osd))
+  if (item !== undefined && hasLocation(crush, osd))
     return moveItem(withBucket, { item, parent: host });
   const name = item ?? `osd.${osd}`;
   return addDevice(withoutName(withBucket, osd), {
     id: osd,
     name,
-    weight: weightOf(bytes),
+    weight: crushWeightForSize(bytes),
     parent: host,
     ...(deviceClass === "" ? {} : { deviceClass }),
   });
 }
 
-export function isBelow(crush: CrushMap, osd: OsdId, host: string): boolean {
+export function isUnderHost(crush: CrushMap, osd: OsdId, host: string): boolean {
   return parentsOf(crush, osd).some((id) => crush.itemNames.get(id) === host);
 }
 
-/** What people gave it stays; a class of its own is only for who has none. */
-function classified(crush: CrushMap, { osd, deviceClass }: Home): CrushMap {
+/** Sets the reported device class, unless the OSD already has one. */
+function withDeviceClass(crush: CrushMap, { osd, deviceClass }: OsdLocation): CrushMap {
   const device = crush.itemNames.get(osd);
   if (deviceClass === "" || device === undefined || crush.itemClasses.has(osd)) return crush;
   return setDeviceClass(crush, { device, deviceClass });
 }
 
 function withHost(crush: CrushMap, host: string): CrushMap {
-  const id = idOf(crush.itemNames, host);
+  const id = findIdByName(crush.itemNames, host);
   if (id === undefined)
-    return addBucket(withRoot(crush), { name: host, type: "host", parent: ROOT });
+    return addBucket(withRoot(crush), { name: host, type: "host", parent: DEFAULT_ROOT });
   const type = crush.typeNames.get(bucketOf(crush, id)?.type ?? 0);
   if (type === "host") return crush;
-  throw new CrushError("MISPLACED", `"${host}" is a ${type} in the CRUSH map and no host`);
+  throw new CrushError("MISPLACED", `CRUSH item "${host}" has type ${type}, not host`);
 }
 
 export function withRoot(crush: CrushMap): CrushMap {
-  if (idOf(crush.itemNames, ROOT) !== undefined) return crush;
+  if (findIdByName(crush.itemNames, DEFAULT_ROOT) !== undefined) return crush;
   const typeNames = crush.typeNames.size > 0 ? crush.typeNames : new Map(TYPE_NAMES.entries());
-  return addBucket({ ...crush, typeNames }, { name: ROOT, type: "root" });
+  return addBucket({ ...crush, typeNames }, { name: DEFAULT_ROOT, type: "root" });
 }
 
 function withoutName(crush: CrushMap, osd: OsdId): CrushMap {

@@ -1,51 +1,52 @@
 /**
- * A change of the map before it is published: a function of the map as it would be so far (the draft) gives another draft,
- * of the same epoch, or says why not. Nothing else changes the map, so each change can be previewed, tested and undone
- * without a cluster.
+ * Edits: the only way to change the OSD map.
+ *
+ * An edit is a pure function of the pending map that returns a new map with the same epoch, or a
+ * rejection. Every change can therefore be previewed and tested without a cluster.
  */
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 
 export interface Edit {
   readonly type: "edit";
-  /** The draft itself if all is as it was asked for already. */
+  /** The pending map itself if nothing had to change. */
   readonly map: OsdMap;
-  /** What was done, for the history: "mark osd.3 out". */
-  readonly what: string;
-  /** Daemons note it for themselves, many times with each change: it stands in the history, and is no news for people. */
-  readonly isUpkeep?: true;
+  /** For the map history and the cluster log: "osd.3 marked out". */
+  readonly description: string;
+  /** Frequent bookkeeping such as up_thru: recorded in the history but not in the cluster log. */
+  readonly isRoutine?: true;
 }
 
-/** What a person asked for cannot be done; nothing is changed. */
-export const REFUSALS = {
-  NOT_FOUND: "what it names does not exist; look at the listing",
-  EXISTS: "there is one already; choose another name or use that one",
-  INVALID: "an argument is not possible; correct it where the message says",
-  IN_USE: "something else needs it; the message says what, take that away first",
-  UNSAFE: "data would be lost or unavailable; the message says what to wait for",
-  UNCONFIRMED: "it cannot be undone, so it has to be confirmed as the message says",
-  FORBIDDEN: "a flag or setting forbids it; the message says which",
-  MISMATCH: "the one that asks is not the one that the map knows",
-  LATER: "it cannot be done now; try again a little later",
+/** The error codes of the controller. A rejected request changes nothing. */
+const REJECTION_CODES = {
+  NOT_FOUND: "the named item does not exist",
+  EXISTS: "the name or ID is already taken",
+  INVALID: "an argument is invalid",
+  IN_USE: "the item is still in use",
+  UNSAFE: "data would be lost or become unavailable",
+  UNCONFIRMED: "the command is irreversible and needs confirmation",
+  FORBIDDEN: "a flag or setting forbids the command",
+  MISMATCH: "the sender does not match the OSD map",
+  LATER: "the request cannot be handled yet; retry it",
 } as const;
-export type RefusalCode = keyof typeof REFUSALS;
+export type RejectionCode = keyof typeof REJECTION_CODES;
 
-export interface Refusal {
+export interface Rejection {
   readonly type: "refused";
-  readonly code: RefusalCode;
-  /** A sentence: what, where, and what to do. */
+  readonly code: RejectionCode;
+  /** Says what failed and what to do. */
   readonly message: string;
 }
 
-export type EditResult = Edit | Refusal;
+export type EditResult = Edit | Rejection;
 
-export function edit(map: OsdMap, what: string): Edit {
-  return { type: "edit", map, what };
+export function edit(map: OsdMap, description: string): Edit {
+  return { type: "edit", map, description };
 }
 
-export function upkeep(map: OsdMap, what: string): Edit {
-  return { ...edit(map, what), isUpkeep: true };
+export function routineEdit(map: OsdMap, description: string): Edit {
+  return { ...edit(map, description), isRoutine: true };
 }
 
-export function refused(code: RefusalCode, message: string): Refusal {
+export function rejected(code: RejectionCode, message: string): Rejection {
   return { type: "refused", code, message };
 }

@@ -1,11 +1,11 @@
 /**
- * Every health code: how grave it is, what it means, and the command that helps or shows what does. A code never changes its
- * meaning: people mute it and scripts look for it. Where Ceph has the same trouble it is Ceph's code.
+ * The severity, explanation and suggested command of every health check. Codes are stable, because
+ * mutes and scripts depend on them, and match Ceph's where Ceph has the same check.
  */
 import {
-  HEALTH_DETAILS_MAX,
   type HealthCheck,
   type HealthStatus,
+  MAX_HEALTH_DETAILS,
 } from "../../../cluster/message/query.ts";
 
 interface HealthCodeInfo {
@@ -22,96 +22,99 @@ export const HEALTH_CODES = {
   PG_AVAILABILITY: {
     severity: ERR,
     explanation:
-      "PGs cannot serve clients, or their state is unknown. Requests for their objects block, and S3 responds with 503.",
+      "Some PGs are inactive or in an unknown state. Requests for their objects block, and S3 responds with 503.",
     command: "kelp pg ls --stuck inactive",
   },
   MON_DOWN: {
     severity: WARN,
     explanation:
-      "Monitors are not in the quorum. When a majority is gone, nothing can change any more.",
+      "One or more monitors are out of quorum. Without a majority, the OSD map cannot change.",
     command: "kelp quorum",
   },
   COORDINATOR_TROUBLE: {
     severity: WARN,
     explanation:
-      "Many OSDs lost their sessions at once, so the coordinator is suspected and not they: absence alone marks no OSD down.",
+      "Many OSDs lost their sessions at once, which points to a coordinator problem. A lost session alone will not mark an OSD down.",
     command: "kelp quorum",
   },
   OSD_UNREACHABLE: {
     severity: WARN,
     explanation:
-      "OSDs are running, but connections to or from their peers fail. They stay down until that is fixed: check firewalls and routes.",
+      "One or more OSDs are running, but connections to or from their peers fail. They stay down until this is fixed: check firewalls and routes.",
     command: "kelp health --detail",
   },
   OSD_DOWN: {
     severity: WARN,
-    explanation: "OSDs that should hold data are not running or cannot be reached.",
+    explanation: "One or more OSDs are marked down: the daemon has stopped or cannot be reached.",
     command: "kelp osd tree",
   },
   OSD_HOST_DOWN: {
     severity: WARN,
-    explanation: "All OSDs of a host are down: look at the machine or its network first.",
+    explanation: "All OSDs on a host are down. Check the machine and its network.",
     command: "kelp osd tree",
   },
   OSD_RACK_DOWN: {
     severity: WARN,
-    explanation: "All OSDs of a rack are down: look at its power and its switch first.",
+    explanation: "All OSDs in a rack are down. Check its power and its switch.",
     command: "kelp osd tree",
   },
   OSD_SUBTREE_DOWN: {
     severity: WARN,
-    explanation: "All OSDs below a bucket of the CRUSH map are down: look for what they share.",
+    explanation: "All OSDs under a CRUSH bucket are down. Look for a common cause.",
     command: "kelp osd tree",
   },
   OSD_NEARFULL: {
     severity: WARN,
     explanation:
-      "OSDs are nearly full. Add OSDs, delete data, or move data off them before they are.",
+      "One or more OSDs have exceeded the nearfull ratio. Add OSDs, delete data, or reweight them.",
     command: "kelp osd df",
   },
   OSD_BACKFILLFULL: {
     severity: WARN,
-    explanation: "OSDs are so full that no data is moved onto them, so recovery may not finish.",
+    explanation:
+      "One or more OSDs have exceeded the backfillfull ratio. They accept no backfill, so recovery may not finish.",
     command: "kelp osd df",
   },
   OSD_FULL: {
     severity: ERR,
-    explanation: "OSDs are full. Clients cannot write to any pool that they hold.",
+    explanation:
+      "One or more OSDs have exceeded the full ratio. Writes to the pools that use them are rejected.",
     command: "kelp osd df",
   },
   OSD_FLAPPING: {
     severity: WARN,
     explanation:
-      "OSDs went down and came back again and again, so they are kept down for a while. Often a network or a disk is at fault.",
+      "One or more OSDs were marked down repeatedly, so their next boot is delayed. Check their network and disks.",
     command: "kelp osd tree",
   },
+  /** Automatic mark-out is blocked by noout, the minimum in ratio or the subtree limit. */
   OSD_OUT_BRAKE: {
     severity: WARN,
     explanation:
-      "OSDs are down for long enough but are not marked out, so their data is not copied elsewhere. The details say why.",
+      "One or more OSDs have been down past the down-out interval but were not marked out, so their data is not being re-replicated. The details give the reason.",
     command: "kelp osd out ID",
   },
   OSD_NO_STATS: {
     severity: WARN,
     explanation:
-      "OSDs are up but report no statistics, so what is shown of them and their PGs is old.",
+      "One or more OSDs are up but not reporting statistics, so their usage and PG states are outdated.",
     command: "kelp osd df",
   },
   OSD_SCRUB_ERRORS: {
     severity: ERR,
-    explanation: "Scrubbing found copies that differ from each other.",
+    explanation: "Scrubbing found inconsistent replicas.",
     command: "kelp pg ls --state inconsistent",
   },
   OSDMAP_FLAGS: {
     severity: WARN,
     explanation:
-      "Flags stop parts of what the cluster does by itself, or clients. Take them back when they are not needed.",
+      "Cluster flags are blocking client I/O or automatic operations. Unset them when they are no longer needed.",
     command: "kelp flag unset FLAG",
   },
   SLOW_OPS: {
     severity: WARN,
     explanation:
-      "Operations wait for longer than they should: a slow disk, a lost peer or too much load.",
+      "Operations are taking too long. Likely causes are a slow disk, an unreachable peer or overload.",
     command: "kelp osd df",
   },
   CLOCK_SKEW: {
@@ -122,94 +125,93 @@ export const HEALTH_CODES = {
   },
   TOO_FEW_OSDS: {
     severity: WARN,
-    explanation:
-      "There are fewer OSDs than a new pool has replicas, so its PGs cannot be complete.",
+    explanation: "There are fewer OSDs than the default pool size, so PGs will be undersized.",
     command: "kelp osd tree",
   },
   TOO_MANY_PGS: {
     severity: WARN,
     explanation:
-      "OSDs carry so many PGs that memory and recovery suffer. Add OSDs or delete pools.",
+      "There are too many PGs per OSD, which costs memory and slows recovery. Add OSDs or delete pools.",
     command: "kelp pool ls --detail",
   },
   POOL_TOO_FEW_PGS: {
     severity: WARN,
     explanation:
-      "A pool holds more than its PGs can spread well. Move its data to a new pool with more PGs.",
+      "A pool has too few PGs to spread its data evenly. Move the data to a new pool with more PGs.",
     command: "kelp pool ls --detail",
   },
   POOL_TOO_MANY_PGS: {
     severity: WARN,
-    explanation: "A pool has many more PGs than its data needs, on OSDs that carry too many.",
+    explanation:
+      "A pool has far more PGs than its data needs, and its OSDs are above the target PG count.",
     command: "kelp pool ls --detail",
   },
   POOL_FULL: {
     severity: WARN,
     explanation:
-      "Clients cannot write to these pools: a quota is used up, or an OSD that holds them is full.",
+      "Writes to these pools are rejected because a quota is reached or one of their OSDs is full.",
     command: "kelp pool df",
   },
   POOL_NEARFULL: {
     severity: WARN,
     explanation:
-      "A pool has used most of its quota. Raise the quota or delete data before writes are refused.",
+      "A pool is close to its quota. Raise the quota or delete data before writes are rejected.",
     command: "kelp pool set-quota POOL",
   },
   POOL_NO_REDUNDANCY: {
     severity: WARN,
-    explanation: "Each object of these pools is there once: a lost disk loses data.",
+    explanation: "These pools have size 1, so any disk failure loses data.",
     command: "kelp pool set POOL size 3",
   },
   POOL_APP_NOT_ENABLED: {
     severity: WARN,
-    explanation:
-      "Nobody said what these pools are for, so nobody can tell whose data would be deleted with them.",
+    explanation: "These pools contain data but are not tagged with the application that uses them.",
     command: "kelp pool set POOL application NAME",
   },
   PG_DEGRADED: {
     severity: WARN,
     explanation:
-      "Some objects have fewer copies than they should. They are copied again as soon as there is a place for them.",
+      "Some objects have fewer replicas than they should. Recovery restores them as soon as enough OSDs are available.",
     command: "kelp pg ls --state degraded",
   },
   PG_UNDERSIZED: {
     severity: WARN,
     explanation:
-      "PGs are held by fewer OSDs than the size of their pool, because OSDs are down or the rule finds too few.",
+      "Some PGs have fewer OSDs than their pool's size, because OSDs are down or the CRUSH rule cannot find enough.",
     command: "kelp pg ls --state undersized",
   },
   PG_DAMAGED: {
     severity: ERR,
-    explanation: "Copies of objects are damaged or missing, and repair needs to be looked after.",
+    explanation: "Some objects have corrupt or missing replicas and need repair.",
     command: "kelp pg ls --state inconsistent",
   },
   PG_RECOVERY_FULL: {
     severity: ERR,
     explanation:
-      "OSDs that came back are too full to be given what they missed: objects lack copies.",
+      "Recovery is blocked because the target OSDs are full, so some objects remain degraded.",
     command: "kelp osd df",
   },
   PG_BACKFILL_FULL: {
     severity: WARN,
-    explanation: "Data cannot be moved to where it belongs, because OSDs there are too full.",
+    explanation: "Backfill is blocked because the target OSDs are too full.",
     command: "kelp osd df",
   },
   OBJECT_UNFOUND: {
     severity: WARN,
     explanation:
-      "Of these objects no copy of the newest version is found. Bring back OSDs that are down before giving them up.",
+      "The latest version of some objects is not on any running OSD. Start the down OSDs before you mark the objects lost.",
     command: "kelp pg ls --state degraded",
   },
   OBJECT_MISPLACED: {
     severity: WARN,
     explanation:
-      "Objects have all their copies, but not where they belong. They are moved by and by; nothing has to be done.",
+      "Some objects are fully replicated but not yet on their target OSDs. Backfill moves them; no action is needed.",
     command: "kelp status",
   },
   EPOCH_HISTORY_LONG: {
     severity: WARN,
     explanation:
-      "Old epochs of the map cannot be forgotten, because PGs may still need them: make all PGs clean, or start those that nobody serves.",
+      "Old OSD map epochs cannot be trimmed because some PGs may still need them. Get all PGs to active+clean.",
     command: "kelp pg ls --stuck unclean",
   },
   GC_FAILED: {
@@ -234,18 +236,19 @@ export const HEALTH_CODES = {
 
 export type HealthCode = keyof typeof HEALTH_CODES;
 
+/** The part of a health check that depends on the state of the cluster. */
 export interface Finding {
   readonly summary: string;
-  /** What grows as it gets worse. */
+  /** The size of the problem. A mute expires if it grows. */
   readonly count: number;
   readonly details: readonly string[];
-  /** How many details there would be; only the first are made. */
+  /** The total number of details, if `details` holds only the first ones. */
   readonly detailCount?: number;
 }
 
 export function healthCheck(code: HealthCode, finding: Finding): HealthCheck {
   const { summary, count, details, detailCount = details.length } = finding;
-  const shown = details.slice(0, HEALTH_DETAILS_MAX);
+  const shown = details.slice(0, MAX_HEALTH_DETAILS);
   const more = detailCount - shown.length;
   const all = more > 0 ? [...shown, `and ${more} more`] : shown;
   return { code, ...HEALTH_CODES[code], summary, count, details: all, isMuted: false };

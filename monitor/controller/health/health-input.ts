@@ -1,34 +1,34 @@
-/** All that health is computed from, as it is at one moment. */
+/** A snapshot of everything that the health checks read. */
 
 import type { Epoch, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { JobAlert } from "../../../cluster/message/job-report.ts";
-import type { MonitorRow } from "../../../cluster/message/query.ts";
-import type { MembershipFacts } from "../membership/membership.ts";
-import type { OsdBoard } from "../stats/osd-stats.ts";
-import type { PgAdvice } from "../stats/pg-advice.ts";
-import type { PgBoard, PgSummary } from "../stats/pg-stats.ts";
+import type { MonitorStatus } from "../../../cluster/message/query.ts";
+import type { MembershipHealth } from "../membership/membership.ts";
+import type { OsdStatsTable } from "../stats/osd-stats.ts";
+import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
+import type { PgStatsTable, PgSummary } from "../stats/pg-stats.ts";
 
 export interface HealthInput {
   readonly map: OsdMap;
   readonly nowMs: number;
   /** The controller's wall clock minus `nowMs`. */
   readonly wallOffsetMs: number;
-  readonly pgBoard: PgBoard;
+  readonly pgStats: PgStatsTable;
   readonly pgs: PgSummary;
-  readonly osdBoard: OsdBoard;
+  readonly osdStats: OsdStatsTable;
   readonly membership: Pick<
-    MembershipFacts,
-    "isInTrouble" | "flapping" | "unreachable" | "outBrake"
+    MembershipHealth,
+    "isCoordinatorSuspect" | "flapping" | "unreachable" | "blockedMarkOuts"
   >;
-  /** Empty on a tree that is not Kelp's own. */
-  readonly monitors: readonly MonitorRow[];
-  readonly advice: ReadonlyMap<PoolId, PgAdvice>;
+  /** The quorum status of each monitor. Empty if the coordinator is not Kelp's own monitors. */
+  readonly monitors: readonly MonitorStatus[];
+  readonly pgNumRecommendations: ReadonlyMap<PoolId, PgNumRecommendation>;
   /** Raised by the background jobs of gateways. */
   readonly jobAlerts: readonly JobAlert[];
+  /** The number of epochs in the stored map history. */
   readonly epochsKept: number;
-  /** Below it epochs may be forgotten (C7). */
-  readonly floor: Epoch | undefined;
-  /** Of pools that are created without saying so. */
+  /** The oldest epoch that any PG needs, or undefined if unknown (invariant C7). */
+  readonly minRequiredEpoch: Epoch | undefined;
   readonly poolSizeDefault: number;
 }

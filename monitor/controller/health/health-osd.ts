@@ -1,21 +1,18 @@
-/** Checks of OSDs. */
+/** Health checks for OSDs, and for CRUSH subtrees that are entirely down. */
+
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
-import type { OsdId } from "../../../cluster/base/ids.ts";
+import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
+import { plural } from "../../../cluster/base/plural.ts";
 import type { Fullness } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { HEALTH_DETAILS_MAX, type HealthCheck } from "../../../cluster/message/query.ts";
+import { type HealthCheck, MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
+import { shadowIdsOf } from "../../../crush/map/classes.ts";
+import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
 import { ratio } from "../stats/osd-df.ts";
-import { silentOsds } from "../stats/pg-stats.ts";
+import { isOsdIn } from "../stats/osd-stats.ts";
+import { findSilentOsds } from "../stats/pg-stats.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
 import type { HealthInput } from "./health-input.ts";
-import {
-  type DownSubtree,
-  downOsds,
-  downSubtrees,
-  nameOf,
-  placeOf,
-  typeOf,
-} from "./health-tree.ts";
 
 export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
   yield* downChecks(input);
@@ -23,10 +20,10 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
   yield* membershipChecks(input);
   yield* slowChecks(input);
   yield* clockChecks(input);
-  const silent = silentOsds(input.pgBoard);
+  const silent = findSilentOsds(input.pgStats);
   if (silent.length > 0) {
-    const summary = `${silent.length} osds report no statistics`;
-    const details = silent.map((osd) => `osd.${osd} is up but reports no statistics`);
+    const summary = `${plural(silent.length, "osd")} not reporting statistics`;
+    const details = silent.map((osd) => `osd.${osd} is up but not reporting statistics`);
     yield healthCheck("OSD_NO_STATS", { summary, count: silent.length, details });
   }
   const { map, poolSizeDefault } = input;
@@ -38,26 +35,26 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
 }
 
 function* downChecks({ map }: HealthInput): Generator<HealthCheck> {
-  const down = downOsds(map);
+  const down = findDownOsds(map);
   if (down.length === 0) return;
-  const shown = down.slice(0, HEALTH_DETAILS_MAX);
+  const shown = down.slice(0, MAX_HEALTH_DETAILS);
   yield healthCheck("OSD_DOWN", {
-    summary: `${down.length} osds down`,
+    summary: `${plural(down.length, "osd")} down`,
     count: down.length,
-    details: shown.map((osd) => `osd.${osd}${placeIn(map, osd)} is down`),
+    details: shown.map((osd) => `osd.${osd}${locationSuffix(map, osd)} is down`),
     detailCount: down.length,
   });
-  const subtrees = downSubtrees(map, down);
-  const isOf = (...types: string[]) => {
-    return ({ bucket }: DownSubtree): boolean => types.includes(typeOf(map.crush, bucket));
+  const subtrees = findDownSubtrees(map, down);
+  const hasBucketType = (...types: string[]) => {
+    return ({ bucket }: DownSubtree): boolean => types.includes(typeNameOf(map.crush, bucket));
   };
-  const isOther = isOf("host", "rack");
-  yield* subtreeCheck(map, "OSD_HOST_DOWN", subtrees.filter(isOf("host")));
-  yield* subtreeCheck(map, "OSD_RACK_DOWN", subtrees.filter(isOf("rack")));
+  const isHostOrRack = hasBucketType("host", "rack");
+  yield* subtreeCheck(map, "OSD_HOST_DOWN", subtrees.filter(hasBucketType("host")));
+  yield* subtreeCheck(map, "OSD_RACK_DOWN", subtrees.filter(hasBucketType("rack")));
   yield* subtreeCheck(
     map,
     "OSD_SUBTREE_DOWN",
-    subtrees.filter((subtree) => !isOther(subtree)),
+    subtrees.filter((subtree) => !isHostOrRack(subtree)),
   );
 }
 
@@ -67,22 +64,22 @@ function* subtreeCheck(
   subtrees: readonly DownSubtree[],
 ): Generator<HealthCheck> {
   if (subtrees.length === 0) return;
-  const types = new Set(subtrees.map(({ bucket }) => typeOf(map.crush, bucket)));
+  const types = new Set(subtrees.map(({ bucket }) => typeNameOf(map.crush, bucket)));
   const parts = [...types].map((type) => {
-    const list = subtrees.filter(({ bucket }) => typeOf(map.crush, bucket) === type);
+    const list = subtrees.filter(({ bucket }) => typeNameOf(map.crush, bucket) === type);
     const osdCount = list.reduce((sum, { osds }) => sum + osds.length, 0);
-    return `${list.length} ${plural(type, list.length)} (${osdCount} osds) down`;
+    return `${plural(list.length, type)} (${plural(osdCount, "osd")}) down`;
   });
   const details = subtrees.map(({ bucket, osds }) => {
-    const name = `${typeOf(map.crush, bucket)} ${nameOf(map.crush, bucket)}`;
-    return `${name}${placeIn(map, bucket)} (${osds.length} osds) is down`;
+    const name = `${typeNameOf(map.crush, bucket)} ${itemNameOf(map.crush, bucket)}`;
+    return `${name}${locationSuffix(map, bucket)} (${plural(osds.length, "osd")}) is down`;
   });
   yield healthCheck(code, { summary: parts.join(", "), count: subtrees.length, details });
 }
 
-function placeIn({ crush }: OsdMap, item: number): string {
-  const place = placeOf(crush, item);
-  return place === "" ? "" : ` (${place})`;
+function locationSuffix({ crush }: OsdMap, item: number): string {
+  const location = formatLocation(crush, item);
+  return location === "" ? "" : ` (${location})`;
 }
 
 const FULL_CODES: readonly (readonly [Fullness, HealthCode, string])[] = [
@@ -91,20 +88,20 @@ const FULL_CODES: readonly (readonly [Fullness, HealthCode, string])[] = [
   ["nearfull", "OSD_NEARFULL", "near full"],
 ];
 
-function* fullChecks({ map, osdBoard }: HealthInput): Generator<HealthCheck> {
-  for (const [fullness, code, words] of FULL_CODES) {
+function* fullChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
+  for (const [fullness, code, label] of FULL_CODES) {
     const osds = [...map.osds].flatMap(([osd, info]) =>
       info.fullness === fullness && !info.destroyed ? [osd] : [],
     );
     if (osds.length === 0) continue;
     const details = osds.map((osd) => {
-      const stat = osdBoard.entries.get(osd)?.stat;
-      if (stat === undefined) return `osd.${osd} is ${words}`;
+      const stat = osdStats.entries.get(osd)?.stat;
+      if (stat === undefined) return `osd.${osd} is ${label}`;
       const percent = Math.floor(100 * ratio(stat.usedBytes, stat.totalBytes));
-      return `osd.${osd} is ${words} at ${percent}%`;
+      return `osd.${osd} is ${label} at ${percent}%`;
     });
     yield healthCheck(code, {
-      summary: `${osds.length} ${fullness} osd(s)`,
+      summary: plural(osds.length, `${fullness} osd`),
       count: osds.length,
       details,
     });
@@ -112,79 +109,159 @@ function* fullChecks({ map, osdBoard }: HealthInput): Generator<HealthCheck> {
 }
 
 function* membershipChecks({ map, membership }: HealthInput): Generator<HealthCheck> {
-  const { isInTrouble, flapping, unreachable, outBrake } = membership;
-  if (isInTrouble) {
+  const { isCoordinatorSuspect, flapping, unreachable, blockedMarkOuts } = membership;
+  if (isCoordinatorSuspect) {
     const summary = "many OSDs lost their sessions at once";
     yield healthCheck("COORDINATOR_TROUBLE", { summary, count: 1, details: [] });
   }
   if (flapping.length > 0) {
-    const details = flapping.map((osd) => `osd.${osd} goes down and comes back too often`);
-    const summary = `${flapping.length} osds flapping`;
+    const details = flapping.map((osd) => `osd.${osd} was marked down too often`);
+    const summary = `${plural(flapping.length, "osd")} flapping`;
     yield healthCheck("OSD_FLAPPING", { summary, count: flapping.length, details });
   }
   if (unreachable.length > 0) {
     const details = unreachable.map(({ osd, reason }) => `osd.${osd}: ${reason}`);
-    const summary = `${unreachable.length} osds running but kept down by network failures`;
+    const summary = `${plural(unreachable.length, "osd")} running but kept down by network failures`;
     yield healthCheck("OSD_UNREACHABLE", { summary, count: unreachable.length, details });
   }
-  if (outBrake.length > 0) {
-    const details = outBrake.map(({ osd, why }) => `osd.${osd} is down and in: ${why}`);
-    const summary = `${outBrake.length} osds down but not marked out`;
-    yield healthCheck("OSD_OUT_BRAKE", { summary, count: outBrake.length, details });
+  if (blockedMarkOuts.length > 0) {
+    const details = blockedMarkOuts.map(
+      ({ osd, reason }) => `osd.${osd} is down and in: ${reason}`,
+    );
+    const summary = `${plural(blockedMarkOuts.length, "osd")} down but not marked out`;
+    yield healthCheck("OSD_OUT_BRAKE", { summary, count: blockedMarkOuts.length, details });
   }
   if (map.flags.size > 0) {
-    const summary = `${[...map.flags].join(",")} flag(s) set`;
+    const summary = `${[...map.flags].join(",")} ${map.flags.size === 1 ? "flag" : "flags"} set`;
     yield healthCheck("OSDMAP_FLAGS", { summary, count: map.flags.size, details: [] });
   }
 }
 
-function* slowChecks({ map, osdBoard, pgBoard }: HealthInput): Generator<HealthCheck> {
-  const silent = new Set<OsdId>(silentOsds(pgBoard));
+function* slowChecks({ map, osdStats, pgStats }: HealthInput): Generator<HealthCheck> {
+  const silent = new Set<OsdId>(findSilentOsds(pgStats));
   const slow: { osd: OsdId; ops: number; oldestMs: number }[] = [];
-  for (const [osd, { stat }] of osdBoard.entries) {
-    // What one said that has gone quiet is no news of its operations.
+  for (const [osd, { stat }] of osdStats.entries) {
+    // Ignore outdated statistics from OSDs that are down or no longer reporting.
     if (stat.slowOps === 0 || silent.has(osd) || map.osds.get(osd)?.up !== true) continue;
     slow.push({ osd, ops: stat.slowOps, oldestMs: stat.oldestSlowMs });
   }
   if (slow.length === 0) return;
   slow.sort((left, right) => left.osd - right.osd);
-  const ops = slow.reduce((sum, one) => sum + one.ops, 0);
+  const ops = slow.reduce((sum, entry) => sum + entry.ops, 0);
   const oldest = seconds(Math.max(...slow.map(({ oldestMs }) => oldestMs)));
-  const names = slow.slice(0, SLOW_NAMES_MAX).map(({ osd }) => `osd.${osd}`);
+  const names = slow.slice(0, MAX_SLOW_OSDS_NAMED).map(({ osd }) => `osd.${osd}`);
   const rest = slow.length > names.length ? ",..." : "";
-  const who =
+  const daemons =
     slow.length === 1
       ? `${names[0]} has slow ops`
       : `daemons [${names.join(",")}${rest}] have slow ops`;
   yield healthCheck("SLOW_OPS", {
-    summary: `${ops} slow ops, oldest one blocked for ${oldest} sec, ${who}`,
+    summary: `${plural(ops, "slow op")}, oldest one blocked for ${oldest} sec, ${daemons}`,
     count: ops,
     details: slow.map(
-      (one) => `osd.${one.osd}: ${one.ops} slow ops, oldest ${seconds(one.oldestMs)} sec`,
+      (entry) =>
+        `osd.${entry.osd}: ${plural(entry.ops, "slow op")}, oldest ${seconds(entry.oldestMs)} sec`,
     ),
   });
 }
 
-function* clockChecks({ map, osdBoard, wallOffsetMs }: HealthInput): Generator<HealthCheck> {
+function* clockChecks({ map, osdStats, wallOffsetMs }: HealthInput): Generator<HealthCheck> {
   const details: string[] = [];
-  for (const [osd, { stat, heardMs }] of osdBoard.entries) {
-    const skewMs = stat.wallMs - (heardMs + wallOffsetMs);
+  for (const [osd, { stat, reportedMs }] of osdStats.entries) {
+    const skewMs = stat.wallMs - (reportedMs + wallOffsetMs);
     if (Math.abs(skewMs) <= MAX_CLOCK_SKEW_MS || map.osds.get(osd)?.up !== true) continue;
     const direction = skewMs > 0 ? "ahead of" : "behind";
     details.push(`osd.${osd} is ${seconds(Math.abs(skewMs))} s ${direction} the controller`);
   }
   const count = details.length;
   if (count === 0) return;
-  const summary = `clock skew detected on ${count} ${plural("osd", count)}`;
+  const summary = `clock skew detected on ${plural(count, "osd")}`;
   yield healthCheck("CLOCK_SKEW", { summary, count, details });
 }
 
-const SLOW_NAMES_MAX = 10;
+const MAX_SLOW_OSDS_NAMED = 10;
 
 function seconds(ms: number): number {
   return Math.floor(ms / 1000);
 }
 
-function plural(word: string, count: number): string {
-  return count === 1 ? word : `${word}s`;
+const parentsByMap = new WeakMap<CrushMap, ReadonlyMap<number, number>>();
+
+/** Maps each item to its first parent, ignoring shadow trees. */
+function parentsOf(map: CrushMap): ReadonlyMap<number, number> {
+  const known = parentsByMap.get(map);
+  if (known !== undefined) return known;
+  const shadows = shadowIdsOf(map);
+  const parents = new Map<number, number>();
+  for (const bucket of map.buckets) {
+    if (bucket === undefined || shadows.has(bucket.id)) continue;
+    for (const item of bucket.items) if (!parents.has(item)) parents.set(item, bucket.id);
+  }
+  parentsByMap.set(map, parents);
+  return parents;
+}
+
+/** The item's ancestor buckets, from its parent up to the root. */
+function* ancestorsOf(map: CrushMap, item: number): Generator<number> {
+  const parents = parentsOf(map);
+  for (let at = parents.get(item); at !== undefined; at = parents.get(at)) yield at;
+}
+
+/**
+ * Formats a CRUSH location, such as "root=default,rack=r1,host=a". Empty if the item has no parent.
+ */
+export function formatLocation(map: CrushMap, item: number): string {
+  const names = [...ancestorsOf(map, item)].map(
+    (id) => `${typeNameOf(map, id)}=${itemNameOf(map, id)}`,
+  );
+  return names.toReversed().join(",");
+}
+
+export function typeNameOf(map: CrushMap, bucket: number): string {
+  const type = bucketOf(map, bucket)?.type ?? 0;
+  return map.typeNames.get(type) ?? `type ${type}`;
+}
+
+export function itemNameOf(map: CrushMap, item: number): string {
+  return map.itemNames.get(item) ?? (item >= 0 ? `osd.${item}` : `bucket ${item}`);
+}
+
+export interface DownSubtree {
+  readonly bucket: number;
+  readonly osds: readonly OsdId[];
+}
+
+/** The highest buckets that contain an OSD from `down` and no OSD that is up. */
+export function findDownSubtrees(map: OsdMap, down: readonly OsdId[]): DownSubtree[] {
+  const { crush, osds } = map;
+  const alive = new Set<number>();
+  for (const [osd, { up }] of osds) {
+    if (!up) continue;
+    for (const bucket of ancestorsOf(crush, osd)) {
+      // This bucket and its ancestors were already visited for another OSD.
+      if (alive.has(bucket)) break;
+      alive.add(bucket);
+    }
+  }
+  const found = new Map<number, OsdId[]>();
+  for (const osd of down) {
+    let highest: number | undefined;
+    for (const bucket of ancestorsOf(crush, osd)) {
+      if (alive.has(bucket)) break;
+      highest = bucket;
+    }
+    if (highest === undefined) continue;
+    const members = found.get(highest);
+    if (members === undefined) found.set(highest, [osd]);
+    else members.push(osd);
+  }
+  return [...found].map(([bucket, members]) => ({ bucket, osds: members }));
+}
+
+/** The OSDs that are down and in, in ascending order. */
+export function findDownOsds(map: OsdMap): OsdId[] {
+  const down = [...map.osds].flatMap(([osd, { up, destroyed }]) =>
+    !up && !destroyed && isOsdIn(map, osd) ? [osdId(osd)] : [],
+  );
+  return down.sort((left, right) => left - right);
 }

@@ -1,46 +1,62 @@
-/** Checks of pools. */
+/** Health checks for pools. */
+
 import type { PoolId } from "../../../cluster/base/ids.ts";
+import { plural } from "../../../cluster/base/plural.ts";
 import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
 import type { HealthCheck } from "../../../cluster/message/query.ts";
-import { osdShares, quotaRatioOf } from "../stats/pool-df.ts";
+import { osdFractions, quotaRatioOf } from "../stats/pool-df.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
 import type { HealthInput } from "./health-input.ts";
 
-export const PGS_PER_OSD_MAX = 250;
-export const QUOTA_NEARFULL = 0.8;
+const MAX_PGS_PER_OSD = 250;
+const QUOTA_NEARFULL = 0.8;
 
 export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
   yield* fullChecks(input);
-  yield* crowdChecks(input);
+  yield* pgCountChecks(input);
   const { pgs } = input;
-  yield* listed(input, "POOL_NO_REDUNDANCY", "have no replicas configured", (_, { name, size }) =>
-    size <= 1 ? `pool '${name}' has no replicas configured` : undefined,
+  yield* perPoolCheck(
+    input,
+    "POOL_NO_REDUNDANCY",
+    "with no replicas configured",
+    (_, { name, size }) => (size <= 1 ? `pool '${name}' has no replicas configured` : undefined),
   );
-  yield* listed(
+  yield* perPoolCheck(
     input,
     "POOL_APP_NOT_ENABLED",
-    "do not have an application enabled",
+    "with no application enabled",
     (id, { name, application }) =>
-      // Whoever made a pool a moment ago may be about to say what it is for.
+      // Skip empty pools: the application may be set right after creation.
       application === "" && (pgs.pools.get(id)?.sums.objects ?? 0) > 0
         ? `application not enabled on pool '${name}'`
         : undefined,
   );
-  yield* listed(input, "POOL_TOO_FEW_PGS", "have too few placement groups", (id, { name }) => {
-    const { pgNum, target, isFarOff } = input.advice.get(id) ?? {};
-    if (pgNum === undefined || target === undefined) return undefined;
-    return isFarOff === true && target > pgNum
-      ? `pool '${name}' has ${pgNum} placement groups, should have ${target}`
-      : undefined;
-  });
-  yield* listed(input, "POOL_TOO_MANY_PGS", "have too many placement groups", (id, { name }) => {
-    const { pgNum, target, isFarOff, isRootCrowded } = input.advice.get(id) ?? {};
-    if (pgNum === undefined || target === undefined) return undefined;
-    // While its OSDs can carry them, spare PGs do no harm.
-    return isFarOff === true && isRootCrowded === true && target < pgNum
-      ? `pool '${name}' has ${pgNum} placement groups, should have ${target}`
-      : undefined;
-  });
+  yield* perPoolCheck(
+    input,
+    "POOL_TOO_FEW_PGS",
+    "with too few placement groups",
+    (id, { name }) => {
+      const { pgNum, target, exceedsThreshold } = input.pgNumRecommendations.get(id) ?? {};
+      if (pgNum === undefined || target === undefined) return undefined;
+      return exceedsThreshold === true && target > pgNum
+        ? `pool '${name}' has ${pgNum} placement groups, should have ${target}`
+        : undefined;
+    },
+  );
+  yield* perPoolCheck(
+    input,
+    "POOL_TOO_MANY_PGS",
+    "with too many placement groups",
+    (id, { name }) => {
+      const { pgNum, target, exceedsThreshold, isRootOverTarget } =
+        input.pgNumRecommendations.get(id) ?? {};
+      if (pgNum === undefined || target === undefined) return undefined;
+      // Excess PGs are harmless while the OSDs are below their target PG count.
+      return exceedsThreshold === true && isRootOverTarget === true && target < pgNum
+        ? `pool '${name}' has ${pgNum} placement groups, should have ${target}`
+        : undefined;
+    },
+  );
 }
 
 function* fullChecks(input: HealthInput): Generator<HealthCheck> {
@@ -48,15 +64,15 @@ function* fullChecks(input: HealthInput): Generator<HealthCheck> {
   const fullOsds = [...map.osds].flatMap(([osd, { fullness }]) =>
     fullness === "full" ? [osd] : [],
   );
-  yield* listed(input, "POOL_FULL", "full", (id, { name }) => {
+  yield* perPoolCheck(input, "POOL_FULL", "full", (id, { name }) => {
     if (map.pools.get(id)?.isQuotaFull === true) {
       return `pool '${name}' is full (running out of quota)`;
     }
-    const shares = fullOsds.length === 0 ? undefined : osdShares(map, id);
-    const isFull = fullOsds.some((osd) => shares?.has(osd) === true);
+    const fractions = fullOsds.length === 0 ? undefined : osdFractions(map, id);
+    const isFull = fullOsds.some((osd) => fractions?.has(osd) === true);
     return isFull ? `pool '${name}' is full (no space)` : undefined;
   });
-  yield* listed(input, "POOL_NEARFULL", "nearfull", (id, settings) => {
+  yield* perPoolCheck(input, "POOL_NEARFULL", "nearfull", (id, settings) => {
     const counts = pgs.pools.get(id);
     const used = counts === undefined ? undefined : quotaRatioOf(settings, counts);
     if (used === undefined || used < QUOTA_NEARFULL) return undefined;
@@ -65,24 +81,24 @@ function* fullChecks(input: HealthInput): Generator<HealthCheck> {
   });
 }
 
-function* crowdChecks({ map, osdBoard }: HealthInput): Generator<HealthCheck> {
-  let carried = 0;
-  for (const [id, { size }] of map.poolSettings) carried += (map.pools.get(id)?.pgNum ?? 0) * size;
-  const perOsd = Math.floor(carried / Math.max(osdBoard.in, 1));
-  if (osdBoard.in === 0 || perOsd <= PGS_PER_OSD_MAX) return;
-  const summary = `too many PGs per OSD (${perOsd} > max ${PGS_PER_OSD_MAX})`;
+function* pgCountChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
+  let replicas = 0;
+  for (const [id, { size }] of map.poolSettings) replicas += (map.pools.get(id)?.pgNum ?? 0) * size;
+  const perOsd = Math.floor(replicas / Math.max(osdStats.in, 1));
+  if (osdStats.in === 0 || perOsd <= MAX_PGS_PER_OSD) return;
+  const summary = `too many PGs per OSD (${perOsd} > max ${MAX_PGS_PER_OSD})`;
   yield healthCheck("TOO_MANY_PGS", { summary, count: perOsd, details: [] });
 }
 
-/** A check with one detail for each pool of which there is something to say. */
-function* listed(
+/** A check with one detail line per affected pool. */
+function* perPoolCheck(
   { map }: HealthInput,
   code: HealthCode,
-  what: string,
+  condition: string,
   detailOf: (id: PoolId, settings: PoolSettings) => string | undefined,
 ): Generator<HealthCheck> {
   const details = [...map.poolSettings].flatMap(([id, settings]) => detailOf(id, settings) ?? []);
   if (details.length === 0) return;
-  const summary = `${details.length} pool(s) ${what}`;
+  const summary = `${plural(details.length, "pool")} ${condition}`;
   yield healthCheck(code, { summary, count: details.length, details });
 }

@@ -1,7 +1,8 @@
 /**
- * What is wrong with the cluster, as checks with stable codes (health-codes.ts), worst first. Nothing here is remembered:
- * the same input gives the same checks, and what must last a while before it counts has its time in the input.
+ * Computes the health checks (see health-codes.ts), most severe first. This is a pure function of
+ * its input, which includes how long each condition has lasted.
  */
+import { plural } from "../../../cluster/base/plural.ts";
 import { JOB_HEALTH_CODES, type JobHealthCode } from "../../../cluster/message/job-report.ts";
 import {
   HEALTH_STATUSES,
@@ -13,18 +14,18 @@ import type { HealthInput } from "./health-input.ts";
 import { osdChecks } from "./health-osd.ts";
 import { pgChecks } from "./health-pg.ts";
 import { poolChecks } from "./health-pool.ts";
-import { type Mute, reportOf } from "./mutes.ts";
+import { buildHealthReport, type Mute } from "./mutes.ts";
 
-export const EPOCHS_KEPT_MAX = 10_000;
+const MAX_EPOCHS_KEPT = 10_000;
 
 const ORDER = Object.keys(HEALTH_CODES);
 
-export function healthOf(input: HealthInput, mutes: readonly Mute[]): HealthReport {
-  return reportOf(healthChecks(input), mutes);
+export function computeHealth(input: HealthInput, mutes: readonly Mute[]): HealthReport {
+  return buildHealthReport(healthChecks(input), mutes);
 }
 
 export function healthChecks(input: HealthInput): HealthCheck[] {
-  return inOrder([
+  return sortChecks([
     ...monitorChecks(input),
     ...osdChecks(input),
     ...poolChecks(input),
@@ -34,34 +35,41 @@ export function healthChecks(input: HealthInput): HealthCheck[] {
   ]);
 }
 
-/** The worst first. */
-export function inOrder(checks: readonly HealthCheck[]): HealthCheck[] {
+/** Sorts by severity, then by the order of HEALTH_CODES. */
+export function sortChecks(checks: readonly HealthCheck[]): HealthCheck[] {
   const rank = ({ severity }: HealthCheck): number => HEALTH_STATUSES.indexOf(severity);
-  const place = ({ code }: HealthCheck): number => ORDER.indexOf(code);
-  return checks.toSorted((left, right) => rank(right) - rank(left) || place(left) - place(right));
+  const position = ({ code }: HealthCheck): number => ORDER.indexOf(code);
+  return checks.toSorted(
+    (left, right) => rank(right) - rank(left) || position(left) - position(right),
+  );
 }
 
 function* monitorChecks({ monitors }: HealthInput): Generator<HealthCheck> {
   const down = monitors.filter(({ isInQuorum }) => !isInQuorum);
   if (down.length === 0) return;
   const quorum = monitors.filter(({ isInQuorum }) => isInQuorum).map(({ name }) => name);
+  const quorumText = quorum.length > 0 ? `quorum ${quorum.join(",")}` : "no quorum";
   yield healthCheck("MON_DOWN", {
-    summary: `${down.length}/${monitors.length} mons down, quorum ${quorum.join(",")}`,
+    summary: `${down.length}/${monitors.length} mons down, ${quorumText}`,
     count: down.length,
     details: down.map(({ name }) => `mon.${name} is down (out of quorum)`),
   });
 }
 
-function* historyChecks({ epochsKept, floor, pgs }: HealthInput): Generator<HealthCheck> {
-  if (epochsKept <= EPOCHS_KEPT_MAX) return;
-  const why =
-    floor === undefined
-      ? `nobody has told of ${pgs.unheardCount} PGs since the controller was elected`
-      : `a PG was clean last, or created, in epoch ${floor}`;
+function* historyChecks({
+  epochsKept,
+  minRequiredEpoch,
+  pgs,
+}: HealthInput): Generator<HealthCheck> {
+  if (epochsKept <= MAX_EPOCHS_KEPT) return;
+  const reason =
+    minRequiredEpoch === undefined
+      ? `${plural(pgs.unreportedCount, "PG")} not reported since the controller was elected`
+      : `a PG still needs epoch ${minRequiredEpoch}`;
   yield healthCheck("EPOCH_HISTORY_LONG", {
-    summary: `${epochsKept} epochs of the map are kept`,
+    summary: `${epochsKept} OSD map epochs not trimmed`,
     count: epochsKept,
-    details: [why],
+    details: [reason],
   });
 }
 

@@ -1,8 +1,8 @@
 /**
- * Health checks that somebody does not want to hear of for a while. A mute ends by its time, and, if it is not sticky, when
- * the check clears or gets worse: what was accepted was that much trouble, and no more. As Ceph's.
+ * Health mutes, as in Ceph. A mute ends when it expires or, unless it is sticky, when its check
+ * clears or gets worse.
  *
- * They outlive a controller, so they are kept as a text in the tree and end by the wall clock.
+ * Mutes outlive the controller, so they are stored as JSON in a znode and expire by wall clock.
  */
 import {
   HEALTH_STATUSES,
@@ -11,42 +11,45 @@ import {
   type HealthStatus,
 } from "../../../cluster/message/query.ts";
 
-export const MUTES_MAX = 64;
+export const MAX_MUTES = 64;
 
 export interface Mute {
   readonly code: string;
-  /** Undefined for no end. */
+  /** Undefined if the mute does not expire. */
   readonly untilWallMs: number | undefined;
   readonly isSticky: boolean;
-  /** Of the check when it was muted or when it was least since; undefined while there was none. */
+  /**
+   * The lowest `count` that the check has had since it was muted. Undefined until the check is
+   * raised.
+   */
   readonly count: number | undefined;
   readonly severity: HealthStatus | undefined;
 }
 
-export interface MuteOrder {
+export interface MuteRequest {
   readonly code: string;
   readonly untilWallMs: number | undefined;
   readonly isSticky: boolean;
 }
 
-/** The mutes with this one, which takes the place of one of the same code; undefined if there are too many. */
+/** Adds or replaces a mute. Returns undefined if there are too many. */
 export function withMute(
   mutes: readonly Mute[],
-  order: MuteOrder,
+  request: MuteRequest,
   checks: readonly HealthCheck[],
 ): Mute[] | undefined {
-  const others = withoutMute(mutes, order.code);
-  if (others.length >= MUTES_MAX) return undefined;
-  const check = checks.find(({ code }) => code === order.code);
-  return [...others, { ...order, count: check?.count, severity: check?.severity }];
+  const others = withoutMute(mutes, request.code);
+  if (others.length >= MAX_MUTES) return undefined;
+  const check = checks.find(({ code }) => code === request.code);
+  return [...others, { ...request, count: check?.count, severity: check?.severity }];
 }
 
 export function withoutMute(mutes: readonly Mute[], code: string): Mute[] {
   return mutes.filter((mute) => mute.code !== code);
 }
 
-/** The mutes that go on: the same array if nothing changed, so that nobody stores it again. */
-export function currentMutes(
+/** Drops the mutes that have ended. Returns the same array if nothing changed. */
+export function expireMutes(
   mutes: readonly Mute[],
   checks: readonly HealthCheck[],
   wallMs: number,
@@ -55,7 +58,7 @@ export function currentMutes(
     if (mute.untilWallMs !== undefined && wallMs >= mute.untilWallMs) return [];
     if (mute.isSticky) return [mute];
     const check = checks.find(({ code }) => code === mute.code);
-    // A mute of something that was not there when it was ordered waits for it.
+    // A mute that was set before its check was raised is kept until then.
     if (check === undefined) return mute.count === undefined ? [mute] : [];
     const { count = check.count, severity = check.severity } = mute;
     if (check.count > count || rank(check.severity) > rank(severity)) return [];
@@ -66,8 +69,11 @@ export function currentMutes(
   return isSame ? mutes : kept;
 }
 
-/** What is muted is still shown, but says nothing of the cluster's status. */
-export function reportOf(checks: readonly HealthCheck[], mutes: readonly Mute[]): HealthReport {
+/** Muted checks are listed but do not affect the overall status. */
+export function buildHealthReport(
+  checks: readonly HealthCheck[],
+  mutes: readonly Mute[],
+): HealthReport {
   const muted = new Set(mutes.map(({ code }) => code));
   const marked = checks.map((check) => ({ ...check, isMuted: muted.has(check.code) }));
   let status: HealthStatus = "HEALTH_OK";
@@ -81,15 +87,15 @@ export function formatMutes(mutes: readonly Mute[]): string {
   return JSON.stringify(mutes);
 }
 
-/** Undefined if the text is nothing that `formatMutes` writes. */
+/** Parses the output of `formatMutes`. Returns undefined if it is invalid. */
 export function parseMutes(text: string): Mute[] | undefined {
-  const value = parsed(text);
-  if (!Array.isArray(value) || value.length > MUTES_MAX) return undefined;
-  const mutes = value.flatMap((entry: unknown) => muteOf(entry) ?? []);
+  const value = parseJson(text);
+  if (!Array.isArray(value) || value.length > MAX_MUTES) return undefined;
+  const mutes = value.flatMap((entry: unknown) => parseMute(entry) ?? []);
   return mutes.length === value.length ? mutes : undefined;
 }
 
-function muteOf(entry: unknown): Mute | undefined {
+function parseMute(entry: unknown): Mute | undefined {
   if (typeof entry !== "object" || entry === null) return undefined;
   const { code, untilWallMs, isSticky, count, severity } = entry as Record<keyof Mute, unknown>;
   if (typeof code !== "string" || typeof isSticky !== "boolean") return undefined;
@@ -103,7 +109,7 @@ function isNumberOrMissing(value: unknown): value is number | undefined {
   return value === undefined || typeof value === "number";
 }
 
-function parsed(text: string): unknown {
+function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {

@@ -1,177 +1,185 @@
 /**
- * A starting OSD asks to be shown up (C5, C6). What it says of itself is checked against what the map knows of its id: the
- * store must be the one that belongs there. An earlier incarnation that still counts as up goes down in an epoch before.
- * The first boot marks it in, and so does one after it was marked out for being away.
+ * Allocates OSD IDs and boots OSDs (Ceph's OSDMonitor::prepare_boot).
+ *
+ * A booting store must be the one that the map records for its ID (invariant C6). If an earlier
+ * incarnation is still up, it is marked down in a separate epoch first (invariant C5). A first boot
+ * marks the OSD in, as does a boot after an automatic mark-out.
  */
-import { assert, present } from "../../../cluster/base/assert.ts";
-import { epoch } from "../../../cluster/base/ids.ts";
-import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
+import { epoch, type OsdId, osdId } from "../../../cluster/base/ids.ts";
+import { nextEpoch } from "../../../cluster/map/incremental.ts";
+import { DEFAULT_REWEIGHT, NEW_OSD, type OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { nextEpoch } from "../../../cluster/map/osd-map-delta.ts";
-import type { BootMessage } from "../../../cluster/message/osd-report.ts";
+import type { BootMessage, OSD_REPORTS } from "../../../cluster/message/osd-report.ts";
+import type { TypeOf } from "../../../cluster/wire/codec.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { isBelow, isPlaced, settle } from "../edit/crush-location.ts";
-import { type EditResult, edit, type Refusal, refused } from "../edit/edit.ts";
+import { hasLocation, isUnderHost, placeOsd } from "../edit/crush-location.ts";
+import { type Edit, type EditResult, edit, type Rejection, rejected } from "../edit/edit.ts";
 import {
   changesState,
-  downIn,
-  type EpochDraft,
-  type Later,
-  later,
+  type Deferral,
+  deferred,
+  downFields,
+  type PendingView,
   withOsds,
-  withWeights,
-} from "../edit/osd-rows.ts";
-import { pauseEnd } from "./flapping.ts";
+  withReweights,
+} from "../edit/osd-edits.ts";
+import { bootDelayEnd } from "./flapping.ts";
 import { lengthenGrace } from "./grace.ts";
-import { heard, type Membership, observe, ownTime } from "./membership-state.ts";
-import { claimProblem, osdOfStore } from "./osd-claims.ts";
+import { adjustedTime, type Membership, observeMap, recordContact } from "./membership-state.ts";
 import { checkReadmission } from "./readmission.ts";
 
-/** `later`: asked again as it says, unless the process that asks is gone. */
-export function bootRequested(
+/** Handles a boot request. If the result is a deferral, the caller retries it later. */
+export function handleBootRequest(
   state: Membership,
-  drafting: EpochDraft,
+  view: PendingView,
   boot: BootMessage,
   nowMs: number,
-): EditResult | Later {
-  const ownMs = ownTime(state, nowMs);
-  observe(state, drafting.base, ownMs);
-  const { draft } = drafting;
-  const problem = claimProblem(boot) ?? storeProblem(draft, boot) ?? historyProblem(draft, boot);
+): EditResult | Deferral {
+  const adjustedMs = adjustedTime(state, nowMs);
+  observeMap(state, view.base, adjustedMs);
+  const { pending } = view;
+  const problem = checkMetadata(boot) ?? checkStore(pending, boot) ?? checkHistory(pending, boot);
   if (problem !== undefined) return problem;
-  heard(state, ownMs);
-  const info = present(draft.osds.get(boot.osd), `osd.${boot.osd}`);
-  if (info.up && info.nonce === boot.nonce) return edit(draft, `osd.${boot.osd} is up already`);
-  const wait =
-    waitOf(state, drafting, boot, ownMs) ?? checkReadmission(state, drafting, boot, ownMs);
-  if (wait !== undefined) return wait;
-  const settled = withPlace(draft, boot, info, state.options.crushUpdateOnStart);
-  if (settled.type === "refused") return settled;
-  noteWrongVerdict(state, boot, info, ownMs);
-  return bootEdit(settled.map, boot, info);
+  recordContact(state, adjustedMs);
+  const info = assertDefined(pending.osds.get(boot.osd), `osd.${boot.osd}`);
+  if (info.up && info.nonce === boot.nonce) return edit(pending, `osd.${boot.osd} is already up`);
+  const postponement =
+    findBootDeferral(state, view, boot, adjustedMs) ??
+    checkReadmission(state, view, boot, adjustedMs);
+  if (postponement !== undefined) return postponement;
+  const located = updateLocation(pending, boot, info, state.options.crushUpdateOnStart);
+  if (located.type === "refused") return located;
+  recordWrongMarkDown(state, boot, info, adjustedMs);
+  return buildBootEdit(located.map, boot, info);
 }
 
-/** Why the store does not belong under that id (C6). */
-function storeProblem(draft: OsdMap, { osd, uuid }: BootMessage): Refusal | undefined {
-  const info = draft.osds.get(osd);
+/** Checks that the store belongs to this OSD ID (invariant C6). */
+function checkStore(pending: OsdMap, { osd, uuid }: BootMessage): Rejection | undefined {
+  const info = pending.osds.get(osd);
   if (info === undefined) {
-    const what = `there is no osd.${osd} in the map`;
-    return refused("NOT_FOUND", `${what}; start an empty directory without an id to get one`);
+    const problem = `osd.${osd} does not exist`;
+    return rejected("NOT_FOUND", `${problem}; start the OSD on an empty directory to get a new ID`);
   }
   if (info.uuid === uuid) return undefined;
   if (info.uuid !== "" && !info.destroyed) {
-    const what = `osd.${osd} has the store ${info.uuid}, and this is ${uuid}`;
-    const how = `"kelp osd destroy ${osd}" frees the id if that store is lost for good`;
-    return refused("MISMATCH", `${what}; ${how}, an empty directory without an id gets a new one`);
+    const problem = `osd.${osd} belongs to store ${info.uuid}, not ${uuid}`;
+    const hint = `if that store is permanently lost, free the ID with "kelp osd destroy ${osd}"`;
+    return rejected("MISMATCH", `${problem}; ${hint}, or use an empty directory to get a new ID`);
   }
-  const owner = osdOfStore(draft, uuid);
+  const owner = findOsdByUuid(pending, uuid);
   if (owner === undefined) return undefined;
-  return refused("MISMATCH", `the store ${uuid} is that of osd.${owner}; start it under that id`);
+  return rejected("MISMATCH", `store ${uuid} belongs to osd.${owner}; start it with that ID`);
 }
 
-function historyProblem(draft: OsdMap, boot: BootMessage): Refusal | undefined {
+function checkHistory(pending: OsdMap, boot: BootMessage): Rejection | undefined {
   const { osd, cleanFrom, cleanTo } = boot;
-  if (boot.epoch > draft.epoch) {
-    const what = `osd.${osd} has the map of epoch ${boot.epoch}, and the newest is ${draft.epoch}`;
-    return refused("MISMATCH", `${what}; it may belong to another cluster`);
+  if (boot.epoch > pending.epoch) {
+    const problem = `osd.${osd} has epoch ${boot.epoch}, but the current epoch is ${pending.epoch}`;
+    return rejected("MISMATCH", `${problem}; it may belong to another cluster`);
   }
-  if (cleanFrom <= cleanTo && cleanTo <= draft.epoch) return undefined;
-  const what = `osd.${osd} ended cleanly in epochs ${cleanFrom} to ${cleanTo}`;
-  return refused("INVALID", `${what}, which cannot be at epoch ${draft.epoch}`);
+  if (cleanFrom <= cleanTo && cleanTo <= pending.epoch) return undefined;
+  const problem = `osd.${osd} reports the clean interval ${cleanFrom} to ${cleanTo}`;
+  return rejected("INVALID", `${problem}, which is impossible at epoch ${pending.epoch}`);
 }
 
-function waitOf(
+function findBootDeferral(
   state: Membership,
-  drafting: EpochDraft,
+  view: PendingView,
   { osd, nonce }: BootMessage,
-  ownMs: number,
-): Later | undefined {
-  const { draft } = drafting;
-  if (changesState(drafting, osd)) return later(`osd.${osd} changes in this epoch already (C5)`);
-  if (draft.flags.has("noup")) return later(`noup is set, so osd.${osd} stays down`);
-  const registered = state.presence.registered.get(osd);
+  adjustedMs: number,
+): Deferral | undefined {
+  const { pending } = view;
+  if (changesState(view, osd))
+    return deferred(`osd.${osd} already changes state in the pending epoch`);
+  if (pending.flags.has("noup")) return deferred(`noup is set, so osd.${osd} stays down`);
+  const registered = state.sessions.registered.get(osd);
   if (registered !== undefined && registered !== nonce) {
-    // A late boot of an earlier process must not push out the one that holds the session now.
-    return later(`another process of osd.${osd} holds the session`);
+    // A delayed request from an old process must not displace the current one.
+    return deferred(`another process of osd.${osd} holds the session`);
   }
-  if (draft.osds.get(osd)?.up === true) {
-    const map = withOsds(draft, [[osd, downIn(draft)]]);
-    const what = `mark osd.${osd} down: it has started anew`;
-    return later(what, { first: { map, what } });
+  if (pending.osds.get(osd)?.up === true) {
+    const map = withOsds(pending, [[osd, downFields(pending)]]);
+    const description = `osd.${osd} marked down: restarted`;
+    return deferred(description, { prerequisite: { map, description } });
   }
-  const endMs = pauseEnd(state.flaps, osd, ownMs);
+  const endMs = bootDelayEnd(state.flaps, osd, adjustedMs);
   if (endMs === undefined) return undefined;
-  const seconds = Math.ceil((endMs - ownMs) / 1000);
-  const why = `osd.${osd} went down too often and waits for ${seconds} s`;
-  return later(why, { retryMs: endMs + state.missedMs });
+  const seconds = Math.ceil((endMs - adjustedMs) / 1000);
+  const reason = `osd.${osd} is flapping and must wait ${seconds} s`;
+  return deferred(reason, { retryMs: endMs + state.stallTotalMs });
 }
 
-type Placed = { readonly type: "placed"; readonly map: OsdMap } | Refusal;
+type LocationUpdate = { readonly type: "placed"; readonly map: OsdMap } | Rejection;
 
-/** One that has a place boots from there where it cannot be moved; one without any would get no data and nobody knew. */
-function withPlace(
-  draft: OsdMap,
+/**
+ * If the OSD cannot be moved, it keeps its old location. If it has none, the boot fails, because
+ * the OSD would silently get no data.
+ */
+function updateLocation(
+  pending: OsdMap,
   boot: BootMessage,
   info: OsdInfo,
   updateOnStart: boolean,
-): Placed {
-  if (!updateOnStart) return { type: "placed", map: draft };
+): LocationUpdate {
+  if (!updateOnStart) return { type: "placed", map: pending };
   const { osd, host, deviceClass, bytes } = boot;
   const isHostNew = info.host !== "" && info.host !== host;
-  const wouldMove = isHostNew && isPlaced(draft.crush, osd) && !isBelow(draft.crush, osd, host);
-  // A forgotten --host looks the same as a disk in another machine, and guessing wrong either way
-  // can put two replicas on one machine.
+  const wouldMove =
+    isHostNew && hasLocation(pending.crush, osd) && !isUnderHost(pending.crush, osd, host);
+  // The controller cannot tell a forgotten --host from a replacement disk in another machine. A
+  // wrong guess in either direction can put two replicas on one machine.
   if (wouldMove && isFirstBoot(boot, info)) {
-    return refused(
+    return rejected(
       "MISMATCH",
       `osd.${osd} replaces a disk of host "${info.host}" but was started as host "${host}"; ` +
         `start it with --host ${info.host}, or run "kelp crush remove osd.${osd}" first to move it`,
     );
   }
-  const home = settle(draft.crush, { osd, host, deviceClass, bytes, isHostNew });
-  if (home.type === "placed") {
+  const location = placeOsd(pending.crush, { osd, host, deviceClass, bytes, isHostNew });
+  if (location.type === "placed") {
     return {
       type: "placed",
-      map: home.crush === draft.crush ? draft : { ...draft, crush: home.crush },
+      map: location.crush === pending.crush ? pending : { ...pending, crush: location.crush },
     };
   }
-  if (isPlaced(draft.crush, osd)) return { type: "placed", map: draft };
-  return refused("INVALID", `osd.${osd} cannot be placed in CRUSH: ${home.why}`);
+  if (hasLocation(pending.crush, osd)) return { type: "placed", map: pending };
+  return rejected("INVALID", `osd.${osd} cannot be placed in CRUSH: ${location.reason}`);
 }
 
-/** Whether this store has never booted under this OSD id. */
+/** Whether this store has never booted under this OSD ID. `born` is the epoch of its first boot. */
 function isFirstBoot({ uuid }: BootMessage, info: OsdInfo): boolean {
   return info.uuid !== uuid || info.born === 0;
 }
 
-/** It was alive all the time that it counted as down. */
-function noteWrongVerdict(
+/** Lengthens the grace period of an OSD that was marked down while it was running. */
+function recordWrongMarkDown(
   state: Membership,
   { osd, nonce, wasWronglyDown }: BootMessage,
   info: OsdInfo,
-  ownMs: number,
+  adjustedMs: number,
 ): void {
-  const wasJudged = state.judged.get(osd) === info.upFrom;
-  if (!wasWronglyDown || info.nonce !== nonce || !wasJudged) return;
-  // Once: the boot may be asked again.
-  state.judged.delete(osd);
-  lengthenGrace(state.graces, osd, state.options, ownMs);
+  const wasMarkedFailed = state.markedFailed.get(osd) === info.upFrom;
+  if (!wasWronglyDown || info.nonce !== nonce || !wasMarkedFailed) return;
+  // Only once, since the boot request may be retried.
+  state.markedFailed.delete(osd);
+  lengthenGrace(state.graces, osd, state.options, adjustedMs);
 }
 
-function bootEdit(draft: OsdMap, boot: BootMessage, info: OsdInfo): EditResult {
+function buildBootEdit(pending: OsdMap, boot: BootMessage, info: OsdInfo): EditResult {
   const { osd, uuid, nonce, address, heartbeatAddress, host, version } = boot;
-  const next = nextEpoch(draft);
-  const isFirstOfStore = isFirstBoot(boot, info);
-  const weight = present(draft.shares.get(osd), `weight of osd.${osd}`).weight;
+  const next = nextEpoch(pending);
+  const isNewStore = isFirstBoot(boot, info);
+  const weight = assertDefined(pending.reweights.get(osd), `reweight of osd.${osd}`).weight;
   const isIn = weight > 0;
-  const isToComeIn = !isIn && (isFirstOfStore || info.isNew || info.weightBeforeOut !== undefined);
-  const comesIn = isToComeIn && !draft.flags.has("noin");
-  const booted = withOsds(draft, [
+  const wantsIn = !isIn && (isNewStore || info.isNew || info.weightBeforeOut !== undefined);
+  const marksIn = wantsIn && !pending.flags.has("noin");
+  const booted = withOsds(pending, [
     [
       osd,
       {
-        ...(isFirstOfStore ? { uuid, born: next, upThru: epoch(0) } : {}),
-        ...cleanIntervalOf(boot, info, isFirstOfStore),
+        ...(isNewStore ? { uuid, born: next, upThru: epoch(0) } : {}),
+        ...cleanIntervalOf(boot, info, isNewStore),
         nonce,
         up: true,
         address,
@@ -181,22 +189,115 @@ function bootEdit(draft: OsdMap, boot: BootMessage, info: OsdInfo): EditResult {
         upFrom: next,
         destroyed: false,
         isNew: false,
-        weightBeforeOut: isIn || comesIn ? undefined : info.weightBeforeOut,
+        weightBeforeOut: isIn || marksIn ? undefined : info.weightBeforeOut,
       },
     ],
   ]);
-  const map = comesIn ? withWeights(booted, [[osd, info.weightBeforeOut ?? WEIGHT_ONE]]) : booted;
-  assert(map.osds.get(osd)?.uuid === uuid, "an OSD boots with the store that the map gives it");
-  return edit(map, `boot osd.${osd} on ${host}${comesIn ? " and mark it in" : ""}`);
+  const map = marksIn ? withReweights(booted, [[osd, info.weightBeforeOut ?? WEIGHT_ONE]]) : booted;
+  assert(
+    map.osds.get(osd)?.uuid === uuid,
+    "the booted OSD must have the store UUID of its request",
+  );
+  return edit(map, `osd.${osd} booted on ${host}${marksIn ? " and marked in" : ""}`);
 }
 
-/** The newest clean end that is known; a store of another uuid brings its own. */
+/** Keeps the newer clean interval. A new store always replaces it. */
 function cleanIntervalOf(
   { cleanFrom, cleanTo }: BootMessage,
   info: OsdInfo,
-  isFirstOfStore: boolean,
+  isNewStore: boolean,
 ): Partial<OsdInfo> {
   const isNewer =
     cleanFrom > info.cleanFrom || (cleanFrom === info.cleanFrom && cleanTo > info.cleanTo);
-  return isNewer || isFirstOfStore ? { cleanFrom, cleanTo } : {};
+  return isNewer || isNewStore ? { cleanFrom, cleanTo } : {};
+}
+
+/** Maximum number of OSDs. Every daemon holds the entire map in memory. */
+export const MAX_OSDS_IN_MAP = 16_384;
+
+export type OsdCreateMessage = TypeOf<typeof OSD_REPORTS.osdCreate.body>;
+
+export interface CreateOsdEdit extends Edit {
+  readonly osd: OsdId;
+}
+
+/**
+ * Allocates the lowest free ID; a retry with the same UUID gets the same one. Destroyed IDs are
+ * skipped, because they are reserved for a replacement disk that asks for them explicitly.
+ */
+export function handleOsdCreate(
+  pending: OsdMap,
+  message: OsdCreateMessage,
+): CreateOsdEdit | Rejection {
+  const { uuid, host } = message;
+  const problem = checkMetadata(message);
+  if (problem !== undefined) return problem;
+  const existing = findOsdByUuid(pending, uuid);
+  if (existing !== undefined)
+    return { ...edit(pending, `osd.${existing} already exists`), osd: existing };
+  if (pending.osds.size >= MAX_OSDS_IN_MAP) {
+    const limit = `the cluster has reached the maximum of ${MAX_OSDS_IN_MAP} OSDs`;
+    return rejected("IN_USE", `${limit}; purge unused OSDs first`);
+  }
+  const osd = lowestFreeId(pending);
+  const map: OsdMap = {
+    ...pending,
+    osds: new Map(pending.osds).set(osd, { ...NEW_OSD, uuid, host }),
+    // Out until its first boot.
+    reweights: new Map(pending.reweights).set(osd, { ...DEFAULT_REWEIGHT, weight: 0 }),
+  };
+  return { ...edit(map, `created osd.${osd} on ${host}`), osd };
+}
+
+function lowestFreeId({ osds }: OsdMap): OsdId {
+  let id = 0;
+  while (osds.has(osdId(id))) id += 1;
+  return osdId(id);
+}
+
+/** Maximum length of a string that an OSD can put into the map. */
+export const MAX_FIELD_LENGTH = 255;
+
+const UUID = /^[0-9A-Za-z-]{1,64}$/;
+const CRUSH_NAME = /^[A-Za-z0-9_.-]+$/;
+const PRINTABLE = /^[\x20-\x7e]*$/;
+
+export interface OsdMetadata {
+  readonly uuid: string;
+  readonly host: string;
+  readonly deviceClass: string;
+  readonly address?: string;
+  readonly heartbeatAddress?: string;
+  readonly version?: string;
+}
+
+export function checkMetadata(metadata: OsdMetadata): Rejection | undefined {
+  const { uuid, host, deviceClass, address, heartbeatAddress, version = "" } = metadata;
+  if (!UUID.test(uuid)) return invalid("store UUID", uuid);
+  if (!isName(host)) return invalid("host name", host);
+  if (deviceClass !== "" && !isName(deviceClass)) return invalid("device class", deviceClass);
+  if (!isPrintable(version)) return invalid("version", version);
+  for (const candidate of [address, heartbeatAddress]) {
+    if (candidate !== undefined && (candidate === "" || !isPrintable(candidate)))
+      return invalid("address", candidate);
+  }
+  return undefined;
+}
+
+/** The OSD that has this store UUID. */
+export function findOsdByUuid({ osds }: OsdMap, uuid: string): OsdId | undefined {
+  for (const [id, info] of osds) if (info.uuid === uuid) return id;
+  return undefined;
+}
+
+function isName(text: string): boolean {
+  return text.length <= MAX_FIELD_LENGTH && CRUSH_NAME.test(text);
+}
+
+function isPrintable(text: string): boolean {
+  return text.length <= MAX_FIELD_LENGTH && PRINTABLE.test(text);
+}
+
+function invalid(field: string, text: string): Rejection {
+  return rejected("INVALID", `invalid ${field} ${JSON.stringify(text.slice(0, MAX_FIELD_LENGTH))}`);
 }

@@ -3,25 +3,27 @@
  *
  * A report about a running OSD shows that a link is broken, not which end is at fault: an OSD with
  * a broken network reports all its peers. The controller therefore collects reports for CONFIRM_MS
- * and marks down the fewest OSDs that cover all links. Stalled and dead OSDs are handled in
- * down-verdict.ts.
+ * and then marks down as few OSDs as possible such that every broken link has one end down. Stalled
+ * and dead OSDs are handled in mark-down.ts.
  */
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { FailedCheck, FailureKind } from "../../../cluster/message/osd-report.ts";
 import { hostOf } from "../edit/crush-ancestry.ts";
 import { REPORT_FRESH_MS } from "./failure-reports.ts";
-import { coverLinks, type Link } from "./link-cover.ts";
 import { isResponsive, type Membership } from "./membership-state.ts";
-import { findingOf } from "./probes.ts";
+import { probeStatusOf } from "./probes.ts";
 
-/** How long a link must be reported beyond the grace period. All peers notice within this time. */
+/**
+ * How long a link must keep being reported after the grace period before it counts as broken. This
+ * gives all peers time to notice the failure and report it.
+ */
 export const CONFIRM_MS = 2_500;
-/** Pings are more frequent than keepalives, so heartbeat reports arrive closer together. */
+/** Replaces CONFIRM_MS for the heartbeat port, where peers notice a failure sooner. */
 const CONFIRM_HEARTBEAT_MS = 2_000;
 /** Maximum number of peers named per symptom. */
-const NAMED_PEERS_MAX = 4;
+const MAX_NAMED_PEERS = 4;
 
 export interface BrokenLink extends Link {
   /** Undefined if the report was relayed by `to`. */
@@ -33,21 +35,26 @@ interface ReportedLink extends BrokenLink {
 }
 
 /** The OSDs to mark down in `map`, each with the reason. */
-export function findUnreachable(state: Membership, map: OsdMap, ownMs: number): Map<OsdId, string> {
-  noteStalls(state, map, ownMs);
-  const links = [...reportedLinks(state, map, ownMs)];
+export function findUnreachable(
+  state: Membership,
+  map: OsdMap,
+  adjustedMs: number,
+): Map<OsdId, string> {
+  recordStalledOsds(state, map, adjustedMs);
+  const links = [...listReportedLinks(state, map, adjustedMs)];
   const reasons = new Map<OsdId, string>();
   if (!links.some(({ isConfirmed }) => isConfirmed)) return reasons;
   const hosts = new Map([...map.osds.keys()].map((osd) => [osd, hostOf(map, osd)]));
   const cover = coverLinks(links, {
     hostOf: (osd) => hosts.get(osd) ?? "",
     affectedHosts: new Set([...state.unreachable.keys()].map((osd) => hostOf(map, osd))),
-    isResponsive: (osd) => isResponsive(state, osd, ownMs),
+    isResponsive: (osd) => isResponsive(state, osd, adjustedMs),
     isOnGatewayHost: (osd) => isOnGatewayHost(state, map, osd),
   });
   for (const osd of cover) {
-    const own = links.filter(({ from, to }) => from === osd || to === osd);
-    if (own.some(({ isConfirmed }) => isConfirmed)) reasons.set(osd, describeLinks(osd, own));
+    const osdLinks = links.filter(({ from, to }) => from === osd || to === osd);
+    if (osdLinks.some(({ isConfirmed }) => isConfirmed))
+      reasons.set(osd, describeLinks(osd, osdLinks));
   }
   return reasons;
 }
@@ -66,46 +73,55 @@ export function describeLinks(osd: OsdId, links: readonly BrokenLink[]): string 
 }
 
 export function listOsds(osds: readonly OsdId[]): string {
-  const named = osds.toSorted((left, right) => left - right).slice(0, NAMED_PEERS_MAX);
+  const named = osds.toSorted((left, right) => left - right).slice(0, MAX_NAMED_PEERS);
   const rest = osds.length > named.length ? ` (+${osds.length - named.length} more)` : "";
   return `${named.map((osd) => `osd.${osd}`).join(", ")}${rest}`;
 }
 
 /** Matches by host name or by IP address: an OSD's host name can be set freely. */
 function isOnGatewayHost({ gateways }: Membership, map: OsdMap, osd: OsdId): boolean {
-  const info = present(map.osds.get(osd), `osd.${osd}`);
+  const info = assertDefined(map.osds.get(osd), `osd.${osd}`);
   const ipOf = (address: string): string => address.slice(0, address.lastIndexOf(":"));
   return gateways.some(
     ({ host, address }) => host === info.host || ipOf(address) === ipOf(info.address),
   );
 }
 
-/** An OSD that is silent to the controller and to peers on several hosts may merely be busy. */
-function noteStalls(state: Membership, map: OsdMap, ownMs: number): void {
+/**
+ * Records as stalled each OSD that responds neither to the controller nor to peers on several
+ * hosts. It may merely be busy.
+ */
+function recordStalledOsds(state: Membership, map: OsdMap, adjustedMs: number): void {
   for (const [osd, reports] of state.reports) {
-    if (isResponsive(state, osd, ownMs)) continue;
+    if (isResponsive(state, osd, adjustedMs)) continue;
     const silent = [...reports].filter(([, { kind }]) => kind === "silent");
     const hosts = new Set(silent.map(([reporter]) => hostOf(map, reporter)));
-    if (hosts.size >= 2) state.stalledMs.set(osd, ownMs);
+    if (hosts.size >= 2) state.stalledMs.set(osd, adjustedMs);
   }
 }
 
-function* reportedLinks(state: Membership, map: OsdMap, ownMs: number): Generator<ReportedLink> {
+function* listReportedLinks(
+  state: Membership,
+  map: OsdMap,
+  adjustedMs: number,
+): Generator<ReportedLink> {
   const { reports, probes, stalledMs, options } = state;
-  // After a stall, an OSD gets a full grace period to reconnect.
+  // An OSD that was stalled gets a full grace period to reconnect before its links count.
   const isEligible = (osd: OsdId): boolean =>
     map.osds.get(osd)?.up === true &&
-    ownMs - (stalledMs.get(osd) ?? Number.NEGATIVE_INFINITY) >= options.heartbeatGrace;
+    adjustedMs - (stalledMs.get(osd) ?? Number.NEGATIVE_INFINITY) >= options.heartbeatGrace;
   for (const [osd, byReporter] of reports) {
     if (!isEligible(osd)) continue;
-    // Missed heartbeats count once the controller has evidence of its own, for or against the OSD.
+    // Reports of missed heartbeats count only once the controller has observed the OSD itself:
+    // either it receives the OSD's statistics, or its own probe has failed.
     const isObserved =
-      isResponsive(state, osd, ownMs) || findingOf(probes, osd, ownMs) !== undefined;
-    for (const [reporter, { kind, sinceMs, firstReportedMs, saidMs }] of byReporter) {
+      isResponsive(state, osd, adjustedMs) || probeStatusOf(probes, osd, adjustedMs) !== undefined;
+    for (const [reporter, { kind, sinceMs, firstReportedMs, lastReportedMs }] of byReporter) {
       const link = linkOf({ reporter, osd, kind });
-      if (!isEligible(reporter) || ownMs - saidMs > REPORT_FRESH_MS) continue;
+      if (!isEligible(reporter) || adjustedMs - lastReportedMs > REPORT_FRESH_MS) continue;
       if (link.port === "heartbeat" && !isObserved) continue;
-      const reportedForMs = saidMs - Math.max(firstReportedMs, sinceMs + options.heartbeatGrace);
+      const reportedForMs =
+        lastReportedMs - Math.max(firstReportedMs, sinceMs + options.heartbeatGrace);
       const confirmMs = link.port === "heartbeat" ? CONFIRM_HEARTBEAT_MS : CONFIRM_MS;
       yield { isConfirmed: reportedForMs >= confirmMs, ...link };
     }
@@ -116,4 +132,71 @@ function linkOf(report: { reporter: OsdId; osd: OsdId; kind: FailureKind }): Bro
   const { reporter, osd, kind } = report;
   if (kind === "reverse") return { from: osd, to: reporter, port: undefined };
   return { from: reporter, to: osd, port: kind === "data" ? "data" : "heartbeat" };
+}
+
+/** `from` cannot reach `to`. */
+export interface Link {
+  readonly from: OsdId;
+  readonly to: OsdId;
+}
+
+export interface CoverOptions {
+  readonly hostOf: (osd: OsdId) => string;
+  /** Hosts on which an OSD is already marked down as unreachable. */
+  readonly affectedHosts: ReadonlySet<string>;
+  /** Breaks ties: an OSD that cannot reach the controller either is marked down first. */
+  readonly isResponsive: (osd: OsdId) => boolean;
+  /**
+   * Breaks remaining ties: an OSD on a gateway's host stays up. The gateway shares that host's
+   * broken link, so it could not reach the OSD at the other end.
+   */
+  readonly isOnGatewayHost: (osd: OsdId) => boolean;
+}
+
+/**
+ * Chooses the OSDs to mark down so that no broken link remains: a vertex cover of the links.
+ *
+ * A minimum cover is NP-hard, so this one is greedy. It is exact for one broken OSD and for one
+ * broken link. A cover within one host is preferred even if it is larger: replicas are on different
+ * hosts, so such a cover costs each PG at most one replica.
+ */
+export function coverLinks(links: readonly Link[], options: CoverOptions): OsdId[] {
+  const { hostOf, affectedHosts, isResponsive, isOnGatewayHost } = options;
+  const [first] = links;
+  if (first === undefined) return [];
+  // A host that is involved in every link must be at one end of the first link. The sort is stable,
+  // so in a tie the `to` end is marked down.
+  const [best] = [hostOf(first.to), hostOf(first.from)]
+    .filter((host) => links.every(({ from, to }) => hostOf(from) === host || hostOf(to) === host))
+    .map((host) => ({ host, osds: greedyCover(links, (osd) => hostOf(osd) === host) }))
+    .sort(
+      (left, right) =>
+        Number(affectedHosts.has(right.host)) - Number(affectedHosts.has(left.host)) ||
+        left.osds.length - right.osds.length ||
+        Number(left.osds.some(isResponsive)) - Number(right.osds.some(isResponsive)) ||
+        Number(left.osds.some(isOnGatewayHost)) - Number(right.osds.some(isOnGatewayHost)),
+    );
+  return best?.osds ?? greedyCover(links, () => true);
+}
+
+function greedyCover(links: readonly Link[], isCandidate: (osd: OsdId) => boolean): OsdId[] {
+  const neighbors = new Map<OsdId, Set<OsdId>>();
+  const connect = (osd: OsdId, peer: OsdId): void => {
+    if (isCandidate(osd)) neighbors.set(osd, (neighbors.get(osd) ?? new Set<OsdId>()).add(peer));
+  };
+  for (const { from, to } of links) {
+    connect(to, from);
+    connect(from, to);
+  }
+  const cover: OsdId[] = [];
+  while (neighbors.size > 0) {
+    const [osd, peers] = [...neighbors].reduce((most, next) =>
+      next[1].size > most[1].size ? next : most,
+    );
+    if (peers.size === 0) break;
+    cover.push(osd);
+    neighbors.delete(osd);
+    for (const peer of peers) neighbors.get(peer)?.delete(osd);
+  }
+  return cover;
 }

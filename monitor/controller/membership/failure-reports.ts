@@ -1,21 +1,23 @@
 /**
- * What OSDs say of peers that they do not hear. A report is one process's word about one incarnation of its peer: it ends
- * with either of them, or when it is taken back. It is repeated while it holds, and forgotten when it is not: its reporter
- * may ping others by now and would never take it back.
+ * Failure reports from OSDs about their peers (Ceph's failure_info_t).
+ *
+ * A report is dropped when the reporter cancels it, or when the reporter or the target goes down.
+ * It also expires unless it is repeated, because a reporter that has switched to other heartbeat
+ * peers would never cancel it.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { OSD_REPORTS } from "../../../cluster/message/osd-report.ts";
 import type { TypeOf } from "../../../cluster/wire/codec.ts";
-import { type Refusal, refused } from "../edit/edit.ts";
+import { type Rejection, rejected } from "../edit/edit.ts";
 
-/** Of one target. Two decide; those beyond are not taken. */
-export const REPORTERS_MAX = 64;
-/** Nobody's silence is believed to be longer. */
-export const SILENT_MS_MAX = 3_600_000;
+/** Maximum reports stored about one OSD. Two are enough to mark it down. */
+export const MAX_REPORTERS = 64;
+/** Upper limit on the time without heartbeats that a report can claim. */
+export const MAX_SILENT_MS = 3_600_000;
 
-/** OSDs repeat a report every second. */
-export const REPORT_LASTS_MS = 15_000;
+/** A report is dropped unless it is repeated within this time. OSDs repeat it every second. */
+export const REPORT_EXPIRY_MS = 15_000;
 /** A report that was not repeated within this time is no evidence of a broken link. */
 export const REPORT_FRESH_MS = 2_000;
 
@@ -24,80 +26,83 @@ export type AliveMessage = TypeOf<typeof OSD_REPORTS.alive.body>;
 
 export interface FailureReport {
   readonly kind: FailureMessage["kind"];
-  /** The reporter has heard nothing since. */
+  /** The reporter's last contact with the target. */
   readonly sinceMs: number;
   /** When the current series of repeated reports began. */
   readonly firstReportedMs: number;
-  /** When it came last. */
-  readonly saidMs: number;
+  /** When the report was last received. */
+  readonly lastReportedMs: number;
 }
 
-/** By target, then by reporter. */
+/** Failure reports, keyed by the reported OSD and then by the reporter. */
 export type FailureReports = Map<OsdId, Map<OsdId, FailureReport>>;
 
-export function takeReport(
+export function addReport(
   reports: FailureReports,
   map: OsdMap,
   message: FailureMessage,
   nowMs: number,
-): Refusal | undefined {
+): Rejection | undefined {
   const { reporter, osd, kind, silentMs } = message;
-  const problem = reportProblem(map, message);
+  const problem = checkReport(map, message);
   if (problem !== undefined) return problem;
-  const own = reports.get(osd) ?? new Map<OsdId, FailureReport>();
-  if (own.size >= REPORTERS_MAX && !own.has(reporter)) return undefined;
-  const previous = own.get(reporter);
-  const isRepeated = previous !== undefined && nowMs - previous.saidMs <= REPORT_FRESH_MS;
-  own.set(reporter, {
+  const byReporter = reports.get(osd) ?? new Map<OsdId, FailureReport>();
+  if (byReporter.size >= MAX_REPORTERS && !byReporter.has(reporter)) return undefined;
+  const previous = byReporter.get(reporter);
+  const isRepeated = previous !== undefined && nowMs - previous.lastReportedMs <= REPORT_FRESH_MS;
+  byReporter.set(reporter, {
     kind,
-    sinceMs: nowMs - Math.min(silentMs, SILENT_MS_MAX),
+    sinceMs: nowMs - Math.min(silentMs, MAX_SILENT_MS),
     firstReportedMs: isRepeated ? previous.firstReportedMs : nowMs,
-    saidMs: nowMs,
+    lastReportedMs: nowMs,
   });
-  reports.set(osd, own);
+  reports.set(osd, byReporter);
   return undefined;
 }
 
-export function takeReportBack(
+export function cancelReport(
   reports: FailureReports,
   map: OsdMap,
   message: AliveMessage,
-): Refusal | undefined {
-  const problem = reportProblem(map, message);
-  if (problem === undefined) forgetReport(reports, message.osd, message);
+): Rejection | undefined {
+  const problem = checkReport(map, message);
+  if (problem === undefined) dropReport(reports, message.osd, message);
   return problem;
 }
 
-export function forgetOldReports(reports: FailureReports, nowMs: number): void {
-  for (const [target, own] of [...reports]) {
-    for (const [reporter, { saidMs }] of [...own]) {
-      if (nowMs - saidMs > REPORT_LASTS_MS) forgetReport(reports, target, { reporter });
+export function expireReports(reports: FailureReports, nowMs: number): void {
+  for (const [target, byReporter] of [...reports]) {
+    for (const [reporter, { lastReportedMs }] of [...byReporter]) {
+      if (nowMs - lastReportedMs > REPORT_EXPIRY_MS) dropReport(reports, target, { reporter });
     }
   }
 }
 
-/** An incarnation is over: what was said of it and what it said. */
-export function forgetReportsOf(reports: FailureReports, osd: OsdId): void {
+/** Drops the reports about an OSD, and those that it sent, when its incarnation has ended. */
+export function dropReportsOf(reports: FailureReports, osd: OsdId): void {
   reports.delete(osd);
-  for (const target of [...reports.keys()]) forgetReport(reports, target, { reporter: osd });
+  for (const target of [...reports.keys()]) dropReport(reports, target, { reporter: osd });
 }
 
-function forgetReport(
+function dropReport(
   reports: FailureReports,
   target: OsdId,
   { reporter }: { readonly reporter: OsdId },
 ): void {
-  const own = reports.get(target);
-  own?.delete(reporter);
-  if (own?.size === 0) reports.delete(target);
+  const byReporter = reports.get(target);
+  byReporter?.delete(reporter);
+  if (byReporter?.size === 0) reports.delete(target);
 }
 
-function reportProblem(map: OsdMap, { reporter, osd, upFrom }: AliveMessage): Refusal | undefined {
-  if (reporter === osd) return refused("INVALID", `osd.${osd} reports itself`);
+function checkReport(map: OsdMap, { reporter, osd, upFrom }: AliveMessage): Rejection | undefined {
+  if (reporter === osd) return rejected("INVALID", `osd.${osd} cannot report its own failure`);
   if (map.osds.get(reporter)?.up !== true) {
-    return refused("MISMATCH", `osd.${reporter} is not up, so it has no word about others`);
+    return rejected("MISMATCH", `osd.${reporter} is down and cannot report failures`);
   }
   const target = map.osds.get(osd);
   if (target?.up === true && target.upFrom === upFrom) return undefined;
-  return refused("MISMATCH", `osd.${osd} is not up since epoch ${upFrom} any more; see the map`);
+  return rejected(
+    "MISMATCH",
+    `osd.${osd} is no longer the incarnation that came up in epoch ${upFrom}`,
+  );
 }

@@ -1,53 +1,56 @@
 /**
- * An OSD that goes down again and again makes all PGs on it peer each time, and that hurts more than its absence. After
- * some downs within a period its boots have to wait, twice as long with each further one, until it has once stayed up for
- * the whole period.
+ * Flap dampening. Every up or down makes an OSD's PGs peer, so a flapping OSD does more harm than
+ * one that stays down.
+ *
+ * After too many mark-downs within a period, its boots are delayed. The delay doubles with each
+ * further mark-down until the OSD stays up for a full period.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { MembershipOptions } from "./membership-options.ts";
 
-/** Between the first down that is flapping and the boot; it doubles with each one after it. */
-const PAUSE_MS = 20_000;
-const PAUSE_MS_MAX = 600_000;
+/** The first boot delay. */
+const INITIAL_DELAY_MS = 20_000;
+const MAX_DELAY_MS = 600_000;
 
-interface Flap {
-  /** Times of the latest downs; no more than decide. */
+interface FlapHistory {
+  /** The times of the most recent mark-downs. */
   readonly downsMs: readonly number[];
-  /** 0 while it is not flapping. */
-  readonly pauseMs: number;
+  /** 0 if the OSD is not flapping. */
+  readonly delayMs: number;
 }
 
-export type Flaps = Map<OsdId, Flap>;
+export type Flaps = Map<OsdId, FlapHistory>;
 
 type FlapOptions = Pick<MembershipOptions, "markdownCountMax" | "markdownPeriod">;
 
-const CALM: Flap = { downsMs: [], pauseMs: 0 };
+const NOT_FLAPPING: FlapHistory = { downsMs: [], delayMs: 0 };
 
-export interface Fall {
+export interface DownEvent {
   readonly osd: OsdId;
   readonly upForMs: number;
 }
 
-export function fell(
+export function recordDown(
   flaps: Flaps,
-  { osd, upForMs }: Fall,
+  { osd, upForMs }: DownEvent,
   options: FlapOptions,
   nowMs: number,
 ): void {
   const { markdownCountMax, markdownPeriod } = options;
-  const { downsMs, pauseMs } = upForMs >= markdownPeriod ? CALM : (flaps.get(osd) ?? CALM);
+  const { downsMs, delayMs } =
+    upForMs >= markdownPeriod ? NOT_FLAPPING : (flaps.get(osd) ?? NOT_FLAPPING);
   const recent = [...downsMs, nowMs].filter((downMs) => nowMs - downMs < markdownPeriod);
-  const isFlapping = pauseMs > 0 || recent.length > markdownCountMax;
-  const next = pauseMs === 0 ? PAUSE_MS : 2 * pauseMs;
+  const isFlapping = delayMs > 0 || recent.length > markdownCountMax;
+  const next = delayMs === 0 ? INITIAL_DELAY_MS : 2 * delayMs;
   flaps.set(osd, {
     downsMs: recent.slice(-markdownCountMax - 1),
-    pauseMs: isFlapping ? Math.min(next, PAUSE_MS_MAX) : 0,
+    delayMs: isFlapping ? Math.min(next, MAX_DELAY_MS) : 0,
   });
 }
 
-/** Before that time it must not boot; undefined if it may now. */
-export function pauseEnd(flaps: Flaps, osd: OsdId, nowMs: number): number | undefined {
-  const { downsMs, pauseMs } = flaps.get(osd) ?? CALM;
-  const endMs = (downsMs.at(-1) ?? 0) + pauseMs;
-  return pauseMs > 0 && nowMs < endMs ? endMs : undefined;
+/** The earliest time at which the OSD may boot, or undefined if it may boot now. */
+export function bootDelayEnd(flaps: Flaps, osd: OsdId, nowMs: number): number | undefined {
+  const { downsMs, delayMs } = flaps.get(osd) ?? NOT_FLAPPING;
+  const endMs = (downsMs.at(-1) ?? 0) + delayMs;
+  return delayMs > 0 && nowMs < endMs ? endMs : undefined;
 }

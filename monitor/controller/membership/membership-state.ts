@@ -1,34 +1,40 @@
 /**
- * What the controller remembers of OSDs beside the map, all of it since its election: a new one starts with nothing, and its
- * timers anew. Every question to it first shows it the newest map, so that it forgets what belongs to incarnations that
- * are over.
+ * The controller's in-memory state about OSD liveness. It starts empty after every election. An
+ * incarnation is one period in which an OSD is up. Each operation first calls `observeMap` with the
+ * newest map, which drops the state of ended incarnations.
  *
- * Its time stands still while the process does (R6): what a late tick missed is taken off every later time, which moves all
- * deadlines on others at once and leaves none to be forgotten.
+ * All times use an adjusted clock that excludes the time in which the controller itself was
+ * stalled, so a stall postpones every deadline (invariant R6).
  */
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { type FailureReports, forgetOldReports, forgetReportsOf } from "./failure-reports.ts";
-import { type Flaps, fell } from "./flapping.ts";
+import { dropReportsOf, expireReports, type FailureReports } from "./failure-reports.ts";
+import { type Flaps, recordDown } from "./flapping.ts";
 import type { Graces } from "./grace.ts";
 import type { MembershipOptions } from "./membership-options.ts";
-import { createPresence, noteBursts, notePresence, type Presence } from "./presence.ts";
 import type { Probes } from "./probes.ts";
+import { createSessions, detectBursts, type Sessions, updateAbsence } from "./sessions.ts";
 
-/** How long one sign of life of any OSD shows that the controller can hear. */
-const HEARING_MS = 10_000;
-/** OSDs send statistics every second. */
+/** For how long after a message from any OSD the controller assumes that it is not partitioned. */
+const CONTACT_TIMEOUT_MS = 10_000;
+/**
+ * An OSD counts as responsive for this long after sending statistics, which it does every second.
+ */
 const RESPONSIVE_MS = 3_000;
-/** An unreachable OSD that has not tried to boot for this long is considered simply down. */
+/**
+ * An unreachable OSD that sends no boot request for this long is treated as an ordinary down OSD.
+ */
 const UNREACHABLE_EXPIRY_MS = 30_000;
 
 /** A running OSD that is kept down because of broken links. */
 interface UnreachableOsd {
   readonly reason: string;
-  /** The peers that prevent its boot. Empty while it could not boot anyway. */
+  /** The peers with which its connectivity check fails. Empty during the readmission backoff. */
   readonly peers: readonly OsdId[];
-  /** The first and the latest boot request that these peers prevented. */
+  /**
+   * The times of the first and the latest boot request that was rejected because of these peers.
+   */
   readonly sinceMs: number;
   readonly seenMs: number;
   /** Whether the failure has lasted long enough to raise a health check. */
@@ -42,7 +48,7 @@ interface ReadmissionBackoff {
   readonly untilMs: number;
 }
 
-/** As the map last showed it. */
+/** An OSD's state in the last observed map. */
 interface Incarnation {
   readonly isUp: boolean;
   readonly upFrom: Epoch;
@@ -50,27 +56,27 @@ interface Incarnation {
 }
 
 export interface Membership {
-  /** May be replaced at any time. */
+  /** The current settings, replaced when the configuration changes. */
   options: MembershipOptions;
-  /** How much of the time the process has missed. */
-  missedMs: number;
-  /** The OSDs of the newest map that was shown. */
-  shown: OsdMap["osds"] | undefined;
+  /** The total time that the controller has been stalled. */
+  stallTotalMs: number;
+  /** The OSD table of the last observed map. */
+  observedOsds: OsdMap["osds"] | undefined;
   upCount: number;
   readonly incarnations: Map<OsdId, Incarnation>;
-  readonly presence: Presence;
-  /** Whose presence is to be looked at again. */
-  readonly touched: Set<OsdId>;
+  readonly sessions: Sessions;
+  /** OSDs whose session state must be reevaluated. */
+  readonly dirty: Set<OsdId>;
   readonly reports: FailureReports;
   readonly probes: Probes;
   readonly graces: Graces;
   readonly flaps: Flaps;
-  /** The incarnations that said that they stop: their downs are no failures. */
+  /** The up_from of incarnations that shut down cleanly. They do not count as flapping. */
   readonly stopped: Map<OsdId, Epoch>;
-  /** The incarnations that went down by a verdict, which may have been wrong. */
-  readonly judged: Map<OsdId, Epoch>;
-  /** When it was last kept in because all of its rack was down. */
-  readonly held: Map<OsdId, number>;
+  /** The up_from of incarnations that were marked down as failed, perhaps wrongly. */
+  readonly markedFailed: Map<OsdId, Epoch>;
+  /** When the subtree limit last blocked each OSD's mark-out. */
+  readonly subtreeBlockedMs: Map<OsdId, number>;
   /** When each OSD last sent statistics. */
   readonly statsMs: Map<OsdId, number>;
   /** When each OSD last appeared to be stalled. */
@@ -79,111 +85,120 @@ export interface Membership {
   readonly backoffs: Map<OsdId, ReadmissionBackoff>;
   /** Where the registered gateways run. */
   gateways: readonly Pick<OsdInfo, "host" | "address">[];
-  /** When any OSD was heard of last. */
-  heardMs: number | undefined;
+  /** When the controller last received a message from any OSD. */
+  lastContactMs: number | undefined;
 }
 
-/** At each election. */
 export function createMembership(options: MembershipOptions): Membership {
   return {
     options,
-    missedMs: 0,
-    shown: undefined,
+    stallTotalMs: 0,
+    observedOsds: undefined,
     upCount: 0,
     incarnations: new Map(),
-    presence: createPresence(),
-    touched: new Set(),
+    sessions: createSessions(),
+    dirty: new Set(),
     reports: new Map(),
     probes: new Map(),
     graces: new Map(),
     flaps: new Map(),
     stopped: new Map(),
-    judged: new Map(),
-    held: new Map(),
+    markedFailed: new Map(),
+    subtreeBlockedMs: new Map(),
     statsMs: new Map(),
     stalledMs: new Map(),
     unreachable: new Map(),
     backoffs: new Map(),
     gateways: [],
-    heardMs: undefined,
+    lastContactMs: undefined,
   };
 }
 
-/** Its own time, which all that it keeps is in. */
-export function ownTime({ missedMs }: Membership, nowMs: number): number {
-  return nowMs - missedMs;
+/** The monotonic time, minus the time that the controller has been stalled. */
+export function adjustedTime({ stallTotalMs }: Membership, nowMs: number): number {
+  return nowMs - stallTotalMs;
 }
 
-/** `map` is the newest that is published or about to be. */
-export function observe(state: Membership, map: OsdMap, ownMs: number): void {
-  forgetOldReports(state.reports, ownMs);
+/** Synchronizes the state with `map`, which must be the newest published or in-flight map. */
+export function observeMap(state: Membership, map: OsdMap, adjustedMs: number): void {
+  expireReports(state.reports, adjustedMs);
   for (const [osd, { seenMs }] of state.unreachable) {
-    if (ownMs - seenMs > UNREACHABLE_EXPIRY_MS) state.unreachable.delete(osd);
+    if (adjustedMs - seenMs > UNREACHABLE_EXPIRY_MS) state.unreachable.delete(osd);
   }
-  if (state.shown !== map.osds) {
-    state.shown = map.osds;
+  if (state.observedOsds !== map.osds) {
+    state.observedOsds = map.osds;
     state.upCount = 0;
     for (const [osd, info] of map.osds) {
       if (info.up) state.upCount += 1;
-      observeOne(state, osd, info, ownMs);
+      observeOsd(state, osd, info, adjustedMs);
     }
-    if (state.incarnations.size > map.osds.size) forgetPurged(state, map);
+    if (state.incarnations.size > map.osds.size) dropPurged(state, map);
   }
-  if (!state.presence.isListed || state.touched.size === 0) return;
+  if (!state.sessions.isLoaded || state.dirty.size === 0) return;
   const upNonce = (osd: OsdId): number | undefined => {
     const info = map.osds.get(osd);
     return info?.up === true ? info.nonce : undefined;
   };
-  for (const osd of state.touched) notePresence(state.presence, osd, upNonce(osd), ownMs);
-  state.touched.clear();
+  for (const osd of state.dirty) updateAbsence(state.sessions, osd, upNonce(osd), adjustedMs);
+  state.dirty.clear();
   const isUp = (osd: OsdId): boolean => upNonce(osd) !== undefined;
-  noteBursts(state.presence, { upCount: state.upCount, isUp }, ownMs);
+  detectBursts(state.sessions, { upCount: state.upCount, isUp }, adjustedMs);
 }
 
-export function heard(state: Membership, ownMs: number): void {
-  state.heardMs = ownMs;
+export function recordContact(state: Membership, adjustedMs: number): void {
+  state.lastContactMs = adjustedMs;
 }
 
-export function isHearing({ heardMs }: Membership, ownMs: number): boolean {
-  return heardMs !== undefined && ownMs - heardMs <= HEARING_MS;
+export function hasOsdContact({ lastContactMs }: Membership, adjustedMs: number): boolean {
+  return lastContactMs !== undefined && adjustedMs - lastContactMs <= CONTACT_TIMEOUT_MS;
 }
 
 /** Whether the OSD is known to be running, whatever its peers report. */
-export function isResponsive({ statsMs, options }: Membership, osd: OsdId, ownMs: number): boolean {
-  const silentMs = ownMs - (statsMs.get(osd) ?? Number.NEGATIVE_INFINITY);
+export function isResponsive(
+  { statsMs, options }: Membership,
+  osd: OsdId,
+  adjustedMs: number,
+): boolean {
+  const silentMs = adjustedMs - (statsMs.get(osd) ?? Number.NEGATIVE_INFINITY);
   return silentMs < Math.min(RESPONSIVE_MS, options.heartbeatGrace);
 }
 
-function observeOne(state: Membership, osd: OsdId, info: OsdInfo, ownMs: number): void {
-  const known = state.incarnations.get(osd);
+function observeOsd(state: Membership, osd: OsdId, info: OsdInfo, adjustedMs: number): void {
+  const previous = state.incarnations.get(osd);
   const { up: isUp, upFrom } = info;
-  if (known?.isUp === isUp && known.upFrom === upFrom) return;
-  if (known?.isUp === true && state.stopped.get(osd) !== known.upFrom) {
-    fell(state.flaps, { osd, upForMs: ownMs - known.sinceMs }, state.options, ownMs);
+  if (previous?.isUp === isUp && previous.upFrom === upFrom) return;
+  if (previous?.isUp === true && state.stopped.get(osd) !== previous.upFrom) {
+    recordDown(
+      state.flaps,
+      { osd, upForMs: adjustedMs - previous.sinceMs },
+      state.options,
+      adjustedMs,
+    );
   }
-  if (known !== undefined) forget(state, osd);
+  if (previous !== undefined) dropIncarnation(state, osd);
   if (isUp) state.unreachable.delete(osd);
-  state.incarnations.set(osd, { isUp, upFrom, sinceMs: ownMs });
-  state.touched.add(osd);
+  state.incarnations.set(osd, { isUp, upFrom, sinceMs: adjustedMs });
+  state.dirty.add(osd);
 }
 
-/** What belongs to an incarnation that is over. */
-function forget(state: Membership, osd: OsdId): void {
-  forgetReportsOf(state.reports, osd);
+/** Drops the state of an incarnation that has ended. */
+function dropIncarnation(state: Membership, osd: OsdId): void {
+  dropReportsOf(state.reports, osd);
   state.probes.delete(osd);
-  // Another incarnation's absence is another one.
-  state.presence.absences.delete(osd);
-  state.held.delete(osd);
+  // The next incarnation gets its own session timer.
+  state.sessions.absences.delete(osd);
+  state.subtreeBlockedMs.delete(osd);
   state.statsMs.delete(osd);
   state.stalledMs.delete(osd);
 }
 
-function forgetPurged(state: Membership, { osds }: OsdMap): void {
+function dropPurged(state: Membership, { osds }: OsdMap): void {
   for (const osd of [...state.incarnations.keys()]) {
     if (osds.has(osd)) continue;
-    forget(state, osd);
-    for (const own of [state.incarnations, state.graces, state.flaps]) own.delete(osd);
-    for (const own of [state.stopped, state.judged, state.held]) own.delete(osd);
-    for (const own of [state.unreachable, state.backoffs]) own.delete(osd);
+    dropIncarnation(state, osd);
+    for (const table of [state.incarnations, state.graces, state.flaps]) table.delete(osd);
+    for (const table of [state.stopped, state.markedFailed, state.subtreeBlockedMs])
+      table.delete(osd);
+    for (const table of [state.unreachable, state.backoffs]) table.delete(osd);
   }
 }

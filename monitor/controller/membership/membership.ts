@@ -1,265 +1,289 @@
 /**
- * Who goes down and out. What OSDs and the coordinator say is taken down as it comes; `dueEdits` then decides from all of
- * it together (C4), and asked again it decides again: nothing is lost where an edit was not published.
+ * Failure detection: decides which OSDs to mark down and out (invariant C4).
+ *
+ * Sessions, failure reports and probe results are recorded as they arrive. `decideDownsAndOuts`
+ * evaluates all of them together and does not consume them, so an edit that was not published is
+ * proposed again.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { hostOf } from "../edit/crush-ancestry.ts";
-import { type Edit, edit, type Refusal } from "../edit/edit.ts";
+import { type Edit, edit, type Rejection } from "../edit/edit.ts";
 import {
   changesState,
-  downIn,
-  type EpochDraft,
+  downFields,
   type OsdChange,
+  type PendingView,
   withOsds,
-} from "../edit/osd-rows.ts";
+} from "../edit/osd-edits.ts";
 import { findUnreachable } from "./broken-links.ts";
-import { type Outs, outsOf } from "./down-out.ts";
-import { verdictOf } from "./down-verdict.ts";
 import {
   type AliveMessage,
+  addReport,
+  cancelReport,
   type FailureMessage,
-  takeReport,
-  takeReportBack,
 } from "./failure-reports.ts";
-import { pauseEnd } from "./flapping.ts";
+import { bootDelayEnd } from "./flapping.ts";
 import { graceOf } from "./grace.ts";
+import { decideDown } from "./mark-down.ts";
+import { decideOuts, type OutDecision } from "./mark-out.ts";
 import {
-  heard,
-  isHearing,
+  adjustedTime,
+  hasOsdContact,
   isResponsive,
   type Membership,
-  observe,
-  ownTime,
+  observeMap,
+  recordContact,
 } from "./membership-state.ts";
-import { burstCount } from "./presence.ts";
-import { askDue, findingOf, type ProbeResult, takeResult } from "./probes.ts";
-import { noteUnreachable } from "./readmission.ts";
+import { type ProbeResult, probeStatusOf, recordProbeResult, startDueProbes } from "./probes.ts";
+import { recordUnreachable } from "./readmission.ts";
+import { countBurstAbsences } from "./sessions.ts";
 
-/** Of OSDs that go down together so many are explained; the rest is counted. */
-const EXPLAINED_MAX = 8;
-/** In a burst so many OSDs that still have a session are asked as well, to learn whether the controller can hear. */
-const CONTROLS_MAX = 3;
+/** Maximum number of mark-downs described in one log line. */
+const MAX_DESCRIBED_DOWNS = 8;
+/**
+ * After a mass session loss, this many healthy OSDs are probed too, to check that the controller's
+ * own network works.
+ */
+const MAX_HEALTHY_PROBES = 3;
 
 export interface Registration {
   readonly nonce: number;
 }
 
-/** After an election: all there are. Before it nobody is missed. */
-export function registrationsListed(
+/** Sets the initial registrations after an election. Until then, no session counts as lost. */
+export function setRegistrations(
   state: Membership,
   registrations: ReadonlyMap<OsdId, Registration>,
 ): void {
-  const { presence, touched } = state;
-  presence.isListed = true;
-  for (const osd of presence.registered.keys()) touched.add(osd);
-  for (const osd of state.incarnations.keys()) touched.add(osd);
-  presence.registered.clear();
+  const { sessions, dirty } = state;
+  sessions.isLoaded = true;
+  for (const osd of sessions.registered.keys()) dirty.add(osd);
+  for (const osd of state.incarnations.keys()) dirty.add(osd);
+  sessions.registered.clear();
   for (const [osd, { nonce }] of registrations) {
-    presence.registered.set(osd, nonce);
-    touched.add(osd);
+    sessions.registered.set(osd, nonce);
+    dirty.add(osd);
   }
 }
 
-/** Undefined: the session is gone. */
-export function sessionSeen(
+/** `registration` is undefined if the session has ended. */
+export function updateSession(
   state: Membership,
   osd: OsdId,
   registration: Registration | undefined,
 ): void {
-  if (registration === undefined) state.presence.registered.delete(osd);
-  else state.presence.registered.set(osd, registration.nonce);
-  state.touched.add(osd);
+  if (registration === undefined) state.sessions.registered.delete(osd);
+  else state.sessions.registered.set(osd, registration.nonce);
+  state.dirty.add(osd);
 }
 
-/** Undefined: it is taken. */
-export function failureReported(
+/** Returns undefined if the report is accepted. */
+export function handleFailure(
   state: Membership,
   map: OsdMap,
   message: FailureMessage,
   nowMs: number,
-): Refusal | undefined {
-  const ownMs = ownTime(state, nowMs);
-  observe(state, map, ownMs);
-  const problem = takeReport(state.reports, map, message, ownMs);
-  if (problem === undefined) heard(state, ownMs);
+): Rejection | undefined {
+  const adjustedMs = adjustedTime(state, nowMs);
+  observeMap(state, map, adjustedMs);
+  const problem = addReport(state.reports, map, message, adjustedMs);
+  if (problem === undefined) recordContact(state, adjustedMs);
   return problem;
 }
 
-export function aliveReported(
+export function handleAlive(
   state: Membership,
   map: OsdMap,
   message: AliveMessage,
   nowMs: number,
-): Refusal | undefined {
-  const ownMs = ownTime(state, nowMs);
-  observe(state, map, ownMs);
-  const problem = takeReportBack(state.reports, map, message);
-  if (problem === undefined) heard(state, ownMs);
+): Rejection | undefined {
+  const adjustedMs = adjustedTime(state, nowMs);
+  observeMap(state, map, adjustedMs);
+  const problem = cancelReport(state.reports, map, message);
+  if (problem === undefined) recordContact(state, adjustedMs);
   return problem;
 }
 
 /** Records any other message from an OSD as evidence that the controller is reachable. */
-export function osdHeard(state: Membership, nowMs: number): void {
-  heard(state, ownTime(state, nowMs));
+export function recordOsdMessage(state: Membership, nowMs: number): void {
+  recordContact(state, adjustedTime(state, nowMs));
 }
 
-export function statsReceived(state: Membership, osd: OsdId, nowMs: number): void {
-  osdHeard(state, nowMs);
-  state.statsMs.set(osd, ownTime(state, nowMs));
+export function recordStatsMessage(state: Membership, osd: OsdId, nowMs: number): void {
+  recordOsdMessage(state, nowMs);
+  state.statsMs.set(osd, adjustedTime(state, nowMs));
 }
 
-export function probed(state: Membership, osd: OsdId, result: ProbeResult, nowMs: number): void {
-  const wasAsked = takeResult(state.probes, osd, result);
-  if (wasAsked && result !== "silent") heard(state, ownTime(state, nowMs));
+export function handleProbeResult(
+  state: Membership,
+  osd: OsdId,
+  result: ProbeResult,
+  nowMs: number,
+): void {
+  const wasInFlight = recordProbeResult(state.probes, osd, result);
+  if (wasInFlight && result !== "timeout") recordContact(state, adjustedTime(state, nowMs));
 }
 
-/** Of a tick that came late: the time that the process missed is nobody's silence (R6). */
-export function timeMissed(state: Membership, lateMs: number): void {
-  state.missedMs += lateMs;
+/** Called for a late tick. A controller stall must not count against OSDs (invariant R6). */
+export function recordStall(state: Membership, lateMs: number): void {
+  state.stallTotalMs += lateMs;
 }
 
-/** Whom the shell is to ask now whether they are there; each counts as asked. */
-export function probesDue(state: Membership, map: OsdMap, nowMs: number): OsdId[] {
-  const ownMs = ownTime(state, nowMs);
-  observe(state, map, ownMs);
-  const suspects = suspectsOf(state);
-  if (burstCount(state.presence) > 0) {
-    let controls = 0;
+/** Returns the OSDs to probe now, and records their probes as in flight. */
+export function startProbes(state: Membership, map: OsdMap, nowMs: number): OsdId[] {
+  const adjustedMs = adjustedTime(state, nowMs);
+  observeMap(state, map, adjustedMs);
+  const suspects = listSuspects(state);
+  if (countBurstAbsences(state.sessions) > 0) {
+    let healthyCount = 0;
     for (const [osd, { up }] of map.osds) {
       if (!up || suspects.has(osd)) continue;
       suspects.add(osd);
-      controls += 1;
-      if (controls === CONTROLS_MAX) break;
+      healthyCount += 1;
+      if (healthyCount === MAX_HEALTHY_PROBES) break;
     }
   }
-  return askDue(state.probes, suspects, ownMs);
+  return startDueProbes(state.probes, suspects, adjustedMs);
 }
 
-/** Downs and outs, each an edit of the map of the one before it. */
-export function dueEdits(state: Membership, drafting: EpochDraft, nowMs: number): Edit[] {
-  const ownMs = ownTime(state, nowMs);
-  observe(state, drafting.base, ownMs);
-  const downs = downsOf(state, drafting, ownMs);
-  const outs = outsNow(state, downs?.map ?? drafting.draft, ownMs);
-  for (const osd of outs.brake.subtree) state.held.set(osd, ownMs);
+/** The mark-downs and mark-outs that are due. Each edit builds on the previous one. */
+export function decideDownsAndOuts(state: Membership, view: PendingView, nowMs: number): Edit[] {
+  const adjustedMs = adjustedTime(state, nowMs);
+  observeMap(state, view.base, adjustedMs);
+  const downs = decideDowns(state, view, adjustedMs);
+  const outs = evaluateMarkOuts(state, downs?.map ?? view.pending, adjustedMs);
+  for (const osd of outs.blocked.subtree) state.subtreeBlockedMs.set(osd, adjustedMs);
   return [downs, outs.edit].filter((due) => due !== undefined);
 }
 
-export interface MembershipFacts {
-  /** Many lost their sessions together, and `absent` of them are still without. */
-  readonly isInTrouble: boolean;
+export interface MembershipHealth {
+  /** Many OSDs lost their sessions at once, and `absent` of them still have none. */
+  readonly isCoordinatorSuspect: boolean;
   readonly absent: number;
-  /** Who has to wait before it boots. */
+  /** OSDs whose boot is being delayed. */
   readonly flapping: readonly OsdId[];
   /** Running OSDs that are kept down because of broken links. */
   readonly unreachable: readonly { readonly osd: OsdId; readonly reason: string }[];
-  /** Who would have been marked out by now, and why it is not. */
-  readonly outBrake: readonly { readonly osd: OsdId; readonly why: string }[];
+  /** OSDs that have been down past the down-out interval, but whose mark-out is blocked. */
+  readonly blockedMarkOuts: readonly { readonly osd: OsdId; readonly reason: string }[];
 }
 
-export function membershipFacts(state: Membership, map: OsdMap, nowMs: number): MembershipFacts {
-  const ownMs = ownTime(state, nowMs);
-  observe(state, map, ownMs);
+export function membershipHealth(state: Membership, map: OsdMap, nowMs: number): MembershipHealth {
+  const adjustedMs = adjustedTime(state, nowMs);
+  observeMap(state, map, adjustedMs);
   const { minInRatio, downOutSubtreeLimit } = state.options;
-  const { noout, ratio, subtree } = outsNow(state, map, ownMs).brake;
-  const because = (osds: readonly OsdId[], why: string) => osds.map((osd) => ({ osd, why }));
-  const absent = burstCount(state.presence);
+  const { noout, ratio, subtree } = evaluateMarkOuts(state, map, adjustedMs).blocked;
+  const withReason = (osds: readonly OsdId[], reason: string) =>
+    osds.map((osd) => ({ osd, reason }));
+  const absent = countBurstAbsences(state.sessions);
   return {
-    isInTrouble: absent > 0,
+    isCoordinatorSuspect: absent > 0,
     absent,
     flapping: [...state.flaps.keys()].filter((osd) => {
-      return map.osds.get(osd)?.up === false && pauseEnd(state.flaps, osd, ownMs) !== undefined;
+      return (
+        map.osds.get(osd)?.up === false && bootDelayEnd(state.flaps, osd, adjustedMs) !== undefined
+      );
     }),
     unreachable: [...state.unreachable]
       .filter(([, { isConfirmed }]) => isConfirmed)
       .map(([osd, { reason }]) => ({ osd, reason })),
-    outBrake: [
-      ...because(noout, "noout is set"),
-      ...because(ratio, `less than ${minInRatio} of all OSDs would stay in`),
-      ...because(subtree, `all of its ${downOutSubtreeLimit} or of something larger is down`),
+    blockedMarkOuts: [
+      ...withReason(noout, "noout is set"),
+      ...withReason(ratio, `the fraction of in OSDs would fall below ${minInRatio}`),
+      ...withReason(subtree, `its entire ${downOutSubtreeLimit}, or a larger subtree, is down`),
     ],
   };
 }
 
-function suspectsOf({ presence, reports }: Membership): Set<OsdId> {
-  return new Set([...presence.absences.keys(), ...reports.keys()]);
+function listSuspects({ sessions, reports }: Membership): Set<OsdId> {
+  return new Set([...sessions.absences.keys(), ...reports.keys()]);
 }
 
-function downsOf(state: Membership, { base, draft }: EpochDraft, ownMs: number): Edit | undefined {
-  if (draft.flags.has("nodown")) return undefined;
-  const isInTrouble = burstCount(state.presence) > 0;
-  const surroundings = { base, isInTrouble, isHearing: isHearing(state, ownMs) };
+function decideDowns(
+  state: Membership,
+  { base, pending }: PendingView,
+  adjustedMs: number,
+): Edit | undefined {
+  if (pending.flags.has("nodown")) return undefined;
+  const isCoordinatorSuspect = countBurstAbsences(state.sessions) > 0;
+  const context = {
+    base,
+    isCoordinatorSuspect,
+    hasOsdContact: hasOsdContact(state, adjustedMs),
+  };
   const changes: OsdChange[] = [];
-  const whys: string[] = [];
-  for (const osd of suspectsOf(state)) {
-    const info = draft.osds.get(osd);
-    if (info?.up !== true || changesState({ base, draft }, osd)) continue;
-    const why = verdictOn(state, osd, surroundings, ownMs);
-    if (why === undefined) continue;
-    changes.push([osd, downIn(draft)]);
-    whys.push(`osd.${osd} down: ${why}`);
-    state.judged.set(osd, info.upFrom);
+  const descriptions: string[] = [];
+  for (const osd of listSuspects(state)) {
+    const info = pending.osds.get(osd);
+    if (info?.up !== true || changesState({ base, pending }, osd)) continue;
+    const reason = findDownReason(state, osd, context, adjustedMs);
+    if (reason === undefined) continue;
+    changes.push([osd, downFields(pending)]);
+    descriptions.push(`osd.${osd} marked down: ${reason}`);
+    state.markedFailed.set(osd, info.upFrom);
   }
-  const remaining = changes.length === 0 ? draft : withOsds(draft, changes);
-  for (const [osd, reason] of findUnreachable(state, remaining, ownMs)) {
-    if (changesState({ base, draft }, osd)) continue;
-    changes.push([osd, downIn(draft)]);
-    whys.push(`osd.${osd} down: ${reason}`);
-    noteUnreachable(state, osd, reason, ownMs);
+  const remaining = changes.length === 0 ? pending : withOsds(pending, changes);
+  for (const [osd, reason] of findUnreachable(state, remaining, adjustedMs)) {
+    if (changesState({ base, pending }, osd)) continue;
+    changes.push([osd, downFields(pending)]);
+    descriptions.push(`osd.${osd} marked down: ${reason}`);
+    recordUnreachable(state, osd, reason, adjustedMs);
   }
   if (changes.length === 0) return undefined;
-  const rest = whys.length - EXPLAINED_MAX;
-  const said = whys.slice(0, EXPLAINED_MAX).join("; ");
-  return edit(withOsds(draft, changes), `mark ${said}${rest > 0 ? `; and ${rest} more` : ""}`);
+  const rest = descriptions.length - MAX_DESCRIBED_DOWNS;
+  const described = descriptions.slice(0, MAX_DESCRIBED_DOWNS).join("; ");
+  return edit(withOsds(pending, changes), `${described}${rest > 0 ? `; and ${rest} more` : ""}`);
 }
 
-/** What is the same for all OSDs of one decision. */
-interface Surroundings {
+/** The inputs to a mark-down decision that are the same for all OSDs. */
+interface DownContext {
   readonly base: OsdMap;
-  readonly isInTrouble: boolean;
-  readonly isHearing: boolean;
+  readonly isCoordinatorSuspect: boolean;
+  readonly hasOsdContact: boolean;
 }
 
-function verdictOn(
+function findDownReason(
   state: Membership,
   osd: OsdId,
-  { base, isInTrouble, isHearing }: Surroundings,
-  ownMs: number,
+  { base, isCoordinatorSuspect, hasOsdContact }: DownContext,
+  adjustedMs: number,
 ): string | undefined {
-  const { presence, reports, probes, graces, options } = state;
-  const words = [...(reports.get(osd) ?? [])].map(([reporter, report]) => {
+  const { sessions, reports, probes, graces, options } = state;
+  const peerReports = [...(reports.get(osd) ?? [])].map(([reporter, report]) => {
     return { ...report, osd: reporter, host: hostOf(base, reporter) };
   });
-  const isRunning = isResponsive(state, osd, ownMs);
+  const isRunning = isResponsive(state, osd, adjustedMs);
   const evidence = {
-    absence: presence.absences.get(osd),
-    isInTrouble,
-    // Other reports are about a running process, which broken-links.ts deals with.
-    words: words.filter(({ kind }) => kind === "refused" || (kind === "silent" && !isRunning)),
-    probe: findingOf(probes, osd, ownMs),
-    graceMs: graceOf(graces, osd, options, ownMs),
-    isHearing,
+    absence: sessions.absences.get(osd),
+    isCoordinatorSuspect,
+    // The other reports are about an OSD that is still running; broken-links.ts handles those.
+    reports: peerReports.filter(
+      ({ kind }) => kind === "refused" || (kind === "silent" && !isRunning),
+    ),
+    probe: probeStatusOf(probes, osd, adjustedMs),
+    graceMs: graceOf(graces, osd, options, adjustedMs),
+    hasOsdContact,
     isOneHostLeft: () => isOneHostLeft(base, osd),
   };
-  return verdictOf(evidence, options, ownMs);
+  return decideDown(evidence, options, adjustedMs);
 }
 
-function isOneHostLeft(map: OsdMap, without: OsdId): boolean {
+function isOneHostLeft(map: OsdMap, excluded: OsdId): boolean {
   const hosts = new Set<string>();
   for (const [id, { up }] of map.osds) {
-    if (up && id !== without) hosts.add(hostOf(map, id));
+    if (up && id !== excluded) hosts.add(hostOf(map, id));
     if (hosts.size > 1) return false;
   }
   return true;
 }
 
-function outsNow(state: Membership, draft: OsdMap, ownMs: number): Outs {
-  const away = [...state.incarnations]
+function evaluateMarkOuts(state: Membership, pending: OsdMap, adjustedMs: number): OutDecision {
+  const downOsds = [...state.incarnations]
     .filter(([, { isUp }]) => !isUp)
     .map(([osd, { sinceMs }]) => {
-      const heldMs = state.held.get(osd) ?? Number.NEGATIVE_INFINITY;
-      return { osd, downForMs: ownMs - sinceMs, freeForMs: ownMs - heldMs };
+      const blockedMs = state.subtreeBlockedMs.get(osd) ?? Number.NEGATIVE_INFINITY;
+      return { osd, downForMs: adjustedMs - sinceMs, unblockedForMs: adjustedMs - blockedMs };
     });
-  return outsOf(draft, away, state.options);
+  return decideOuts(pending, downOsds, state.options);
 }

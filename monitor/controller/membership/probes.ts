@@ -1,85 +1,94 @@
 /**
- * The controller's own look at OSDs that are reported or have no session: it asks them, and the shell says what came of it.
- * Refusing means that there is a machine and no process, and counts at once. Silence counts when it has lasted as long as
- * a peer's would have to.
+ * The controller's own probes of OSDs that are reported failed or have no session.
+ *
+ * A refused connection means that the host is up and the process is gone, so it counts immediately.
+ * Timeouts count after the heartbeat grace period.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 
-/** So many questions are open at a time; the others wait for their turn. */
-export const OPEN_PROBES_MAX = 256;
-/** Between two questions to one OSD. */
+export const MAX_PROBES_IN_FLIGHT = 256;
+/** Minimum time between two probes of one OSD. */
 const PROBE_INTERVAL_MS = 1_000;
-/** The shell has long given up by then: the question was lost. */
+/** A probe without a result after this time is considered lost. */
 const PROBE_LOST_MS = 15_000;
 
-export type ProbeResult = "answered" | "refused" | "silent";
+export type ProbeResult = "ok" | "refused" | "timeout";
 
 interface Probe {
-  /** Undefined: none is open. */
-  openSinceMs: number | undefined;
-  /** When it was asked last. */
-  askedMs: number;
+  /** Undefined if no probe is in flight. */
+  inFlightSinceMs: number | undefined;
+  /** When the last probe was sent. */
+  sentMs: number;
   isRefused: boolean;
-  /** The oldest question since the last sign of life. */
-  silentSinceMs: number | undefined;
+  /** When the first of the consecutive probes that timed out was sent. */
+  failingSinceMs: number | undefined;
 }
 
 export type Probes = Map<OsdId, Probe>;
 
-/** Who is to be asked now, longest not asked first; they count as asked. Others are forgotten. */
-export function askDue(probes: Probes, suspects: ReadonlySet<OsdId>, nowMs: number): OsdId[] {
-  let openCount = 0;
+/**
+ * Returns the suspect OSDs to probe now, least recently probed first. Drops the probe state of OSDs
+ * that are no longer suspect.
+ */
+export function startDueProbes(
+  probes: Probes,
+  suspects: ReadonlySet<OsdId>,
+  nowMs: number,
+): OsdId[] {
+  let inFlightCount = 0;
   for (const [osd, probe] of probes) {
     if (!suspects.has(osd)) probes.delete(osd);
-    else if (isOpen(probe, nowMs)) openCount += 1;
+    else if (isInFlight(probe, nowMs)) inFlightCount += 1;
   }
-  const due: { readonly osd: OsdId; readonly askedMs: number }[] = [];
+  const due: { readonly osd: OsdId; readonly sentMs: number }[] = [];
   for (const osd of suspects) {
     const probe = probes.get(osd);
-    const askedMs = probe?.askedMs ?? Number.NEGATIVE_INFINITY;
-    if (probe !== undefined && isOpen(probe, nowMs)) continue;
-    if (nowMs - askedMs >= PROBE_INTERVAL_MS) due.push({ osd, askedMs });
+    const sentMs = probe?.sentMs ?? Number.NEGATIVE_INFINITY;
+    if (probe !== undefined && isInFlight(probe, nowMs)) continue;
+    if (nowMs - sentMs >= PROBE_INTERVAL_MS) due.push({ osd, sentMs });
   }
-  due.sort((left, right) => left.askedMs - right.askedMs || left.osd - right.osd);
-  const asked = due.slice(0, Math.max(0, OPEN_PROBES_MAX - openCount)).map(({ osd }) => osd);
-  for (const osd of asked) open(probes, osd, nowMs);
-  return asked;
+  due.sort((left, right) => left.sentMs - right.sentMs || left.osd - right.osd);
+  const started = due
+    .slice(0, Math.max(0, MAX_PROBES_IN_FLIGHT - inFlightCount))
+    .map(({ osd }) => osd);
+  for (const osd of started) startProbe(probes, osd, nowMs);
+  return started;
 }
 
-/** Whether anybody had asked: a result of an incarnation that is over means nothing. */
-export function takeResult(probes: Probes, osd: OsdId, result: ProbeResult): boolean {
+/** Returns false if no probe was in flight, for example because the incarnation has ended. */
+export function recordProbeResult(probes: Probes, osd: OsdId, result: ProbeResult): boolean {
   const probe = probes.get(osd);
-  if (probe?.openSinceMs === undefined) return false;
-  if (result === "silent") probe.silentSinceMs ??= probe.openSinceMs;
-  if (result === "answered") probe.silentSinceMs = undefined;
+  if (probe?.inFlightSinceMs === undefined) return false;
+  if (result === "timeout") probe.failingSinceMs ??= probe.inFlightSinceMs;
+  if (result === "ok") probe.failingSinceMs = undefined;
   probe.isRefused = result === "refused";
-  probe.openSinceMs = undefined;
+  probe.inFlightSinceMs = undefined;
   return true;
 }
 
-export type ProbeFinding =
+export type ProbeStatus =
   | { readonly type: "refused" }
-  | { readonly type: "silent"; readonly forMs: number }
+  | { readonly type: "timeout"; readonly forMs: number }
   | undefined;
 
-export function findingOf(probes: Probes, osd: OsdId, nowMs: number): ProbeFinding {
+export function probeStatusOf(probes: Probes, osd: OsdId, nowMs: number): ProbeStatus {
   const probe = probes.get(osd);
   if (probe?.isRefused === true) return { type: "refused" };
-  if (probe?.silentSinceMs === undefined) return undefined;
-  return { type: "silent", forMs: nowMs - probe.silentSinceMs };
+  if (probe?.failingSinceMs === undefined) return undefined;
+  return { type: "timeout", forMs: nowMs - probe.failingSinceMs };
 }
 
-function isOpen({ openSinceMs }: Probe, nowMs: number): boolean {
-  return openSinceMs !== undefined && nowMs - openSinceMs < PROBE_LOST_MS;
+function isInFlight({ inFlightSinceMs }: Probe, nowMs: number): boolean {
+  return inFlightSinceMs !== undefined && nowMs - inFlightSinceMs < PROBE_LOST_MS;
 }
 
-function open(probes: Probes, osd: OsdId, nowMs: number): void {
-  const known = probes.get(osd);
-  if (known === undefined) {
-    const fresh = { isRefused: false, silentSinceMs: undefined };
-    probes.set(osd, { ...fresh, openSinceMs: nowMs, askedMs: nowMs });
+function startProbe(probes: Probes, osd: OsdId, nowMs: number): void {
+  const existing = probes.get(osd);
+  if (existing === undefined) {
+    const fresh = { isRefused: false, failingSinceMs: undefined };
+    probes.set(osd, { ...fresh, inFlightSinceMs: nowMs, sentMs: nowMs });
   } else {
-    known.openSinceMs = nowMs;
-    known.askedMs = nowMs;
+    existing.inFlightSinceMs = nowMs;
+    existing.sentMs = nowMs;
   }
 }

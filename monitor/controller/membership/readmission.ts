@@ -1,23 +1,23 @@
 /**
- * Keeps an unreachable OSD down until it is reachable.
+ * Readmission: an OSD that was marked down as unreachable may not boot until it is reachable again.
  *
- * Every boot request carries the result of a connectivity check (osd/daemon/boot-check.ts), so the rule
- * survives restarts of the OSD and of the controller. An intermittent fault can pass the check, so
- * readmission also backs off exponentially.
+ * Every boot request carries the result of a connectivity check (osd/daemon/boot-check.ts), so the
+ * rule survives restarts of the OSD and of the controller. An intermittent fault can pass the
+ * check, so readmission also backs off exponentially.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { BootMessage } from "../../../cluster/message/osd-report.ts";
 import { hostOf } from "../edit/crush-ancestry.ts";
-import { type Refusal, refused } from "../edit/edit.ts";
+import { type Rejection, rejected } from "../edit/edit.ts";
 import {
   changesState,
-  downIn,
-  type EpochDraft,
-  type Later,
-  later,
+  type Deferral,
+  deferred,
+  downFields,
+  type PendingView,
   withOsds,
-} from "../edit/osd-rows.ts";
+} from "../edit/osd-edits.ts";
 import { CONFIRM_MS, describeLinks, listOsds } from "./broken-links.ts";
 import { graceOf } from "./grace.ts";
 import { isResponsive, type Membership } from "./membership-state.ts";
@@ -25,41 +25,54 @@ import { isResponsive, type Membership } from "./membership-state.ts";
 const FIRST_DELAY_MS = 5_000;
 
 /** Records that an OSD is being marked down as unreachable. Idempotent per incarnation. */
-export function noteUnreachable(
+export function recordUnreachable(
   state: Membership,
   osd: OsdId,
   reason: string,
-  ownMs: number,
+  adjustedMs: number,
 ): void {
   const { incarnations, backoffs, unreachable, options } = state;
   const incarnation = incarnations.get(osd);
   const previous = backoffs.get(osd);
   if (incarnation === undefined || previous?.upFrom === incarnation.upFrom) return;
-  const isRepeat = previous !== undefined && ownMs - incarnation.sinceMs < options.markdownPeriod;
+  const isRepeat =
+    previous !== undefined && adjustedMs - incarnation.sinceMs < options.markdownPeriod;
   const delayMs = Math.min(
     Math.max(FIRST_DELAY_MS, isRepeat ? 2 * previous.delayMs : 0),
     options.readmissionDelayMax,
   );
-  backoffs.set(osd, { upFrom: incarnation.upFrom, delayMs, untilMs: ownMs + delayMs });
-  unreachable.set(osd, { reason, peers: [], sinceMs: ownMs, seenMs: ownMs, isConfirmed: true });
+  backoffs.set(osd, { upFrom: incarnation.upFrom, delayMs, untilMs: adjustedMs + delayMs });
+  unreachable.set(osd, {
+    reason,
+    peers: [],
+    sinceMs: adjustedMs,
+    seenMs: adjustedMs,
+    isConfirmed: true,
+  });
 }
 
-/** Why the OSD may not boot yet, or undefined. A refused OSD repeats its check and retries. */
+/**
+ * Returns the reason why the OSD may not boot yet, or undefined. After a rejection, the OSD repeats
+ * its connectivity check and retries.
+ */
 export function checkReadmission(
   state: Membership,
-  drafting: EpochDraft,
+  view: PendingView,
   boot: BootMessage,
-  ownMs: number,
-): Refusal | Later | undefined {
+  adjustedMs: number,
+): Rejection | Deferral | undefined {
   const { osd, wasWronglyDown } = boot;
-  const { draft } = drafting;
-  if (draft.flags.has("nodown")) return undefined;
-  // After a power loss the map still shows dead peers as up. They must not delay a new process.
+  const { pending } = view;
+  if (pending.flags.has("nodown")) return undefined;
+  // After a power loss the map still shows dead peers as up. Failed checks against them must not
+  // delay a restarted OSD.
   const failed = boot.failedChecks.filter(
     ({ peer }) =>
-      draft.osds.get(peer)?.up === true && (wasWronglyDown || isResponsive(state, peer, ownMs)),
+      pending.osds.get(peer)?.up === true &&
+      (wasWronglyDown || isResponsive(state, peer, adjustedMs)),
   );
-  const isBackingOff = wasWronglyDown && ownMs < (state.backoffs.get(osd)?.untilMs ?? ownMs);
+  const isBackingOff =
+    wasWronglyDown && adjustedMs < (state.backoffs.get(osd)?.untilMs ?? adjustedMs);
   if (failed.length === 0 && !isBackingOff) return undefined;
   const links = failed.map(({ peer, direction, port }) =>
     direction === "inbound" ? { from: peer, to: osd, port } : { from: osd, to: peer, port },
@@ -70,42 +83,44 @@ export function checkReadmission(
       : "reachable again, waiting for the readmission delay";
   const peers = isBackingOff ? [] : failed.map(({ peer }) => peer);
   const previous = state.unreachable.get(osd);
-  const sinceMs = previous?.peers.join() === peers.join() ? previous.sinceMs : ownMs;
-  const isConfirmed = previous?.isConfirmed || ownMs - sinceMs >= state.options.heartbeatGrace;
-  state.unreachable.set(osd, { reason, peers, sinceMs, seenMs: ownMs, isConfirmed });
-  // The OSD was cut off rather than slow, so its grace period must not grow.
-  if (isConfirmed) state.judged.delete(osd);
-  return evictBlockers(state, drafting, peers, ownMs) ?? refused("LATER", reason);
+  const sinceMs = previous?.peers.join() === peers.join() ? previous.sinceMs : adjustedMs;
+  const isConfirmed = previous?.isConfirmed || adjustedMs - sinceMs >= state.options.heartbeatGrace;
+  state.unreachable.set(osd, { reason, peers, sinceMs, seenMs: adjustedMs, isConfirmed });
+  // The OSD was partitioned rather than slow, so its grace period must not grow.
+  if (isConfirmed) state.markedFailed.delete(osd);
+  return markBlockingPeersDown(state, view, peers, adjustedMs) ?? rejected("LATER", reason);
 }
 
 /**
- * A broken OSD that booted first would lock out all healthy ones. Marks `blockers` down if they are
- * on one host and are all that keeps more OSDs, or OSDs on several other hosts, from booting.
+ * Prevents an OSD with a broken network that booted first from locking out all healthy OSDs.
+ * `blockers` are the up peers with which a booting OSD's connectivity check fails. They are marked
+ * down if they share one host, and the OSDs that they alone keep from booting either outnumber them
+ * or are on at least two other hosts.
  */
-function evictBlockers(
+function markBlockingPeersDown(
   state: Membership,
-  drafting: EpochDraft,
+  view: PendingView,
   blockers: readonly OsdId[],
-  ownMs: number,
-): Later | undefined {
-  const { draft } = drafting;
-  if (countHosts(draft, blockers) !== 1) return undefined;
-  if (blockers.some((osd) => changesState(drafting, osd))) return undefined;
-  const graces = blockers.map((osd) => graceOf(state.graces, osd, state.options, ownMs));
+  adjustedMs: number,
+): Deferral | undefined {
+  const { pending } = view;
+  if (countHosts(pending, blockers) !== 1) return undefined;
+  if (blockers.some((osd) => changesState(view, osd))) return undefined;
+  const graces = blockers.map((osd) => graceOf(state.graces, osd, state.options, adjustedMs));
   const waiting = [...state.unreachable]
     .filter(([, { peers }]) => peers.length > 0 && peers.every((peer) => blockers.includes(peer)))
     .filter(([, { sinceMs, seenMs }]) => seenMs - sinceMs >= Math.max(...graces) + CONFIRM_MS)
     .map(([osd]) => osd);
-  const otherHosts = countHosts(draft, [...waiting, ...blockers]) - 1;
+  const otherHosts = countHosts(pending, [...waiting, ...blockers]) - 1;
   if (waiting.length <= blockers.length && otherHosts < 2) return undefined;
   const reason = `no connectivity with ${listOsds(waiting)}`;
-  for (const osd of blockers) noteUnreachable(state, osd, reason, ownMs);
+  for (const osd of blockers) recordUnreachable(state, osd, reason, adjustedMs);
   const map = withOsds(
-    draft,
-    blockers.map((osd) => [osd, downIn(draft)]),
+    pending,
+    blockers.map((osd) => [osd, downFields(pending)]),
   );
-  const what = `mark ${listOsds(blockers)} down: ${reason}`;
-  return later(what, { first: { map, what } });
+  const description = `${listOsds(blockers)} marked down: ${reason}`;
+  return deferred(description, { prerequisite: { map, description } });
 }
 
 function countHosts(map: OsdMap, osds: readonly OsdId[]): number {

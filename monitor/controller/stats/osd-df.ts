@@ -1,36 +1,82 @@
-/** `osd df`, as Ceph shows it: how full each OSD is, beside the average of those that are in. */
+/** `osd df`: the usage and PG count of each OSD, compared with the average of the in OSDs. */
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { OSDS_MAX, type OsdDf, type OsdDfRow } from "../../../cluster/message/query.ts";
+import { MAX_LISTED_OSDS, type OsdDf, type OsdDfRow } from "../../../cluster/message/query.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import type { OsdLoad } from "./osd-load.ts";
+import { pgCountOf, poolMappings } from "./mapping-cache.ts";
 import {
   capacityOf,
   type Disk,
-  disksOf,
+  groupByDisk,
   isOsdIn,
   noRates,
-  type OsdBoard,
+  type OsdStatsTable,
   ratesOf,
 } from "./osd-stats.ts";
+import type { PgStatsTable } from "./pg-stats.ts";
 
-export function osdDfOf(
-  board: OsdBoard,
+export interface OsdLoad {
+  readonly pgCount: number;
+  /** The total size of the objects in the OSD's PGs. Meaningful even on a shared disk. */
+  readonly dataBytes: number;
+}
+
+/**
+ * Attributes each PG to its acting set, so a backfill target does not count yet. A down OSD has no
+ * load. Takes a few milliseconds for 100,000 PGs.
+ */
+export function computeOsdLoads(
+  { pools, cache }: PgStatsTable,
+  { osds, pgTemp }: OsdMap,
+): (osd: OsdId) => OsdLoad {
+  const idEnd = 1 + [...osds.keys()].reduce<number>((most, osd) => Math.max(most, osd), -1);
+  // NONE is beyond the end of these arrays, so `add` skips it.
+  const bytesByOsd = new Float64Array(idEnd);
+  const pgDeltaByOsd = new Float64Array(idEnd);
+  const add = (sums: Float64Array, osd: number, amount: number): void => {
+    if (osd < idEnd) sums[osd] = (sums[osd] as number) + amount;
+  };
+  for (const [id, { pgNum, columns }] of pools) {
+    const { mapped, size } = poolMappings(cache, id);
+    for (let index = 0; index < pgNum * size; index++) {
+      add(bytesByOsd, mapped[index] as number, columns.bytes[Math.floor(index / size)] as number);
+    }
+    for (const [seed, acting] of pgTemp.get(id) ?? []) {
+      const bytes = columns.bytes[seed] ?? 0;
+      for (const osd of mapped.subarray(seed * size, (seed + 1) * size)) {
+        add(bytesByOsd, osd, -bytes);
+        add(pgDeltaByOsd, osd, -1);
+      }
+      for (const osd of acting) {
+        add(bytesByOsd, osd, bytes);
+        add(pgDeltaByOsd, osd, 1);
+      }
+    }
+  }
+  return (osd) => {
+    if (osds.get(osd)?.up !== true) return { pgCount: 0, dataBytes: 0 };
+    const pgCount = Math.max(0, pgCountOf(cache, osd) + (pgDeltaByOsd[osd] ?? 0));
+    return { pgCount, dataBytes: Math.max(0, bytesByOsd[osd] ?? 0) };
+  };
+}
+
+export function computeOsdDf(
+  stats: OsdStatsTable,
   map: OsdMap,
   loadOf: (osd: OsdId) => OsdLoad,
   nowMs: number,
 ): OsdDf {
   const weights = deviceWeights(map.crush);
-  const ids = [...map.osds.keys()].sort((left, right) => left - right).slice(0, OSDS_MAX);
+  const ids = [...map.osds.keys()].sort((left, right) => left - right).slice(0, MAX_LISTED_OSDS);
   const isCounted = (osd: OsdId): boolean =>
-    isOsdIn(map, osd) && (board.entries.get(osd)?.stat.totalBytes ?? 0) > 0;
-  const disks = disksOf(board, ids.filter(isCounted));
+    isOsdIn(map, osd) && (stats.entries.get(osd)?.stat.totalBytes ?? 0) > 0;
+  const disks = groupByDisk(stats, ids.filter(isCounted));
   const { totalBytes, usedBytes } = capacityOf(disks);
-  const { fills, average, isShared } = fillsOf(board, disks);
+  const { fills, average, isShared } = computeFillRatios(stats, disks);
   const rows = ids.map((osd): OsdDfRow => {
-    const entry = board.entries.get(osd);
+    const entry = stats.entries.get(osd);
     const total = entry?.stat.totalBytes ?? 0;
     const used = entry?.stat.usedBytes ?? 0;
     const utilization = ratio(used, total);
@@ -39,7 +85,7 @@ export function osdDfOf(
       host: map.osds.get(osd)?.host ?? "",
       deviceClass: deviceClassOf(map.crush, osd),
       crushWeight: (weights.get(osd) ?? 0) / WEIGHT_ONE,
-      reweight: (map.shares.get(osd)?.weight ?? 0) / WEIGHT_ONE,
+      reweight: (map.reweights.get(osd)?.weight ?? 0) / WEIGHT_ONE,
       isUp: map.osds.get(osd)?.up === true,
       totalBytes: total,
       usedBytes: used,
@@ -54,21 +100,22 @@ export function osdDfOf(
   });
   const counted = rows.filter(({ osd }) => isCounted(osd));
   const utilization = ratio(usedBytes, totalBytes);
-  return { rows, totalBytes, usedBytes, utilization, ...spreadOf(counted, average) };
+  return { rows, totalBytes, usedBytes, utilization, ...computeSpread(counted, average) };
 }
 
 /**
- * How full each OSD is, for comparing them. OSDs that share a disk all report the same usage, so in
- * that case each OSD's own data is measured against an equal part of its disk.
+ * The utilization of each OSD, for comparison with the others. OSDs that share a disk all report
+ * the same disk usage, so in that case each OSD's store size is divided by an equal share of its
+ * disk.
  */
-function fillsOf(board: OsdBoard, disks: readonly Disk[]) {
+function computeFillRatios(stats: OsdStatsTable, disks: readonly Disk[]) {
   const isShared = disks.some(({ osds }) => osds.length > 1);
   const fills = new Map<OsdId, number>();
   let sum = 0;
   for (const { osds, newest } of disks) {
     for (const osd of osds) {
       const bytes = isShared
-        ? (board.entries.get(osd)?.stat.storeBytes ?? 0)
+        ? (stats.entries.get(osd)?.stat.storeBytes ?? 0)
         : newest.stat.usedBytes;
       fills.set(osd, ratio(bytes * osds.length, newest.stat.totalBytes));
       sum += bytes;
@@ -77,7 +124,7 @@ function fillsOf(board: OsdBoard, disks: readonly Disk[]) {
   return { fills, isShared, average: ratio(sum, capacityOf(disks).totalBytes) };
 }
 
-function spreadOf(
+function computeSpread(
   rows: readonly OsdDfRow[],
   average: number,
 ): Pick<OsdDf, "minVariance" | "maxVariance" | "deviation"> {
@@ -92,9 +139,9 @@ function spreadOf(
   return { minVariance, maxVariance, deviation: Math.sqrt(squares / rows.length) };
 }
 
-/** 0 where there is nothing to divide by. */
-export function ratio(part: number, whole: number): number {
-  return whole === 0 ? 0 : part / whole;
+/** Returns 0 if `whole` is 0. */
+export function ratio(part: number, total: number): number {
+  return total === 0 ? 0 : part / total;
 }
 
 function deviceClassOf({ itemClasses, classNames }: CrushMap, osd: OsdId): string {
@@ -103,7 +150,7 @@ function deviceClassOf({ itemClasses, classNames }: CrushMap, osd: OsdId): strin
 
 const weightsByMap = new WeakMap<CrushMap, ReadonlyMap<OsdId, number>>();
 
-/** 16.16, of where the device stands. Shadow trees repeat those of the trees that they are of. */
+/** The CRUSH weight of each device, in 16.16 fixed point. */
 export function deviceWeights(map: CrushMap): ReadonlyMap<OsdId, number> {
   const known = weightsByMap.get(map);
   if (known !== undefined) return known;

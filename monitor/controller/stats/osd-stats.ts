@@ -1,6 +1,8 @@
 /**
- * Statistics of the OSDs, from what they report: the newest figures of each, and rates over the last seconds. A report says
- * what happened since the one before, so the first one of an incarnation says nothing of rates: nobody knows since when.
+ * OSD statistics: the latest report of each OSD, and I/O rates over a sliding window.
+ *
+ * Reports carry deltas, so the first report of an incarnation covers an unknown interval and does
+ * not count toward rates.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -9,11 +11,11 @@ import type { IoRates } from "../../../cluster/message/query.ts";
 import type { StatsReport } from "./pg-stats.ts";
 
 export const RATE_WINDOW_MS = 10_000;
-/** Of one OSD; one that reports more often has its reports joined. */
-const SAMPLES_MAX = 16;
-const SAMPLE_MS_MIN = RATE_WINDOW_MS / SAMPLES_MAX;
+/** Maximum samples kept per OSD. More frequent reports are merged. */
+const MAX_SAMPLES = 16;
+const MIN_SAMPLE_MS = RATE_WINDOW_MS / MAX_SAMPLES;
 
-const RATED = [
+const RATE_FIELDS = [
   "readOps",
   "writeOps",
   "readBytes",
@@ -33,21 +35,21 @@ interface Sample {
 export interface OsdEntry {
   readonly nonce: number;
   readonly stat: OsdStat;
-  readonly heardMs: number;
+  readonly reportedMs: number;
   readonly samples: readonly Sample[];
 }
 
-export interface OsdBoard {
+export interface OsdStatsTable {
   map: OsdMap | undefined;
   readonly entries: Map<OsdId, OsdEntry>;
   up: number;
   in: number;
-  /** When OSDs last went up or down, and in or out; undefined since the election. */
+  /** When an OSD last went up or down, and in or out. Undefined if none has since the election. */
   upChangedMs: number | undefined;
   inChangedMs: number | undefined;
 }
 
-export function createOsdBoard(): OsdBoard {
+export function createOsdStats(): OsdStatsTable {
   return {
     map: undefined,
     entries: new Map(),
@@ -58,53 +60,54 @@ export function createOsdBoard(): OsdBoard {
   };
 }
 
-/** To be told of every map that is published, in order. */
-export function followOsds(board: OsdBoard, map: OsdMap, nowMs: number): void {
-  const before = board.map;
+/** Must be called with every published map, in order. */
+export function syncOsdStats(stats: OsdStatsTable, map: OsdMap, nowMs: number): void {
+  const before = stats.map;
   if (before === map) return;
-  board.map = map;
-  if (before?.osds !== map.osds || before.shares !== map.shares)
-    countOsds(board, before, map, nowMs);
-  for (const [osd, { nonce }] of board.entries) {
+  stats.map = map;
+  if (before?.osds !== map.osds || before.reweights !== map.reweights)
+    countOsds(stats, before, map, nowMs);
+  for (const [osd, { nonce }] of stats.entries) {
     const info = map.osds.get(osd);
-    // Figures of one that is down stay, as what it had when it was seen last.
-    if (info === undefined || info.destroyed || info.nonce !== nonce) board.entries.delete(osd);
+    // A down OSD keeps its last statistics.
+    if (info === undefined || info.destroyed || info.nonce !== nonce) stats.entries.delete(osd);
   }
 }
 
-/** False if it is not from the incarnation that is up. */
-export function takeOsdStat(
-  board: OsdBoard,
+/** Returns false if the report is not from the incarnation that is up. */
+export function recordOsdStat(
+  stats: OsdStatsTable,
   map: OsdMap,
   { osd, nonce, stat }: Pick<StatsReport, "osd" | "nonce" | "stat">,
   nowMs: number,
 ): boolean {
-  followOsds(board, map, nowMs);
+  syncOsdStats(stats, map, nowMs);
   const info = map.osds.get(osd);
   if (info?.up !== true || info.nonce !== nonce) return false;
-  const known = board.entries.get(osd);
-  const samples = known === undefined ? [] : withSample(known, stat, nowMs);
-  board.entries.set(osd, { nonce, stat, heardMs: nowMs, samples });
+  const previous = stats.entries.get(osd);
+  const samples = previous === undefined ? [] : withSample(previous, stat, nowMs);
+  stats.entries.set(osd, { nonce, stat, reportedMs: nowMs, samples });
   return true;
 }
 
-/** Per second, over the last RATE_WINDOW_MS or as long as it is known. */
+/** Per-second rates over the last RATE_WINDOW_MS. */
 export function ratesOf({ samples }: OsdEntry, nowMs: number): IoRates {
   const rates = noRates();
   const recent = samples.filter(({ untilMs }) => nowMs - untilMs < RATE_WINDOW_MS);
   const [first] = recent;
   if (first === undefined) return rates;
-  const seconds = Math.max(nowMs - first.fromMs, SAMPLE_MS_MIN) / 1000;
-  for (const { done } of recent) for (const name of RATED) rates[name] += done[name] / seconds;
+  const seconds = Math.max(nowMs - first.fromMs, MIN_SAMPLE_MS) / 1000;
+  for (const { done } of recent)
+    for (const name of RATE_FIELDS) rates[name] += done[name] / seconds;
   return rates;
 }
 
-export function clusterRates(board: OsdBoard, nowMs: number): IoRates {
+export function clusterRates(stats: OsdStatsTable, nowMs: number): IoRates {
   const sum = noRates();
-  for (const entry of board.entries.values()) {
-    if (nowMs - entry.heardMs >= RATE_WINDOW_MS) continue;
+  for (const entry of stats.entries.values()) {
+    if (nowMs - entry.reportedMs >= RATE_WINDOW_MS) continue;
     const rates = ratesOf(entry, nowMs);
-    for (const name of RATED) sum[name] += rates[name];
+    for (const name of RATE_FIELDS) sum[name] += rates[name];
   }
   return sum;
 }
@@ -114,8 +117,8 @@ export interface Capacity {
   readonly usedBytes: number;
 }
 
-export function clusterCapacity(board: OsdBoard): Capacity {
-  return capacityOf(disksOf(board, board.entries.keys()));
+export function clusterCapacity(stats: OsdStatsTable): Capacity {
+  return capacityOf(groupByDisk(stats, stats.entries.keys()));
 }
 
 export interface Disk {
@@ -125,16 +128,16 @@ export interface Disk {
 }
 
 /** Groups OSDs by the file system they are on. OSDs that have not reported are left out. */
-export function disksOf(board: OsdBoard, osds: Iterable<OsdId>): Disk[] {
+export function groupByDisk(stats: OsdStatsTable, osds: Iterable<OsdId>): Disk[] {
   const disks = new Map<string | OsdId, Disk>();
   for (const osd of osds) {
-    const entry = board.entries.get(osd);
+    const entry = stats.entries.get(osd);
     if (entry === undefined) continue;
     const id = entry.stat.diskId ?? osd;
     const disk = disks.get(id) ?? { osds: [], newest: entry };
     disks.set(id, disk);
     disk.osds.push(osd);
-    if (entry.heardMs > disk.newest.heardMs) disk.newest = entry;
+    if (entry.reportedMs > disk.newest.reportedMs) disk.newest = entry;
   }
   return [...disks.values()];
 }
@@ -149,17 +152,17 @@ export function capacityOf(disks: readonly Disk[]): Capacity {
   return { totalBytes, usedBytes };
 }
 
-function withSample({ samples, heardMs }: OsdEntry, stat: OsdStat, nowMs: number): Sample[] {
+function withSample({ samples, reportedMs }: OsdEntry, stat: OsdStat, nowMs: number): Sample[] {
   const kept = samples.filter(({ untilMs }) => nowMs - untilMs < RATE_WINDOW_MS);
   const last = kept.at(-1);
-  if (last !== undefined && nowMs - last.fromMs < SAMPLE_MS_MIN) {
-    for (const name of RATED) last.done[name] += stat[name];
+  if (last !== undefined && nowMs - last.fromMs < MIN_SAMPLE_MS) {
+    for (const name of RATE_FIELDS) last.done[name] += stat[name];
     last.untilMs = nowMs;
     return kept;
   }
   const done = noRates();
-  for (const name of RATED) done[name] = stat[name];
-  return [...kept, { fromMs: heardMs, untilMs: nowMs, done }];
+  for (const name of RATE_FIELDS) done[name] = stat[name];
+  return [...kept, { fromMs: reportedMs, untilMs: nowMs, done }];
 }
 
 export function noRates(): Mutable<IoRates> {
@@ -173,15 +176,20 @@ export function noRates(): Mutable<IoRates> {
   };
 }
 
-function countOsds(board: OsdBoard, before: OsdMap | undefined, map: OsdMap, nowMs: number): void {
-  board.up = 0;
-  board.in = 0;
+function countOsds(
+  stats: OsdStatsTable,
+  before: OsdMap | undefined,
+  map: OsdMap,
+  nowMs: number,
+): void {
+  stats.up = 0;
+  stats.in = 0;
   let hasUpChanged = false;
   let hasInChanged = false;
   for (const [osd, { up }] of map.osds) {
     const isIn = isOsdIn(map, osd);
-    board.up += Number(up);
-    board.in += Number(isIn);
+    stats.up += Number(up);
+    stats.in += Number(isIn);
     if (before === undefined) continue;
     hasUpChanged ||= (before.osds.get(osd)?.up === true) !== up;
     hasInChanged ||= isOsdIn(before, osd) !== isIn;
@@ -191,10 +199,10 @@ function countOsds(board: OsdBoard, before: OsdMap | undefined, map: OsdMap, now
     hasUpChanged ||= up;
     hasInChanged ||= isOsdIn(before, osd);
   }
-  if (hasUpChanged) board.upChangedMs = nowMs;
-  if (hasInChanged) board.inChangedMs = nowMs;
+  if (hasUpChanged) stats.upChangedMs = nowMs;
+  if (hasInChanged) stats.inChangedMs = nowMs;
 }
 
-export function isOsdIn({ osds, shares }: OsdMap, osd: OsdId): boolean {
-  return osds.has(osd) && (shares.get(osd)?.weight ?? 0) > 0;
+export function isOsdIn({ osds, reweights }: OsdMap, osd: OsdId): boolean {
+  return osds.has(osd) && (reweights.get(osd)?.weight ?? 0) > 0;
 }

@@ -1,4 +1,4 @@
-/** What is asked of the statistics of PGs: pages of rows, those that are stuck, and examples for people. */
+/** Queries over PG statistics: paged listings for `pg ls`, and searches for health checks. */
 import { assert } from "../../../cluster/base/assert.ts";
 import { epoch, type PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -7,20 +7,23 @@ import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgState } from "../../../cluster/map/pg-state.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import {
-  PG_PAGE_MAX,
-  PG_TROUBLES,
+  MAX_PG_PAGE_SIZE,
   type PgFilter,
   type PgRow,
-  type PgTrouble,
+  STUCK_STATES,
+  type StuckState,
 } from "../../../cluster/message/query.ts";
-import { belongsTo, placeSome } from "./pg-mappings.ts";
-import type { PgBoard } from "./pg-stats.ts";
-import { isInTrouble, type PoolRows } from "./pool-pg-stats.ts";
+import { isMappedTo, refreshMappings } from "./mapping-cache.ts";
+import type { PgStatsTable } from "./pg-stats.ts";
+import { isInStuckState, type PoolPgStats } from "./pool-pg-stats.ts";
 
-/** Takes some 20 ms; those that are still due then count where they were. */
-const PLACED_PER_QUESTION = 2_000;
+/**
+ * Maximum dirty mappings recomputed per query (about 20 ms). The remaining PGs are filtered by
+ * their previous mapping.
+ */
+const MAPPINGS_PER_QUERY = 2_000;
 
-export interface PgQuestion {
+export interface PgQuery {
   readonly filter: PgFilter;
   readonly after?: PgId | undefined;
   readonly limit: number;
@@ -31,45 +34,45 @@ export interface PgPage {
   readonly next: PgId | undefined;
 }
 
-/** The first `limit` PGs behind `after` that pass the filter. */
-export function pgPage(
-  board: PgBoard,
+/** The first `limit` PGs after `after` that match the filter. */
+export function listPgPage(
+  stats: PgStatsTable,
   map: OsdMap,
-  { filter, after, limit }: PgQuestion,
+  { filter, after, limit }: PgQuery,
   nowMs: number,
 ): PgPage {
-  const max = Math.max(1, Math.min(limit, PG_PAGE_MAX));
-  if (filter.osd !== undefined) placeSome(board.places, PLACED_PER_QUESTION);
+  const max = Math.max(1, Math.min(limit, MAX_PG_PAGE_SIZE));
+  if (filter.osd !== undefined) refreshMappings(stats.cache, MAPPINGS_PER_QUERY);
   const rows: PgRow[] = [];
   let last: PgId | undefined;
-  for (const id of poolsInOrder(board)) {
+  for (const id of poolsInOrder(stats)) {
     if (filter.pool !== undefined && filter.pool !== id) continue;
     if (after !== undefined && id < after.pool) continue;
-    const pool = rowsOf(board, id);
+    const pool = poolStatsOf(stats, id);
     for (let seed = after?.pool === id ? after.seed + 1 : 0; seed < pool.pgNum; seed++) {
-      if (!passes(board, map, filter, pool, seed, nowMs)) continue;
-      // One more has been found than fits: there is a next page.
+      if (!matchesFilter(stats, map, filter, pool, seed, nowMs)) continue;
+      // There is one more match than fits, so there is a next page.
       if (rows.length === max) return { rows, next: last };
       last = { pool: id, seed };
-      rows.push(pgRowOf(map, pool, seed, nowMs));
+      rows.push(buildPgRow(map, pool, seed, nowMs));
     }
   }
   return { rows, next: undefined };
 }
 
-/** All that is given must be so. */
+/** A PG must meet all of the given conditions. */
 export interface PgSearch {
-  /** Any of these bits is set. */
+  /** At least one of these state bits is set. */
   readonly anyOf?: PgState;
-  /** Nobody has said anything of it. */
+  /** The PG has not been reported. */
   readonly isUnknown?: true;
-  readonly trouble?: PgTrouble;
-  /** In that trouble for so long. */
+  readonly stuckState?: StuckState;
+  /** Minimum time in that stuck state. */
   readonly sinceMs?: number;
 }
 
-export interface PgsFound<Name extends string> {
-  /** Each PG once, however many of the searches find it. */
+export interface SearchResult<Name extends string> {
+  /** Counts a PG once, even if several searches match it. */
   readonly count: number;
   readonly counts: Readonly<Record<Name, number>>;
   readonly examples: readonly PgRow[];
@@ -80,44 +83,44 @@ export interface FindOptions {
 }
 
 /**
- * Counters tell how many PGs are in a state, so that their rows are walked over only for examples, or where it matters since
- * when.
+ * Uses the per-state counters where possible. PGs are scanned only for examples and for searches
+ * with a minimum duration.
  */
 export function findPgs<const Name extends string>(
-  board: PgBoard,
+  stats: PgStatsTable,
   map: OsdMap,
   searches: Readonly<Record<Name, PgSearch>>,
   { exampleCount }: FindOptions,
   nowMs: number,
-): PgsFound<Name> {
+): SearchResult<Name> {
   const named = Object.entries<PgSearch>(searches);
-  const isTimed = named.some(([, { sinceMs = 0 }]) => sinceMs > 0);
+  const hasMinDuration = named.some(([, { sinceMs = 0 }]) => sinceMs > 0);
   const counts = named.map(() => 0);
   const examples: PgRow[] = [];
   let count = 0;
-  for (const id of poolsInOrder(board)) {
-    const pool = rowsOf(board, id);
-    const byState = candidates(pool, named);
-    for (const [state, fitting] of isTimed ? [] : byState) {
+  for (const id of poolsInOrder(stats)) {
+    const pool = poolStatsOf(stats, id);
+    const byState = matchSearchesByState(pool, named);
+    for (const [state, matching] of hasMinDuration ? [] : byState) {
       const inState = pool.counts.get(state) ?? 0;
-      for (const at of fitting) counts[at] = (counts[at] as number) + inState;
+      for (const at of matching) counts[at] = (counts[at] as number) + inState;
       count += inState;
     }
-    if (byState.size === 0 || (!isTimed && examples.length >= exampleCount)) continue;
+    if (byState.size === 0 || (!hasMinDuration && examples.length >= exampleCount)) continue;
     for (let seed = 0; seed < pool.pgNum; seed++) {
-      const fitting = byState.get(pool.states[seed] as number);
-      if (fitting === undefined) continue;
-      let isFound = !isTimed;
-      for (let index = 0; isTimed && index < fitting.length; index++) {
-        const at = fitting[index] as number;
-        if (!isLongEnough(pool, seed, (named[at] as NamedSearch)[1], nowMs)) continue;
+      const matching = byState.get(pool.states[seed] as number);
+      if (matching === undefined) continue;
+      let isFound = !hasMinDuration;
+      for (let index = 0; hasMinDuration && index < matching.length; index++) {
+        const at = matching[index] as number;
+        if (!isStuckLongEnough(pool, seed, (named[at] as NamedSearch)[1], nowMs)) continue;
         counts[at] = (counts[at] as number) + 1;
         isFound = true;
       }
       if (!isFound) continue;
-      if (isTimed) count += 1;
-      if (examples.length < exampleCount) examples.push(pgRowOf(map, pool, seed, nowMs));
-      else if (!isTimed) break;
+      if (hasMinDuration) count += 1;
+      if (examples.length < exampleCount) examples.push(buildPgRow(map, pool, seed, nowMs));
+      else if (!hasMinDuration) break;
     }
   }
   const byName = Object.fromEntries(named.map(([name], at) => [name, counts[at]]));
@@ -126,37 +129,40 @@ export function findPgs<const Name extends string>(
 
 type NamedSearch = readonly [string, PgSearch];
 
-/** Of each state that PGs of the pool are in, the searches that it fits; no state that fits none. */
-function candidates(pool: PoolRows, named: readonly NamedSearch[]): Map<PgState, number[]> {
+/** Maps each state in the pool to the indexes of the searches that it matches, if any. */
+function matchSearchesByState(
+  pool: PoolPgStats,
+  named: readonly NamedSearch[],
+): Map<PgState, number[]> {
   const byState = new Map<PgState, number[]>();
   for (const state of pool.counts.keys()) {
-    const fitting = named.flatMap(([, search], at) => (fitsState(state, search) ? [at] : []));
-    if (fitting.length > 0) byState.set(state, fitting);
+    const matching = named.flatMap(([, search], at) => (matchesState(state, search) ? [at] : []));
+    if (matching.length > 0) byState.set(state, matching);
   }
   return byState;
 }
 
-function fitsState(state: PgState, { anyOf, isUnknown, trouble }: PgSearch): boolean {
+function matchesState(state: PgState, { anyOf, isUnknown, stuckState }: PgSearch): boolean {
   if (anyOf !== undefined && (state & anyOf) === 0) return false;
   if (isUnknown && state !== 0) return false;
-  return trouble === undefined || isInTrouble(state, trouble);
+  return stuckState === undefined || isInStuckState(state, stuckState);
 }
 
-function isLongEnough(
-  pool: PoolRows,
+function isStuckLongEnough(
+  pool: PoolPgStats,
   seed: number,
-  { trouble, sinceMs = 0 }: PgSearch,
+  { stuckState, sinceMs = 0 }: PgSearch,
   nowMs: number,
 ): boolean {
-  if (trouble === undefined || sinceMs === 0) return true;
-  return nowMs - (pool.troubleSinceMs[trouble][seed] as number) >= sinceMs;
+  if (stuckState === undefined || sinceMs === 0) return true;
+  return nowMs - (pool.stuckSinceMs[stuckState][seed] as number) >= sinceMs;
 }
 
-function passes(
-  board: PgBoard,
+function matchesFilter(
+  stats: PgStatsTable,
   map: OsdMap,
   { osd, states, unknown, stuck }: PgFilter,
-  pool: PoolRows,
+  pool: PoolPgStats,
   seed: number,
   nowMs: number,
 ): boolean {
@@ -164,26 +170,26 @@ function passes(
   if (unknown && state !== 0) return false;
   if ((state & states) >>> 0 !== states) return false;
   if (stuck !== undefined) {
-    const since = pool.troubleSinceMs[stuck.trouble][seed] as number;
+    const since = pool.stuckSinceMs[stuck.trouble][seed] as number;
     if (!(nowMs - since >= stuck.sinceMs)) return false;
   }
   if (osd === undefined) return true;
   const pg = { pool: pool.pool, seed };
   const isUp = map.osds.get(osd)?.up === true;
   if (!isUp) return false;
-  return belongsTo(board.places, pg, osd) || pgEntry(map.pgTemp, pg)?.includes(osd) === true;
+  return isMappedTo(stats.cache, pg, osd) || pgEntry(map.pgTemp, pg)?.includes(osd) === true;
 }
 
-/** Where it stands is of the present map; the figures are those of its last report. */
-export function pgRowOf(map: OsdMap, pool: PoolRows, seed: number, nowMs: number): PgRow {
+/** The mapping comes from the current map, and the statistics from the last report. */
+function buildPgRow(map: OsdMap, pool: PoolPgStats, seed: number, nowMs: number): PgRow {
   const pg = { pool: pool.pool, seed };
   const placement = placementOf(map);
   const up = placement.pgToUp(pg);
   const acting = placement.pgToActing(pg);
-  const { figures } = pool;
+  const { columns } = pool;
   const at = (column: Float64Array): number => column[seed] as number;
-  const ago = (trouble: PgTrouble): number | undefined => {
-    const since = at(pool.troubleSinceMs[trouble]);
+  const ago = (stuckState: StuckState): number | undefined => {
+    const since = at(pool.stuckSinceMs[stuckState]);
     return Number.isNaN(since) ? undefined : Math.max(0, Math.floor(nowMs - since));
   };
   return {
@@ -193,25 +199,25 @@ export function pgRowOf(map: OsdMap, pool: PoolRows, seed: number, nowMs: number
     upPrimary: up.primary,
     acting: acting.osds,
     actingPrimary: acting.primary,
-    objects: at(figures.objects),
-    bytes: at(figures.bytes),
-    degraded: at(figures.degraded),
-    misplaced: at(figures.misplaced),
-    unfound: at(figures.unfound),
-    scrubErrors: at(figures.scrubErrors),
+    objects: at(columns.objects),
+    bytes: at(columns.bytes),
+    degraded: at(columns.degraded),
+    misplaced: at(columns.misplaced),
+    unfound: at(columns.unfound),
+    scrubErrors: at(columns.scrubErrors),
     reportEpoch: epoch(at(pool.epochs)),
     sequence: at(pool.sequences),
     lastClean: epoch(at(pool.lastCleans)),
-    troubleMs: Object.fromEntries(PG_TROUBLES.map((name) => [name, ago(name)])),
+    troubleMs: Object.fromEntries(STUCK_STATES.map((name) => [name, ago(name)])),
   };
 }
 
-function poolsInOrder(board: PgBoard): PoolId[] {
-  return [...board.pools.keys()].sort((left, right) => left - right);
+function poolsInOrder(stats: PgStatsTable): PoolId[] {
+  return [...stats.pools.keys()].sort((left, right) => left - right);
 }
 
-function rowsOf(board: PgBoard, id: PoolId): PoolRows {
-  const rows = board.pools.get(id);
-  assert(rows !== undefined, `pool ${id} has rows`);
-  return rows;
+function poolStatsOf(stats: PgStatsTable, id: PoolId): PoolPgStats {
+  const poolStats = stats.pools.get(id);
+  assert(poolStats !== undefined, `no statistics for pool ${id}`);
+  return poolStats;
 }

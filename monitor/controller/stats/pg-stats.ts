@@ -1,7 +1,8 @@
 /**
- * Statistics of all PGs, from what OSDs report: lost with the controller, gathered anew by the next one. Of a PG only its
- * acting primary by the present map is believed, in the incarnation that the map shows, and only what is newer by (epoch,
- * sequence): reports may come late, twice, or from one that does not know yet that it no longer leads.
+ * Statistics for all PGs, collected from OSD reports (Ceph's PGMap). They are kept in memory only.
+ *
+ * Reports can be late, duplicated or from a former primary. A PG's report is accepted only from its
+ * current acting primary, and only if it is newer by (epoch, sequence).
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import { type Epoch, epoch, type OsdId, type PoolId } from "../../../cluster/base/ids.ts";
@@ -12,171 +13,171 @@ import { isInState, type PgState, type PgStateName } from "../../../cluster/map/
 import type { OSD_REPORTS } from "../../../cluster/message/osd-report.ts";
 import type { TypeOf } from "../../../cluster/wire/codec.ts";
 import {
-  createPlaces,
-  followPlaces,
-  knownPrimaries,
-  type Places,
-  placeSome,
+  cachedPrimaries,
+  createMappingCache,
+  type MappingCache,
   primaryOf,
-} from "./pg-mappings.ts";
+  refreshMappings,
+  syncMappings,
+} from "./mapping-cache.ts";
 import {
-  createPoolRows,
+  createPoolPgStats,
   isNewer,
-  orphanRows,
+  markPgsStale,
   type PgSums,
-  type PoolRows,
-  SUMMED,
+  type PoolPgStats,
+  SUMMED_FIELDS,
   setCreating,
-  setRow,
-  setStale,
+  setStaleByReporter,
+  updatePg,
 } from "./pool-pg-stats.ts";
 
 export type StatsReport = TypeOf<typeof OSD_REPORTS.stats.body>;
 
-/** What a reporter said counts as stale when it has said nothing more for so long. */
-export const SILENCE_MS = 60_000;
-const SILENCE_CHECK_MS = 1_000;
-/** Placing one takes some 10 us. */
-const PLACED_PER_TICK = 500;
+/** An OSD's PGs become stale if it sends no report for this long. */
+export const REPORT_TIMEOUT_MS = 60_000;
+const TIMEOUT_CHECK_MS = 1_000;
+/** Maximum dirty mappings recomputed per tick. Each takes about 10 us. */
+const MAPPINGS_PER_TICK = 500;
 
 interface Reporter {
   readonly nonce: number;
-  /** When it spoke last, or was seen to be up. */
-  heardMs: number;
+  /** The time of the last report, or when the OSD was first seen up. */
+  reportedMs: number;
   isSilent: boolean;
 }
 
-export interface PgBoard {
+export interface PgStatsTable {
   map: OsdMap | undefined;
-  readonly pools: Map<PoolId, PoolRows>;
-  readonly places: Places;
-  /** Of the last epoch that may have moved PGs: what was said of them before may be about another place. */
-  movedAt: Epoch;
-  /** OSDs that are up, whether they have reported or not. */
+  readonly pools: Map<PoolId, PoolPgStats>;
+  readonly cache: MappingCache;
+  /** The last epoch that may have remapped PGs. Older reports may describe an old mapping. */
+  remappedAt: Epoch;
+  /** All up OSDs, whether they have reported or not. */
   readonly reporters: Map<OsdId, Reporter>;
   silenceCheckedMs: number;
 }
 
-/** Of a PG whose report was taken: how many copies are missing or not in their place. */
-export interface WorkReport {
+/** The number of degraded and misplaced replicas in an accepted PG report. */
+export interface RemainingWork {
   readonly pg: PgId;
   readonly epoch: number;
-  readonly amount: number;
+  readonly replicaCount: number;
 }
 
-export type StatsTaken =
-  | { readonly type: "taken"; readonly work: readonly WorkReport[] }
-  /** Nothing was taken: the sender is not up in that incarnation, or its map is newer, so it asks again later. */
+export type RecordResult =
+  | { readonly type: "recorded"; readonly work: readonly RemainingWork[] }
+  /** Rejected: the sender is not the incarnation that is up, or it has a newer map. */
   | { readonly type: "mismatch" | "ahead" };
 
-export function createPgBoard(): PgBoard {
+export function createPgStats(): PgStatsTable {
   return {
     map: undefined,
     pools: new Map(),
-    places: createPlaces(),
-    movedAt: epoch(0),
+    cache: createMappingCache(),
+    remappedAt: epoch(0),
     reporters: new Map(),
     silenceCheckedMs: Number.NEGATIVE_INFINITY,
   };
 }
 
-/** To be told of every map that is published, in order; the first is the one at the election. */
-export function followPgs(board: PgBoard, map: OsdMap, nowMs: number): void {
-  const before = board.map;
+/** Must be called with every published map, in order. */
+export function syncPgStats(stats: PgStatsTable, map: OsdMap, nowMs: number): void {
+  const before = stats.map;
   if (before === map) return;
-  board.map = map;
-  if (before === undefined || mayMovePgs(before, map)) board.movedAt = map.epoch;
-  followPlaces(board.places, map);
-  for (const [id, rows] of board.pools) {
-    // After a split every primary has new figures for all PGs, and says so.
-    if (map.pools.get(id)?.pgNum !== rows.pgNum) board.pools.delete(id);
+  stats.map = map;
+  if (before === undefined || mayMovePgs(before, map)) stats.remappedAt = map.epoch;
+  syncMappings(stats.cache, map);
+  for (const [id, pool] of stats.pools) {
+    // A change of pg_num invalidates all of the pool's statistics.
+    if (map.pools.get(id)?.pgNum !== pool.pgNum) stats.pools.delete(id);
   }
   for (const [id, { pgNum }] of map.pools) {
-    const known = board.pools.get(id);
-    const rows = known ?? createPoolRows(id, pgNum, nowMs);
-    board.pools.set(id, rows);
-    followCreating(rows, known && before?.creating.get(id), map.creating.get(id), nowMs);
+    const existing = stats.pools.get(id);
+    const pool = existing ?? createPoolPgStats(id, pgNum, nowMs);
+    stats.pools.set(id, pool);
+    syncCreating(pool, existing && before?.creating.get(id), map.creating.get(id), nowMs);
   }
-  if (before?.osds !== map.osds) followReporters(board, map, nowMs);
+  if (before?.osds !== map.osds) syncReporters(stats, map, nowMs);
 }
 
-export function takeStats(
-  board: PgBoard,
+export function recordPgStats(
+  stats: PgStatsTable,
   map: OsdMap,
   report: StatsReport,
   nowMs: number,
-): StatsTaken {
-  followPgs(board, map, nowMs);
+): RecordResult {
+  syncPgStats(stats, map, nowMs);
   const { osd, nonce, pgs } = report;
   const info = map.osds.get(osd);
   if (info?.up !== true || info.nonce !== nonce) return { type: "mismatch" };
   if (report.epoch > map.epoch) return { type: "ahead" };
-  hear(board, osd, nowMs);
-  const work: WorkReport[] = [];
+  touchReporter(stats, osd, nowMs);
+  const work: RemainingWork[] = [];
   for (const stat of pgs) {
     const { pg } = stat;
-    const rows = board.pools.get(pg.pool);
-    if (rows === undefined || pg.seed >= rows.pgNum) continue;
-    if (!isNewer(rows, pg.seed, report.epoch, stat.sequence)) continue;
-    if (primaryOf(board.places, pg) !== osd) continue;
-    setRow(rows, { reporter: osd, epoch: report.epoch, stat }, nowMs);
-    work.push({ pg, epoch: report.epoch, amount: stat.degraded + stat.misplaced });
+    const pool = stats.pools.get(pg.pool);
+    if (pool === undefined || pg.seed >= pool.pgNum) continue;
+    if (!isNewer(pool, pg.seed, report.epoch, stat.sequence)) continue;
+    if (primaryOf(stats.cache, pg) !== osd) continue;
+    updatePg(pool, { reporter: osd, epoch: report.epoch, stat }, nowMs);
+    work.push({ pg, epoch: report.epoch, replicaCount: stat.degraded + stat.misplaced });
   }
-  return { type: "taken", work };
+  return { type: "recorded", work };
 }
 
-/** `lateMs` as in a Tick: what the OSDs said meanwhile still waits in the queue. */
-export function tickPgs(
-  board: PgBoard,
+/** A late tick extends the report deadlines, because the OSDs' reports may be queued unread. */
+export function tickPgStats(
+  stats: PgStatsTable,
   { lateMs }: { readonly lateMs: number },
   nowMs: number,
 ): void {
-  for (const reporter of lateMs > 0 ? board.reporters.values() : []) reporter.heardMs += lateMs;
-  placeSome(board.places, PLACED_PER_TICK);
-  if (nowMs - board.silenceCheckedMs < SILENCE_CHECK_MS) return;
-  board.silenceCheckedMs = nowMs;
+  for (const reporter of lateMs > 0 ? stats.reporters.values() : []) reporter.reportedMs += lateMs;
+  refreshMappings(stats.cache, MAPPINGS_PER_TICK);
+  if (nowMs - stats.silenceCheckedMs < TIMEOUT_CHECK_MS) return;
+  stats.silenceCheckedMs = nowMs;
   const silent = new Set<number>();
-  const fallen = new Set<number>();
-  for (const [osd, reporter] of board.reporters) {
-    if (nowMs - reporter.heardMs < SILENCE_MS) continue;
+  const newlySilent = new Set<number>();
+  for (const [osd, reporter] of stats.reporters) {
+    if (nowMs - reporter.reportedMs < REPORT_TIMEOUT_MS) continue;
     silent.add(osd);
-    if (!reporter.isSilent) fallen.add(osd);
+    if (!reporter.isSilent) newlySilent.add(osd);
     reporter.isSilent = true;
   }
   if (silent.size === 0) return;
-  for (const rows of board.pools.values()) {
-    if (fallen.size > 0) setStale(rows, (osd) => fallen.has(osd), true, nowMs);
-    // What its predecessor said of a PG is of no use once it leads there and says nothing.
-    const leaders = knownPrimaries(board.places, rows.pool);
-    const isLost = (seed: number, osd: number): boolean => {
-      const leader = leaders?.(seed) ?? osd;
-      return leader !== osd && silent.has(leader);
+  for (const pool of stats.pools.values()) {
+    if (newlySilent.size > 0) setStaleByReporter(pool, (osd) => newlySilent.has(osd), true, nowMs);
+    // If a PG's new primary is silent, the old primary's report is stale too.
+    const primaries = cachedPrimaries(stats.cache, pool.pool);
+    const hasSilentNewPrimary = (seed: number, osd: number): boolean => {
+      const primary = primaries?.(seed) ?? osd;
+      return primary !== osd && silent.has(primary);
     };
-    orphanRows(rows, isLost, nowMs);
+    markPgsStale(pool, hasSilentNewPrimary, nowMs);
   }
 }
 
-/** Those that are up and have said nothing for SILENCE_MS. */
-export function silentOsds(board: PgBoard): OsdId[] {
-  return [...board.reporters].flatMap(([osd, { isSilent }]) => (isSilent ? [osd] : []));
+/** The up OSDs that have not reported for REPORT_TIMEOUT_MS. */
+export function findSilentOsds(stats: PgStatsTable): OsdId[] {
+  return [...stats.reporters].flatMap(([osd, { isSilent }]) => (isSilent ? [osd] : []));
 }
 
 export interface PgCounts {
   readonly pgCount: number;
   readonly states: ReadonlyMap<PgState, number>;
   readonly sums: Readonly<PgSums>;
-  /** Objects, each as often as its pool wants it. */
+  /** The expected number of replicas: objects times pool size. */
   readonly copies: number;
 }
 
 export interface PgSummary extends PgCounts {
-  /** PGs of which nobody has said anything since the election. */
-  readonly unheardCount: number;
+  /** The number of PGs that have not been reported since the election. */
+  readonly unreportedCount: number;
   readonly pools: ReadonlyMap<PoolId, PgCounts>;
 }
 
-/** Costs by pools and kinds of states, not by PGs. */
-export function pgSummary(board: PgBoard, map: OsdMap): PgSummary {
+/** Takes time proportional to the number of pools and distinct states, not PGs. */
+export function summarizePgs(stats: PgStatsTable, map: OsdMap): PgSummary {
   const pools = new Map<PoolId, PgCounts>();
   const states = new Map<PgState, number>();
   const sums: PgSums = {
@@ -189,89 +190,96 @@ export function pgSummary(board: PgBoard, map: OsdMap): PgSummary {
   };
   let pgCount = 0;
   let copies = 0;
-  let unheardCount = 0;
-  for (const [id, rows] of board.pools) {
-    const poolCopies = rows.sums.objects * (map.poolSettings.get(id)?.size ?? 0);
-    const pool = {
-      pgCount: rows.pgNum,
-      states: new Map(rows.counts),
-      sums: { ...rows.sums },
+  let unreportedCount = 0;
+  for (const [id, poolStats] of stats.pools) {
+    const poolCopies = poolStats.sums.objects * (map.poolSettings.get(id)?.size ?? 0);
+    const poolCounts = {
+      pgCount: poolStats.pgNum,
+      states: new Map(poolStats.counts),
+      sums: { ...poolStats.sums },
       copies: poolCopies,
     };
-    pools.set(id, pool);
-    for (const [state, count] of rows.counts) states.set(state, (states.get(state) ?? 0) + count);
-    for (const name of SUMMED) sums[name] += rows.sums[name];
-    pgCount += rows.pgNum;
+    pools.set(id, poolCounts);
+    for (const [state, count] of poolStats.counts)
+      states.set(state, (states.get(state) ?? 0) + count);
+    for (const name of SUMMED_FIELDS) sums[name] += poolStats.sums[name];
+    pgCount += poolStats.pgNum;
     copies += poolCopies;
-    unheardCount += rows.pgNum - rows.heardCount;
+    unreportedCount += poolStats.pgNum - poolStats.reportedCount;
   }
-  return { pgCount, states, sums, copies, unheardCount, pools };
+  return { pgCount, states, sums, copies, unreportedCount, pools };
 }
 
-/** How many PGs are in states with that word. */
-export function countIn({ states }: PgCounts, name: PgStateName): number {
+/** The number of PGs whose state includes `name`. */
+export function countPgsInState({ states }: PgCounts, name: PgStateName): number {
   let sum = 0;
   for (const [state, count] of states) if (isInState(state, name)) sum += count;
   return sum;
 }
 
 /**
- * Below it no PG needs an epoch any more (C7). Undefined while there is a PG that nobody has told of since the election and
- * that is not known from the map either, as one that is being created: its past may need any epoch.
+ * The oldest epoch that any PG may need (invariant C7; Ceph's min_last_epoch_clean). Undefined
+ * while a PG is neither reported nor listed as creating, because it could need any epoch.
  */
-export function pgFloor(board: PgBoard, map: OsdMap): Epoch | undefined {
-  let floor: number = map.epoch;
+export function findMinRequiredEpoch(stats: PgStatsTable, map: OsdMap): Epoch | undefined {
+  let minEpoch: number = map.epoch;
   for (const id of map.pools.keys()) {
-    const rows = board.pools.get(id);
-    if (rows === undefined) return undefined;
+    const pool = stats.pools.get(id);
+    if (pool === undefined) return undefined;
     const creating = map.creating.get(id);
-    for (let seed = 0; seed < rows.pgNum; seed++) {
-      const created = rows.isCreating[seed] === 1 ? creating?.get(seed) : undefined;
-      if (rows.isHeard[seed] === 1) floor = Math.min(floor, rows.lastCleans[seed] as number);
+    for (let seed = 0; seed < pool.pgNum; seed++) {
+      const created = pool.isCreating[seed] === 1 ? creating?.get(seed) : undefined;
+      if (pool.isReported[seed] === 1)
+        minEpoch = Math.min(minEpoch, pool.lastCleans[seed] as number);
       else if (created === undefined) return undefined;
-      if (created !== undefined) floor = Math.min(floor, created);
+      if (created !== undefined) minEpoch = Math.min(minEpoch, created);
     }
   }
-  return epoch(floor);
+  return epoch(minEpoch);
 }
 
-function hear(board: PgBoard, osd: OsdId, nowMs: number): void {
-  const known = board.reporters.get(osd);
-  assert(known !== undefined, `osd.${osd} is up`);
-  known.heardMs = Math.max(known.heardMs, nowMs);
-  if (!known.isSilent) return;
-  known.isSilent = false;
-  for (const rows of board.pools.values())
-    setStale(rows, (reporter) => reporter === osd, false, nowMs);
+function touchReporter(stats: PgStatsTable, osd: OsdId, nowMs: number): void {
+  const existing = stats.reporters.get(osd);
+  assert(existing !== undefined, `osd.${osd} is not a known reporter`);
+  existing.reportedMs = Math.max(existing.reportedMs, nowMs);
+  if (!existing.isSilent) return;
+  existing.isSilent = false;
+  for (const pool of stats.pools.values())
+    setStaleByReporter(pool, (reporter) => reporter === osd, false, nowMs);
 }
 
-type Creating = ReadonlyMap<number, Epoch> | undefined;
+type CreatingPgs = ReadonlyMap<number, Epoch> | undefined;
 
-function followCreating(rows: PoolRows, before: Creating, after: Creating, nowMs: number): void {
+function syncCreating(
+  pool: PoolPgStats,
+  before: CreatingPgs,
+  after: CreatingPgs,
+  nowMs: number,
+): void {
   if (before === after) return;
   for (const seed of before?.keys() ?? []) {
-    if (seed < rows.pgNum && after?.has(seed) !== true) setCreating(rows, seed, false, nowMs);
+    if (seed < pool.pgNum && after?.has(seed) !== true) setCreating(pool, seed, false, nowMs);
   }
   for (const seed of after?.keys() ?? []) {
-    if (seed < rows.pgNum && before?.has(seed) !== true) setCreating(rows, seed, true, nowMs);
+    if (seed < pool.pgNum && before?.has(seed) !== true) setCreating(pool, seed, true, nowMs);
   }
 }
 
-/** Incarnations that ended cannot speak for their PGs any more. */
-function followReporters(board: PgBoard, { osds }: OsdMap, nowMs: number): void {
-  const gone = new Set<number>();
-  for (const [osd, { nonce }] of board.reporters) {
+/** Marks PGs stale if the incarnation that reported them has ended. */
+function syncReporters(stats: PgStatsTable, { osds }: OsdMap, nowMs: number): void {
+  const endedOsds = new Set<number>();
+  for (const [osd, { nonce }] of stats.reporters) {
     const info = osds.get(osd);
     if (info?.up === true && info.nonce === nonce) continue;
-    gone.add(osd);
-    board.reporters.delete(osd);
+    endedOsds.add(osd);
+    stats.reporters.delete(osd);
   }
   for (const [osd, { up, nonce }] of osds) {
-    if (!up || board.reporters.has(osd)) continue;
-    board.reporters.set(osd, { nonce, heardMs: nowMs, isSilent: false });
+    if (!up || stats.reporters.has(osd)) continue;
+    stats.reporters.set(osd, { nonce, reportedMs: nowMs, isSilent: false });
   }
-  if (gone.size === 0) return;
-  for (const rows of board.pools.values()) {
-    orphanRows(rows, (_, reporter) => gone.has(reporter), nowMs);
+  if (endedOsds.size === 0) return;
+  for (const pool of stats.pools.values()) {
+    markPgsStale(pool, (_, reporter) => endedOsds.has(reporter), nowMs);
   }
 }

@@ -1,52 +1,47 @@
-/** How much pools hold, and how much still fits: `df`, as Ceph computes it. */
+/** Pool usage and available space, computed as in `ceph df`. */
 import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { ruleIdOf } from "../../../cluster/map/pool.ts";
-import {
-  type PoolFacts,
-  type PoolSettings,
-  placementPool,
-} from "../../../cluster/map/pool-info.ts";
-import { ruleShape } from "../../../cluster/map/rule-shape.ts";
-import { POOLS_MAX, type PoolDfRow } from "../../../cluster/message/query.ts";
+import { type PoolInfo, type PoolSettings, placementPool } from "../../../cluster/map/pool-info.ts";
+import { analyzeRule } from "../../../cluster/map/rule-constraints.ts";
+import { MAX_LISTED_POOLS, type PoolDfRow } from "../../../cluster/message/query.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { ratio } from "./osd-df.ts";
-import { disksOf, type OsdBoard } from "./osd-stats.ts";
+import { groupByDisk, type OsdStatsTable } from "./osd-stats.ts";
 import type { PgCounts, PgSummary } from "./pg-stats.ts";
 
-type Shares = OsdMap["shares"];
+type Reweights = OsdMap["reweights"];
 
-/** `advice` has what pg-advice.ts says of a pool. */
-export function poolDfOf(
-  board: OsdBoard,
+export function computePoolDf(
+  stats: OsdStatsTable,
   map: OsdMap,
   { pools }: Pick<PgSummary, "pools">,
-  advice: ReadonlyMap<PoolId, PoolDfRow["advice"]> = new Map(),
+  recommendations: ReadonlyMap<PoolId, PoolDfRow["advice"]> = new Map(),
 ): PoolDfRow[] {
-  // Most pools share a rule, and with it the table of its OSDs.
+  // Pools with the same rule share one `osdFractions` result, so it serves as the cache key.
   const availableBytes = new Map<ReadonlyMap<OsdId, number>, number | undefined>();
-  const listed = [...map.poolSettings].slice(0, POOLS_MAX);
+  const listed = [...map.poolSettings].slice(0, MAX_LISTED_POOLS);
   return listed.flatMap(([pool, settings]) => {
-    const facts = map.pools.get(pool);
+    const info = map.pools.get(pool);
     const counts = pools.get(pool);
-    if (facts === undefined || counts === undefined) return [];
+    if (info === undefined || counts === undefined) return [];
     const { objects, bytes, degraded, misplaced, unfound } = counts.sums;
-    const factor = rawFactor(facts, settings);
-    const shares = osdShares(map, pool);
-    const available = availableBytes.has(shares)
-      ? availableBytes.get(shares)
-      : availableBytesOf(board, map, shares);
-    availableBytes.set(shares, available);
+    const factor = rawFactor(info, settings);
+    const fractions = osdFractions(map, pool);
+    const available = availableBytes.has(fractions)
+      ? availableBytes.get(fractions)
+      : computeAvailableBytes(stats, map, fractions);
+    availableBytes.set(fractions, available);
     const maxAvailBytes = available === undefined ? undefined : available / factor;
     const { name, quotaBytes, quotaObjects } = settings;
     return [
       {
         pool,
         name,
-        pgNum: facts.pgNum,
+        pgNum: info.pgNum,
         objects,
         storedBytes: bytes,
-        usedBytes: bytes * factor * wholeness(counts),
+        usedBytes: bytes * factor * replicatedFraction(counts),
         maxAvailBytes,
         usedRatio: ratio(bytes, bytes + (maxAvailBytes ?? 0)),
         quotaBytes,
@@ -55,13 +50,15 @@ export function poolDfOf(
         degraded,
         misplaced,
         unfound,
-        advice: advice.get(pool),
+        advice: recommendations.get(pool),
       },
     ];
   });
 }
 
-/** How much of the quota is used, by what there is more of; undefined without one. */
+/**
+ * The used fraction of whichever quota is closer to its limit, or undefined if the pool has none.
+ */
 export function quotaRatioOf(
   { quotaBytes, quotaObjects }: PoolSettings,
   { sums }: PgCounts,
@@ -72,82 +69,83 @@ export function quotaRatioOf(
   return ratios.length === 0 ? undefined : Math.max(...ratios);
 }
 
-/** Pools of which the map says something else than what they hold: for the next epoch. */
-export function quotaFullDue(
+/** The pools whose quota-full flag must change, with the new values. */
+export function findQuotaFlagChanges(
   map: OsdMap,
   { pools }: Pick<PgSummary, "pools">,
 ): [PoolId, boolean][] {
   return [...map.poolSettings].flatMap(([id, settings]): [PoolId, boolean][] => {
-    const facts = map.pools.get(id);
+    const info = map.pools.get(id);
     const counts = pools.get(id);
-    if (facts === undefined || counts === undefined) return [];
+    if (info === undefined || counts === undefined) return [];
     const isFull = (quotaRatioOf(settings, counts) ?? 0) >= 1;
-    return isFull === facts.isQuotaFull ? [] : [[id, isFull]];
+    return isFull === info.isQuotaFull ? [] : [[id, isFull]];
   });
 }
 
 /**
- * Bytes on disks for each byte stored. The map does not say how many shards of an erasure-coded object are data; Ceph's
- * default is that min_size is one more.
+ * Raw bytes per stored byte. The map does not record k for erasure-coded pools, so this assumes
+ * Ceph's default of min_size = k + 1.
  */
-export function rawFactor({ type }: PoolFacts, { size, minSize }: PoolSettings): number {
+export function rawFactor({ type }: PoolInfo, { size, minSize }: PoolSettings): number {
   return type === "replicated" ? size : size / Math.max(1, minSize - 1);
 }
 
-/** The share of the copies that there are. */
-function wholeness({ copies, sums }: PgCounts): number {
+/** The fraction of the expected replicas that exist. */
+function replicatedFraction({ copies, sums }: PgCounts): number {
   return copies === 0 ? 1 : Math.max(0, copies - sums.degraded) / copies;
 }
 
 /**
- * What fits on the pool's OSDs together, each filled by its weight, until the first of them is full. Undefined if its rule
- * has no such OSDs or none of them has reported.
+ * The raw bytes that the pool can take until its first OSD is full. Undefined if none of its OSDs
+ * has reported.
  */
-function availableBytesOf(
-  board: OsdBoard,
+function computeAvailableBytes(
+  stats: OsdStatsTable,
   map: OsdMap,
-  shares: ReadonlyMap<OsdId, number>,
+  fractions: ReadonlyMap<OsdId, number>,
 ): number | undefined {
-  let least: number | undefined;
-  for (const { osds, newest } of disksOf(board, shares.keys())) {
+  let minAvailable: number | undefined;
+  for (const { osds, newest } of groupByDisk(stats, fractions.keys())) {
     const { stat } = newest;
     if (stat.totalBytes === 0) continue;
-    const share = osds.reduce((sum, osd) => sum + (shares.get(osd) ?? 0), 0);
+    const fraction = osds.reduce((sum, osd) => sum + (fractions.get(osd) ?? 0), 0);
     const free = Math.max(0, stat.totalBytes * map.ratios.full - stat.usedBytes);
-    least = Math.min(least ?? Number.POSITIVE_INFINITY, free / share);
+    minAvailable = Math.min(minAvailable ?? Number.POSITIVE_INFINITY, free / fraction);
   }
-  return least;
+  return minAvailable;
 }
 
-interface RuleShares {
-  readonly shares: Shares;
+interface CachedFractions {
+  readonly reweights: Reweights;
   readonly byRule: Map<number, ReadonlyMap<OsdId, number>>;
 }
-const sharesByMap = new WeakMap<CrushMap, RuleShares>();
+const fractionCache = new WeakMap<CrushMap, CachedFractions>();
 
-/** The OSDs that the pool's rule can choose, and which part of its data falls to each by weight. */
-export function osdShares(map: OsdMap, pool: PoolId): ReadonlyMap<OsdId, number> {
-  const facts = map.pools.get(pool);
+/** The fraction of the pool's data that each eligible OSD is expected to hold. */
+export function osdFractions(map: OsdMap, pool: PoolId): ReadonlyMap<OsdId, number> {
+  const info = map.pools.get(pool);
   const settings = map.poolSettings.get(pool);
-  if (facts === undefined || settings === undefined) return new Map();
-  const ruleId = ruleIdOf(map.crush, placementPool(pool, facts, settings));
+  if (info === undefined || settings === undefined) return new Map();
+  const ruleId = ruleIdOf(map.crush, placementPool(pool, info, settings));
   if (ruleId === undefined) return new Map();
-  const known = sharesByMap.get(map.crush);
-  const cached = known?.shares === map.shares ? known : { shares: map.shares, byRule: new Map() };
-  sharesByMap.set(map.crush, cached);
-  const shares = cached.byRule.get(ruleId) ?? ruleShares(map, ruleId, settings.size);
-  cached.byRule.set(ruleId, shares);
-  return shares;
+  const known = fractionCache.get(map.crush);
+  const cached =
+    known?.reweights === map.reweights ? known : { reweights: map.reweights, byRule: new Map() };
+  fractionCache.set(map.crush, cached);
+  const fractions = cached.byRule.get(ruleId) ?? computeFractions(map, ruleId, settings.size);
+  cached.byRule.set(ruleId, fractions);
+  return fractions;
 }
 
-/** Of a rule with several blocks it counts what each weighs, as Ceph does. */
-function ruleShares(map: OsdMap, ruleId: number, size: number): ReadonlyMap<OsdId, number> {
+/** For a rule with several take steps, sums the weights of all of them, as Ceph does. */
+function computeFractions(map: OsdMap, ruleId: number, size: number): ReadonlyMap<OsdId, number> {
   const count = map.crush.maxDevices;
   const reweights = new Float64Array(count);
-  for (const [osd, { weight }] of map.shares) if (osd < count) reweights[osd] = weight;
+  for (const [osd, { weight }] of map.reweights) if (osd < count) reweights[osd] = weight;
   const weights = new Map<OsdId, number>();
   let total = 0;
-  for (const block of ruleShape(map.crush, ruleId, { size, reweights })?.blocks ?? []) {
+  for (const block of analyzeRule(map.crush, ruleId, { size, reweights })?.blocks ?? []) {
     for (const osd of map.osds.keys()) {
       const weight = block.weights[osd] ?? 0;
       if (weight === 0) continue;

@@ -1,50 +1,129 @@
 /**
- * What goes on after a change of the map, and how far it is. An epoch that can move data (an OSD out or in, weights, CRUSH,
- * upmaps) opens an event. A PG that is reported with work to do (copies that are missing or not in their place) belongs to
- * the newest event that its reporter knew of, until its work is done; so two events at a time are told apart by their PGs.
+ * Progress events for recovery and rebalancing (Ceph's mgr progress module). Work is measured in
+ * degraded and misplaced replicas.
  *
- * What is done of an event never gets less. Its total can grow, as objects are written or PGs are found late; that is counted
- * apart, so that a share which fell says why.
+ * An epoch that can move data opens an event. When a PG first reports work, it is assigned to the
+ * newest event opened at or before the epoch of that report, and stays there until its work is
+ * done. Concurrent events are thus tracked separately. Completed work never decreases; growth of
+ * the total is reported separately.
  */
 import { assert } from "../../../cluster/base/assert.ts";
-import type { Epoch, PoolId } from "../../../cluster/base/ids.ts";
+import type { Epoch, OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { PROGRESS_EVENTS_MAX, type ProgressEvent } from "../../../cluster/message/query.ts";
-import { countIn, type PgSummary, type WorkReport } from "./pg-stats.ts";
-import { causeOf } from "./progress-cause.ts";
+import { MAX_PROGRESS_EVENTS, type ProgressEvent } from "../../../cluster/message/query.ts";
+import { countPgsInState, type PgSummary, type RemainingWork } from "./pg-stats.ts";
 import {
-  type Course,
   changeRemaining,
-  courseFigures,
-  createCourse,
-  sampleCourse,
-} from "./progress-course.ts";
+  createTracker,
+  sampleTracker,
+  type Tracker,
+  trackerStatus,
+} from "./progress-tracker.ts";
 
-/** An epoch that has moved nothing for so long will not. */
-export const OPENING_MS = 600_000;
-/** Reports of a moment can leave a gap between two parts of the work. */
-export const SETTLE_MS = 5_000;
+const MAX_NAMED_OSDS = 3;
+
+export interface Cause {
+  /** Undefined if the resulting work is blocked, so there is no progress to show. */
+  readonly title: string | undefined;
+}
+
+/**
+ * Describes the data movement that an epoch causes, or returns undefined if there is none. If the
+ * epoch only marks an OSD down, the title is undefined: no data moves until the OSD returns or is
+ * marked out.
+ */
+export function findCause(before: OsdMap, after: OsdMap): Cause | undefined {
+  if (before === after) return undefined;
+  const changes = [...reweightChanges(before, after), ...poolChanges(before, after)];
+  // Creating the first CRUSH map moves no data.
+  if (before.crush !== after.crush && before.crush.buckets.length > 0) {
+    changes.push("the CRUSH map changed");
+  }
+  if (changes.length > 0) return { title: `Rebalancing after ${changes.join(", ")}` };
+  if (before.pgUpmap !== after.pgUpmap || before.pgUpmapItems !== after.pgUpmapItems) {
+    return { title: "Balancing with upmaps" };
+  }
+  return marksAnyOsdDown(before, after) ? { title: undefined } : undefined;
+}
+
+function marksAnyOsdDown(before: OsdMap, after: OsdMap): boolean {
+  if (before.osds === after.osds) return false;
+  for (const [osd, { up }] of before.osds) if (up && after.osds.get(osd)?.up !== true) return true;
+  return false;
+}
+
+function* reweightChanges(before: OsdMap, after: OsdMap): Generator<string> {
+  if (before.reweights === after.reweights) return;
+  const out: OsdId[] = [];
+  const markedIn: OsdId[] = [];
+  const reweighted: OsdId[] = [];
+  for (const [osd, { weight }] of after.reweights) {
+    const previous = before.reweights.get(osd)?.weight ?? 0;
+    if (previous === weight) continue;
+    if (weight === 0) out.push(osd);
+    else if (previous === 0) markedIn.push(osd);
+    else reweighted.push(osd);
+  }
+  for (const [osd, { weight }] of before.reweights) {
+    if (weight > 0 && !after.reweights.has(osd)) out.push(osd);
+  }
+  if (out.length > 0) yield `${formatOsds(out)} marked out`;
+  if (markedIn.length > 0) yield `${formatOsds(markedIn)} marked in`;
+  if (reweighted.length > 0) yield `${formatOsds(reweighted)} reweighted`;
+}
+
+function* poolChanges(before: OsdMap, after: OsdMap): Generator<string> {
+  if (before.poolSettings === after.poolSettings && before.pools === after.pools) return;
+  for (const [id, settings] of after.poolSettings) {
+    const previous = before.poolSettings.get(id);
+    const { name, size, rule } = settings;
+    if (previous === undefined) continue;
+    if (previous.size !== size) yield `pool '${name}' resized to ${size}`;
+    else if (previous.rule !== rule) yield `pool '${name}' changed its CRUSH rule`;
+    else if (before.pools.get(id)?.pgpNum !== after.pools.get(id)?.pgpNum) {
+      yield `pool '${name}' changed its PG count`;
+    }
+  }
+}
+
+function formatOsds(osds: readonly OsdId[]): string {
+  const names = osds.slice(0, MAX_NAMED_OSDS).map((osd) => `osd.${osd}`);
+  const more = osds.length - names.length;
+  return more > 0 ? `${names.join(", ")} and ${more} more` : names.join(", ");
+}
+
+/** An event is dropped if no PG reports work for it within this time. */
+export const OPEN_TIMEOUT_MS = 600_000;
+/**
+ * An event finishes only after it has had no remaining work for this long, because more work may
+ * still be reported.
+ */
+export const FINISH_DELAY_MS = 5_000;
 export const FINISHED_KEPT_MS = 3_600_000;
-export const FINISHED_MAX = 32;
-export const ACTIVE_MAX = 64;
+export const MAX_FINISHED_EVENTS = 32;
+export const MAX_ACTIVE_EVENTS = 64;
 
 export const GLOBAL_TITLE = "Global Recovery Event";
 
+/** The internal state of an active progress event. */
 interface Task {
   readonly number: number;
-  /** The epoch that opened it. */
+  /** The epoch that opened the task. */
   readonly epoch: Epoch;
-  /** Undefined of one that is no event, but the reason of work that has to wait. */
+  /**
+   * Undefined for a hidden task. A hidden task collects the PGs that are degraded by a down OSD, so
+   * that they do not count toward another event.
+   */
   readonly title: string | undefined;
-  readonly course: Course;
+  readonly tracker: Tracker;
 }
 
 interface PgWork {
   readonly task: Task;
-  readonly amount: number;
+  readonly replicaCount: number;
 }
 
-interface Finished {
+interface FinishedEvent {
   readonly event: ProgressEvent;
   readonly startedMs: number;
   readonly finishedMs: number;
@@ -52,11 +131,11 @@ interface Finished {
 
 export interface Progress {
   readonly tasks: Task[];
-  /** PGs with work of which it is known where it came from. */
+  /** The outstanding work of each PG that belongs to a task. */
   readonly work: Map<PoolId, Map<number, PgWork>>;
-  /** In PGs that are not clean, whatever the reason. */
-  global: { readonly number: number; readonly course: Course } | undefined;
-  finished: Finished[];
+  /** The global event, which counts all unclean PGs. */
+  global: { readonly number: number; readonly tracker: Tracker } | undefined;
+  finished: FinishedEvent[];
   nextNumber: number;
 }
 
@@ -64,73 +143,83 @@ export function createProgress(): Progress {
   return { tasks: [], work: new Map(), global: undefined, finished: [], nextNumber: 1 };
 }
 
-export interface MapStep {
+export interface MapTransition {
   readonly before: OsdMap;
   readonly after: OsdMap;
 }
 
-/** To be told of every map that is published, with the one before it. */
-export function mapChanged(progress: Progress, { before, after }: MapStep, nowMs: number): void {
-  if (before.pools !== after.pools) dropGone(progress, after, nowMs);
-  const cause = causeOf(before, after);
+/** Must be called with every published map and its predecessor. */
+export function syncProgress(
+  progress: Progress,
+  { before, after }: MapTransition,
+  nowMs: number,
+): void {
+  if (before.pools !== after.pools) dropDeletedPgs(progress, after, nowMs);
+  const cause = findCause(before, after);
   if (cause === undefined) return;
   const { title } = cause;
-  const course = createCourse(nowMs);
+  const tracker = createTracker(nowMs);
   const last = progress.tasks.at(-1);
   if (title === undefined && last !== undefined && last.title === undefined) {
-    // Work of since the first of them waits; one reason is enough.
-    progress.tasks.splice(-1, 1, { ...last, course });
+    // Consecutive hidden tasks are merged, keeping the first epoch.
+    progress.tasks.splice(-1, 1, { ...last, tracker });
     return;
   }
-  if (progress.tasks.length >= ACTIVE_MAX) forgetOne(progress);
-  progress.tasks.push({ number: progress.nextNumber++, epoch: after.epoch, title, course });
+  if (progress.tasks.length >= MAX_ACTIVE_EVENTS) evictTask(progress);
+  progress.tasks.push({ number: progress.nextNumber++, epoch: after.epoch, title, tracker });
 }
 
-/** What `takeStats` gives. */
-export function worked(progress: Progress, reports: readonly WorkReport[], nowMs: number): void {
-  for (const { pg, epoch, amount } of reports) {
-    const known = progress.work.get(pg.pool)?.get(pg.seed);
-    const task = known?.task ?? (amount > 0 ? taskFor(progress, epoch, nowMs) : undefined);
+/** Updates the remaining work of each event from the result of `recordPgStats`. */
+export function updateRemainingWork(
+  progress: Progress,
+  reports: readonly RemainingWork[],
+  nowMs: number,
+): void {
+  for (const { pg, epoch, replicaCount } of reports) {
+    const previous = progress.work.get(pg.pool)?.get(pg.seed);
+    const task =
+      previous?.task ?? (replicaCount > 0 ? findOpenTask(progress, epoch, nowMs) : undefined);
     if (task === undefined) continue;
-    const change = amount - (known?.amount ?? 0);
-    changeRemaining(task.course, change, { isGrowth: known !== undefined }, nowMs);
+    const change = replicaCount - (previous?.replicaCount ?? 0);
+    changeRemaining(task.tracker, change, { isGrowth: previous !== undefined }, nowMs);
     const work = progress.work.get(pg.pool) ?? new Map<number, PgWork>();
     progress.work.set(pg.pool, work);
-    if (amount > 0) work.set(pg.seed, { task, amount });
+    if (replicaCount > 0) work.set(pg.seed, { task, replicaCount });
     else work.delete(pg.seed);
     if (work.size === 0) progress.work.delete(pg.pool);
   }
 }
 
-/** At a tick; costs by events. */
 export function tickProgress(progress: Progress, summary: PgSummary, nowMs: number): void {
-  followGlobal(progress, summary, nowMs);
+  updateGlobal(progress, summary, nowMs);
   for (const task of [...progress.tasks]) {
-    const { course, number, title = "" } = task;
-    sampleCourse(course, nowMs);
-    // Behind an event that goes on, work that waits is still not of that event.
-    const isNeeded = task.title === undefined && task !== progress.tasks[0];
-    const isOver =
-      course.total === 0
-        ? !isNeeded && nowMs - course.startedMs >= OPENING_MS
-        : finish(
+    const { tracker, number, title = "" } = task;
+    sampleTracker(tracker, nowMs);
+    // Keep a hidden task while an older event is open. Otherwise its PGs would be attributed to the
+    // older event.
+    const mustKeepHidden = task.title === undefined && task !== progress.tasks[0];
+    const shouldRemove =
+      tracker.total === 0
+        ? !mustKeepHidden && nowMs - tracker.startedMs >= OPEN_TIMEOUT_MS
+        : finishIfIdle(
             progress,
-            eventOf({ number, title, unit: "copies" }, course, nowMs),
-            course,
+            eventOf({ number, title, unit: "copies" }, tracker, nowMs),
+            tracker,
             nowMs,
           );
-    if (isOver) progress.tasks.splice(progress.tasks.indexOf(task), 1);
+    if (shouldRemove) progress.tasks.splice(progress.tasks.indexOf(task), 1);
   }
-  const isRecent = ({ finishedMs }: Finished): boolean => nowMs - finishedMs < FINISHED_KEPT_MS;
+  const isRecent = ({ finishedMs }: FinishedEvent): boolean =>
+    nowMs - finishedMs < FINISHED_KEPT_MS;
   if (!progress.finished.every(isRecent)) progress.finished = progress.finished.filter(isRecent);
 }
 
-/** Those that go on, oldest first, and then those that finished, newest first. */
-export function progressEvents(progress: Progress, nowMs: number): ProgressEvent[] {
-  const events = progress.tasks.flatMap(({ number, title, course }) =>
-    title === undefined || course.total === 0
+/** Active events, oldest first, followed by finished events, newest first. */
+export function listProgressEvents(progress: Progress, nowMs: number): ProgressEvent[] {
+  const events = progress.tasks.flatMap(({ number, title, tracker }) =>
+    title === undefined || tracker.total === 0
       ? []
-      : [eventOf({ number, title, unit: "copies" }, course, nowMs)],
+      : [eventOf({ number, title, unit: "copies" }, tracker, nowMs)],
   );
   const { global } = progress;
   if (global !== undefined) events.push(globalEvent(global, nowMs));
@@ -138,40 +227,44 @@ export function progressEvents(progress: Progress, nowMs: number): ProgressEvent
     const finishedAgoMs = ago(finishedMs, nowMs);
     events.push({ ...event, startedAgoMs: ago(startedMs, nowMs), finishedAgoMs });
   }
-  assert(events.length <= PROGRESS_EVENTS_MAX, "events are bounded");
+  assert(
+    events.length <= MAX_PROGRESS_EVENTS,
+    "progress events must not exceed MAX_PROGRESS_EVENTS",
+  );
   return events;
 }
 
-function taskFor(progress: Progress, epoch: number, nowMs: number): Task | undefined {
-  const task = progress.tasks.findLast((one) => one.epoch <= epoch);
+function findOpenTask(progress: Progress, epoch: number, nowMs: number): Task | undefined {
+  const task = progress.tasks.findLast((candidate) => candidate.epoch <= epoch);
   if (task?.title === undefined) return undefined;
-  const { course } = task;
-  // What begins so late has another reason, which the map does not tell.
-  const isOpen = course.remaining > 0 || nowMs - course.startedMs < OPENING_MS;
+  const { tracker } = task;
+  // Work that starts this late has some other cause.
+  const isOpen = tracker.remaining > 0 || nowMs - tracker.startedMs < OPEN_TIMEOUT_MS;
   return isOpen ? task : undefined;
 }
 
-function followGlobal(progress: Progress, summary: PgSummary, nowMs: number): void {
-  // Just after an election most PGs are unknown, which is no recovery.
-  if (summary.unheardCount > 0) return;
-  const left = summary.pgCount - countIn(summary, "clean");
+function updateGlobal(progress: Progress, summary: PgSummary, nowMs: number): void {
+  // Right after an election most PGs are unknown, which is not a recovery.
+  if (summary.unreportedCount > 0) return;
+  const unclean = summary.pgCount - countPgsInState(summary, "clean");
   if (progress.global === undefined) {
-    if (left === 0) return;
-    progress.global = { number: progress.nextNumber++, course: createCourse(nowMs) };
+    if (unclean === 0) return;
+    progress.global = { number: progress.nextNumber++, tracker: createTracker(nowMs) };
   }
   const { global } = progress;
-  const { course } = global;
-  const isGrowth = course.total > 0;
-  changeRemaining(course, left - course.remaining, { isGrowth }, nowMs);
-  sampleCourse(course, nowMs);
-  if (finish(progress, globalEvent(global, nowMs), course, nowMs)) progress.global = undefined;
+  const { tracker } = global;
+  const isGrowth = tracker.total > 0;
+  changeRemaining(tracker, unclean - tracker.remaining, { isGrowth }, nowMs);
+  sampleTracker(tracker, nowMs);
+  if (finishIfIdle(progress, globalEvent(global, nowMs), tracker, nowMs))
+    progress.global = undefined;
 }
 
 function globalEvent(
-  { number, course }: { readonly number: number; readonly course: Course },
+  { number, tracker }: { readonly number: number; readonly tracker: Tracker },
   nowMs: number,
 ): ProgressEvent {
-  return eventOf({ number, title: GLOBAL_TITLE, unit: "pgs" }, course, nowMs);
+  return eventOf({ number, title: GLOBAL_TITLE, unit: "pgs" }, tracker, nowMs);
 }
 
 interface EventName {
@@ -180,14 +273,18 @@ interface EventName {
   readonly unit: ProgressEvent["unit"];
 }
 
-function eventOf({ number, title, unit }: EventName, course: Course, nowMs: number): ProgressEvent {
+function eventOf(
+  { number, title, unit }: EventName,
+  tracker: Tracker,
+  nowMs: number,
+): ProgressEvent {
   return {
     id: `${number}`,
     title,
-    startedAgoMs: ago(course.startedMs, nowMs),
+    startedAgoMs: ago(tracker.startedMs, nowMs),
     finishedAgoMs: undefined,
     unit,
-    ...courseFigures(course),
+    ...trackerStatus(tracker),
   };
 }
 
@@ -195,33 +292,41 @@ function ago(thenMs: number, nowMs: number): number {
   return Math.max(0, Math.round(nowMs - thenMs));
 }
 
-/** True if all of it has been done for a while; it then stands among those that finished. */
-function finish(progress: Progress, event: ProgressEvent, course: Course, nowMs: number): boolean {
-  const { idleMs: finishedMs, startedMs } = course;
-  if (finishedMs === undefined || nowMs - finishedMs < SETTLE_MS) return false;
+/**
+ * Moves the event to the finished list, and returns true, once it has been idle for
+ * FINISH_DELAY_MS.
+ */
+function finishIfIdle(
+  progress: Progress,
+  event: ProgressEvent,
+  tracker: Tracker,
+  nowMs: number,
+): boolean {
+  const { idleMs: finishedMs, startedMs } = tracker;
+  if (finishedMs === undefined || nowMs - finishedMs < FINISH_DELAY_MS) return false;
   progress.finished.push({ event, startedMs, finishedMs });
-  if (progress.finished.length > FINISHED_MAX) progress.finished.shift();
+  if (progress.finished.length > MAX_FINISHED_EVENTS) progress.finished.shift();
   return true;
 }
 
-function dropGone(progress: Progress, { pools }: OsdMap, nowMs: number): void {
+function dropDeletedPgs(progress: Progress, { pools }: OsdMap, nowMs: number): void {
   for (const [pool, work] of progress.work) {
     const pgNum = pools.get(pool)?.pgNum ?? 0;
-    for (const [seed, { task, amount }] of work) {
+    for (const [seed, { task, replicaCount }] of work) {
       if (seed < pgNum) continue;
-      changeRemaining(task.course, -amount, { isGrowth: false }, nowMs);
+      changeRemaining(task.tracker, -replicaCount, { isGrowth: false }, nowMs);
       work.delete(seed);
     }
     if (work.size === 0) progress.work.delete(pool);
   }
 }
 
-/** One that has moved nothing, if there is one. */
-function forgetOne(progress: Progress): void {
-  const found = progress.tasks.findIndex(({ course }) => course.total === 0);
+/** Evicts a task without work if there is one, or else the oldest. */
+function evictTask(progress: Progress): void {
+  const found = progress.tasks.findIndex(({ tracker }) => tracker.total === 0);
   const [task] = progress.tasks.splice(Math.max(0, found), 1);
   for (const [pool, work] of progress.work) {
-    for (const [seed, known] of work) if (known.task === task) work.delete(seed);
+    for (const [seed, previous] of work) if (previous.task === task) work.delete(seed);
     if (work.size === 0) progress.work.delete(pool);
   }
 }

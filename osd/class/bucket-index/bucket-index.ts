@@ -1,12 +1,72 @@
+/**
+ * The bucket index object class, the counterpart of Ceph's cls_rgw. Each shard is one object: its
+ * header is an xattr, and its omap entries ("rows") are laid out as in index-keys.ts in
+ * cluster/client/class. Every method is one transaction on one shard, which makes the shard the
+ * commit point of an S3 write.
+ */
+
+import { utf8 } from "../../../cluster/base/bytes.ts";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { implement } from "../object-class.ts";
-import { collectionMethods } from "./collection.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import { implement, type MethodsOf } from "../object-class.ts";
 import { expirationMethods } from "./expiration.ts";
+import { gcMethods } from "./gc.ts";
 import { listingMethods } from "./listings.ts";
-import { objectMethods } from "./objects.ts";
-import { shardMethods } from "./shards.ts";
+import { intentRow, objectMethods } from "./objects.ts";
+import { failWith, openForKey, openShard, readHeader, Shard } from "./shard.ts";
 import { splittingMethods } from "./splitting.ts";
 import { uploadMethods } from "./uploads.ts";
+
+const shardMethods = {
+  create(context, { header }) {
+    if (context.exists) failWith(context, "EXISTS");
+    new Shard(context, header).save();
+    return {};
+  },
+  header(context) {
+    return { header: readHeader(context) };
+  },
+  configure(context, { bucket, generation, versioning }) {
+    const shard = openShard(context, bucket);
+    const { header } = shard;
+    // Ignore a delayed update that a newer one has superseded.
+    if (generation <= header.generation) return {};
+    const state = header.state === "closing" ? "open" : header.state;
+    Object.assign(header, { generation, versioning, state });
+    // The target shard of a split copied the old header, so abort the split.
+    shard.endSplit();
+    shard.save();
+    return {};
+  },
+  close(context, { bucket, generation }) {
+    const shard = openShard(context, bucket);
+    const { header } = shard;
+    if (header.state === "filling" || generation < header.generation) failWith(context, "BUSY");
+    // `counts.keys` counts the keys that have at least one version.
+    if (header.counts.keys > 0) failWith(context, "NOT_EMPTY");
+    Object.assign(header, { generation, state: "closing" });
+    shard.endSplit();
+    shard.save();
+    return {};
+  },
+  discard(context, { bucket }) {
+    const { state, counts, next } = openShard(context, bucket).header;
+    if (state !== "closing" || counts.rows > 0) failWith(context, "NOT_EMPTY");
+    context.remove();
+    return { next };
+  },
+  /** Creates or renews an intent, the record of an upload that has not committed yet. */
+  async intend(context, { stripes: { id, count }, isRenewal, ...request }) {
+    const rows = openForKey(context, request);
+    const before = await rows.get("i", utf8(id));
+    // The collector abandoned the intent and may already have deleted the stripes.
+    if (isRenewal && before === undefined) failWith(context, "NO_INTENT", id);
+    const value = encode(intentRow, { count, sinceMs: context.wallMs });
+    rows.shard.setRow(rows.rowKey("i", utf8(id)), value, before?.byteLength ?? 0);
+    rows.shard.save();
+    return {};
+  },
+} satisfies Partial<MethodsOf<typeof indexClass>>;
 
 export const bucketIndexMethods = implement(indexClass, {
   ...shardMethods,
@@ -14,6 +74,6 @@ export const bucketIndexMethods = implement(indexClass, {
   ...expirationMethods,
   ...listingMethods,
   ...uploadMethods,
-  ...collectionMethods,
+  ...gcMethods,
   ...splittingMethods,
 });

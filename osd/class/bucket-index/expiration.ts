@@ -10,25 +10,25 @@ import type {
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import type { IndexedVersion } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { KeyVersions, markerBy } from "./key-versions.ts";
-import { openForMutation, refuse } from "./shard.ts";
+import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
+import { failWith, openForMutation } from "./shard.ts";
 import { uploadMethods } from "./uploads.ts";
 
 export const expirationMethods = {
-  async expireVersion(context, { sequence, role, tags, owner, ...place }) {
-    checkClocks(context, place.gatewayMs);
-    const rows = openForMutation(context, place);
+  async expireVersion(context, { sequence, role, tags, owner, ...request }) {
+    checkClocks(context, request.gatewayMs);
+    const rows = openForMutation(context, request);
     const versions = await KeyVersions.read(rows);
     const version = await versions.find({ type: "sequence", sequence });
-    if (version === undefined) return refuse(context, "NO_VERSION");
-    if (!(await hasRole(versions, version, role))) refuse(context, "PRECONDITION");
+    if (version === undefined) return failWith(context, "NO_VERSION");
+    if (!(await hasRole(versions, version, role))) failWith(context, "PRECONDITION");
     if (tags !== undefined) {
       const stored = await versions.details(version);
       const hasSameTags = stored !== undefined && equalBytes(stored.details.tags, tags);
-      if (!hasSameTags) refuse(context, "PRECONDITION");
+      if (!hasSameTags) failWith(context, "PRECONDITION");
     }
     if (role.type === "current" && rows.shard.header.versioning !== "off") {
-      await versions.add(markerBy(owner), undefined, place);
+      await versions.add(deleteMarkerSummary(owner), undefined, request);
     } else {
       await versions.remove(version);
     }
@@ -42,12 +42,12 @@ export const expirationMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
-/** A gateway whose clock runs ahead would expire objects early. */
+/** Rejects a gateway with clock skew: a clock that runs ahead would expire objects early. */
 function checkClocks(context: MethodContext, gatewayMs: number): void {
   const skewMs = gatewayMs - context.wallMs;
   if (Math.abs(skewMs) <= MAX_CLOCK_SKEW_MS) return;
   const seconds = Math.round(Math.abs(skewMs) / 1_000);
-  refuse(context, "CLOCK_SKEW", `the gateway is ${seconds} s ${skewMs > 0 ? "ahead" : "behind"}`);
+  failWith(context, "CLOCK_SKEW", `the gateway is ${seconds} s ${skewMs > 0 ? "ahead" : "behind"}`);
 }
 
 async function hasRole(

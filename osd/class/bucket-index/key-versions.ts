@@ -1,15 +1,17 @@
 /**
- * The versions of a key: the current one in its entry, the others behind it from new to old. Whatever changes them goes through
- * here, so entry, counters and what is left to delete always agree.
+ * The versions of one S3 key. The current version is in the key's entry row (an omap entry; see
+ * index-keys.ts), and each noncurrent version has its own row, newest first. All changes go through
+ * `KeyVersions`, which keeps the entry, the shard's counters and the GC queue consistent (invariant
+ * G2).
  */
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { prefixEnd } from "../../../cluster/base/bytes.ts";
 import type {
   KeyMutation,
-  WhichVersion,
+  VersionSelector,
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
-  olderSuffix,
+  noncurrentSuffix,
   sequenceSuffix,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import {
@@ -20,23 +22,23 @@ import {
   type KeyEntry,
   keyEntry,
   type Segment,
-  type ShownVersion,
   STRIPE_BYTES,
   type StoredDetails,
   type Stripes,
   storedDetails,
   stripeCount,
+  type VersionSummary,
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { KeyRows } from "./shard.ts";
 
 export const entryRow = versioned(1, keyEntry);
-export const olderRow = versioned(1, indexedVersion);
-export const detailsRow = versioned(1, storedDetails);
+export const noncurrentRow = versioned(1, indexedVersion);
+const detailsRow = versioned(1, storedDetails);
 export const deferredRow = versioned(2, deferredDelete, {
   previous: versioned(1, deferredDeleteV1),
-  migrate: (old) => ({ ...old, bytes: maxBytesOf(old.stripes) }),
+  migrate: (old) => ({ ...old, bytes: maxStripeBytes(old.stripes) }),
 });
 
 export class KeyVersions {
@@ -59,24 +61,24 @@ export class KeyVersions {
   }
 
   get hasNoncurrent(): boolean {
-    return (this.#entry?.olderCount ?? 0) > 0;
+    return (this.#entry?.noncurrentCount ?? 0) > 0;
   }
 
   /** Whether at least `count` noncurrent versions are newer than the given version. */
   async hasNewerNoncurrent({ sequence }: IndexedVersion, count: number): Promise<boolean> {
     if (count === 0) return true;
-    const until = this.#rows.rowKey("v", olderSuffix(sequence));
+    const until = this.#rows.rowKey("v", noncurrentSuffix(sequence));
     const range = { from: this.#rows.rowKey("v"), until, limit: count };
     return (await this.#rows.shard.context.getRange(range)).rows.length === count;
   }
 
-  async find(which: WhichVersion): Promise<IndexedVersion | undefined> {
+  async find(which: VersionSelector): Promise<IndexedVersion | undefined> {
     const { current } = this;
     if (which.type === "current") return current;
     const sequence = which.type === "null" ? this.#nullSequence() : which.sequence;
     if (sequence === undefined) return undefined;
     if (sequence === current?.sequence) return current;
-    return await this.#rows.read(olderRow, "v", olderSuffix(sequence));
+    return await this.#rows.read(noncurrentRow, "v", noncurrentSuffix(sequence));
   }
 
   details({ isDeleteMarker, sequence }: IndexedVersion): Promise<StoredDetails | undefined> {
@@ -84,9 +86,12 @@ export class KeyVersions {
     return this.#rows.read(detailsRow, "d", sequenceSuffix(sequence));
   }
 
-  /** A new current version; without details it is a delete marker. Where no versions are kept it replaces what it finds. */
+  /**
+   * Adds a current version, or a delete marker if `stored` is undefined. Unless versioning is
+   * enabled, it replaces the null version.
+   */
   async add(
-    shown: ShownVersion,
+    summary: VersionSummary,
     stored: StoredDetails | undefined,
     mutation: KeyMutation,
   ): Promise<IndexedVersion> {
@@ -96,7 +101,7 @@ export class KeyVersions {
     if (replaced !== undefined) await this.remove(replaced);
     const sequence = shard.nextSequence();
     const version: IndexedVersion = {
-      shown,
+      summary,
       sequence,
       modifiedMs: shard.timestampOf(mutation),
       isNull,
@@ -106,47 +111,47 @@ export class KeyVersions {
     };
     this.#count(version, 1);
     const before = this.#entry;
-    if (before !== undefined) this.#setOlder(before.version);
+    if (before !== undefined) this.#setNoncurrent(before.version);
     this.#setEntry({
       version,
-      olderCount: before === undefined ? 0 : before.olderCount + 1,
+      noncurrentCount: before === undefined ? 0 : before.noncurrentCount + 1,
       nullSequence: this.#nullSequence(),
     });
     return version;
   }
 
-  /** Its stripes are deleted when nobody can be reading them any more. */
+  /** Removes a version and queues its stripes for garbage collection. */
   async remove(version: IndexedVersion): Promise<void> {
     await this.#removeDetails(version);
     this.#count(version, -1);
-    const entry = present(this.#entry, "the entry of a key with a version");
-    const olderCount = entry.olderCount - 1;
+    const entry = assertDefined(this.#entry, "the key's entry row");
+    const noncurrentCount = entry.noncurrentCount - 1;
     if (version.sequence !== entry.version.sequence) {
-      this.#removeOlder(version);
+      this.#removeNoncurrent(version);
       const nullSequence = version.isNull ? undefined : entry.nullSequence;
-      this.#setEntry({ ...entry, olderCount, nullSequence });
+      this.#setEntry({ ...entry, noncurrentCount, nullSequence });
       return;
     }
-    if (entry.olderCount === 0) {
+    if (entry.noncurrentCount === 0) {
       this.#rows.shard.removeRow(this.#rows.rowKey("e"), this.#entrySize);
       this.#rows.shard.count({ keys: -1 });
       [this.#entry, this.#entrySize] = [undefined, 0];
       return;
     }
-    const newest = await this.#newestOlder();
-    this.#removeOlder(newest);
+    const newest = await this.#readNewestNoncurrent();
+    this.#removeNoncurrent(newest);
     const nullSequence = newest.isNull ? undefined : entry.nullSequence;
-    this.#setEntry({ version: newest, olderCount, nullSequence });
+    this.#setEntry({ version: newest, noncurrentCount, nullSequence });
   }
 
-  /** Other details for the same bytes. */
+  /** Replaces a version's details, such as its ACL or tags. */
   amend(version: IndexedVersion, stored: StoredDetails): void {
     const detailsSize = this.#setDetails(version.sequence, stored, version.detailsSize);
     const amended = { ...version, detailsSize };
-    const entry = present(this.#entry, "the entry of a key with a version");
+    const entry = assertDefined(this.#entry, "the key's entry row");
     if (version.sequence === entry.version.sequence) this.#setEntry({ ...entry, version: amended });
-    // Its size is that of the one before: only a number in it differs.
-    else this.#setOlder(amended, encode(olderRow, version).byteLength);
+    // Only a fixed-width field changes, so the row keeps its size.
+    else this.#setNoncurrent(amended, encode(noncurrentRow, version).byteLength);
   }
 
   #nullSequence(): number | undefined {
@@ -154,11 +159,14 @@ export class KeyVersions {
     return entry?.version.isNull ? entry.version.sequence : entry?.nullSequence;
   }
 
-  async #newestOlder(): Promise<IndexedVersion> {
+  async #readNewestNoncurrent(): Promise<IndexedVersion> {
     const from = this.#rows.rowKey("v");
     const range = { from, until: prefixEnd(from), limit: 1 };
     const { rows } = await this.#rows.shard.context.getRange(range);
-    return decode(olderRow, present(rows[0], "an older version that the entry counts").value);
+    return decode(
+      noncurrentRow,
+      assertDefined(rows[0], "a noncurrent version (noncurrentCount is not zero)").value,
+    );
   }
 
   #setEntry(entry: KeyEntry): void {
@@ -168,14 +176,14 @@ export class KeyVersions {
     [this.#entry, this.#entrySize] = [entry, value.byteLength];
   }
 
-  #setOlder(version: IndexedVersion, before = 0): void {
-    const key = this.#rows.rowKey("v", olderSuffix(version.sequence));
-    this.#rows.shard.setRow(key, encode(olderRow, version), before);
+  #setNoncurrent(version: IndexedVersion, before = 0): void {
+    const key = this.#rows.rowKey("v", noncurrentSuffix(version.sequence));
+    this.#rows.shard.setRow(key, encode(noncurrentRow, version), before);
   }
 
-  #removeOlder(version: IndexedVersion): void {
-    const key = this.#rows.rowKey("v", olderSuffix(version.sequence));
-    this.#rows.shard.removeRow(key, encode(olderRow, version).byteLength);
+  #removeNoncurrent(version: IndexedVersion): void {
+    const key = this.#rows.rowKey("v", noncurrentSuffix(version.sequence));
+    this.#rows.shard.removeRow(key, encode(noncurrentRow, version).byteLength);
   }
 
   #setDetails(sequence: number, stored: StoredDetails, before: number): number {
@@ -196,7 +204,7 @@ export class KeyVersions {
     this.#rows.shard.removeRow(this.#rows.rowKey("d", sequenceSuffix(sequence)), detailsSize);
   }
 
-  #count({ isDeleteMarker, shown: { size } }: IndexedVersion, by: 1 | -1): void {
+  #count({ isDeleteMarker, summary: { size } }: IndexedVersion, by: 1 | -1): void {
     if (isDeleteMarker) return;
     this.#rows.shard.count({ objects: by, bytes: by * size });
   }
@@ -212,23 +220,23 @@ export function deferSegments(
   deferDelete(rows, stripes, { bytes: segments.reduce((sum, { size }) => sum + size, 0) });
 }
 
-function maxBytesOf(stripes: readonly Stripes[]): number {
+function maxStripeBytes(stripes: readonly Stripes[]): number {
   return stripes.reduce((sum, { count }) => sum + count * STRIPE_BYTES, 0);
 }
 
-/** `repeats`: somebody may still be writing them. */
+/** Queues stripes for garbage collection. Set `needsSecondPass` if their writer may be running. */
 export function deferDelete(
   rows: KeyRows,
   stripes: readonly Stripes[],
-  { repeats = false, sinceMs = rows.shard.wallMs, bytes = maxBytesOf(stripes) } = {},
+  { needsSecondPass = false, sinceMs = rows.shard.wallMs, bytes = maxStripeBytes(stripes) } = {},
 ): void {
   const { shard } = rows;
-  const deferred = { stripes, sinceMs, repeats, bytes };
+  const deferred = { stripes, sinceMs, needsSecondPass, bytes };
   const key = rows.rowKey("x", sequenceSuffix(shard.nextSequence()));
   shard.setRow(key, encode(deferredRow, deferred), 0);
 }
 
-/** A delete marker shows nothing but who made it. */
-export function markerBy(owner: string): ShownVersion {
+/** The summary of a delete marker, which has only an owner. */
+export function deleteMarkerSummary(owner: string): VersionSummary {
   return { size: 0, etag: "", owner, storageClass: "", checksum: "" };
 }

@@ -1,12 +1,16 @@
-/** Pages of objects, of versions and of uploads. */
-import { compareBytes, textOf } from "../../../cluster/base/bytes.ts";
+/**
+ * The index methods behind ListObjects, ListObjectVersions and ListMultipartUploads. See
+ * index-keys.ts for the layout of the rows (omap entries) that they scan.
+ */
+
+import { assert } from "../../../cluster/base/assert.ts";
+import { compareBytes, decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { PAGE_MAX } from "../../../cluster/client/class/bucket-index/index-fields.ts";
 import {
   afterRow,
   type IndexPosition,
-  keyAround,
   keyBytesOfRow,
+  keyContaining,
   keyOfRow,
   positionAfterKey,
   positionAfterPrefix,
@@ -14,24 +18,57 @@ import {
   positionAfterVersion,
   positionOfKey,
   rangeOfKind,
-  restOfRow,
+  suffixOfRow,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import {
   type IndexedVersion,
+  MAX_PAGE_ITEMS,
   type StartedUpload,
   startedUpload,
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import {
   type EncodedObject,
-  encodeListed,
+  encodeListedItems,
 } from "../../../cluster/client/class/bucket-index/listed-items.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
-import { isDeleteMarker, listedPart } from "./encoded-entry.ts";
-import { entryRow, KeyVersions, olderRow } from "./key-versions.ts";
-import { type KeyRange, type Step, walkKeys } from "./key-walk.ts";
-import { KeyRows, openAt, type Shard } from "./shard.ts";
+import { type ListQuery, type ScanItem, scanKeys } from "./key-scan.ts";
+import { entryRow, KeyVersions, noncurrentRow } from "./key-versions.ts";
+import { KeyRows, openShardAt, type Shard } from "./shard.ts";
+
+const ENTRY_VERSION = 1;
+const NUMBER_SIZE = 8;
+const STRING_FIELD_COUNT = 4;
+
+/**
+ * Returns the fields of an entry row that a listing sends (listed-items.ts), without decoding it.
+ * The row starts with:
+ *
+ *   | u8 1 | u53 size | str etag, owner, storageClass, checksum |
+ *   | u53 sequence | u53 modifiedMs | bool isNull | bool isDeleteMarker |
+ */
+export function sliceListedFields(entry: Uint8Array): Uint8Array {
+  return entry.subarray(1, findEndOfListedFields(entry));
+}
+
+export function isDeleteMarker(entry: Uint8Array): boolean {
+  return entry[findEndOfListedFields(entry) + 1] === 1;
+}
+
+function findEndOfListedFields(entry: Uint8Array): number {
+  assert(entry[0] === ENTRY_VERSION, "unsupported encoding version of an index entry");
+  let at = 1 + NUMBER_SIZE;
+  for (let text = 0; text < STRING_FIELD_COUNT; text++) {
+    const size =
+      (entry[at] as number) |
+      ((entry[at + 1] as number) << 8) |
+      ((entry[at + 2] as number) << 16) |
+      ((entry[at + 3] as number) << 24);
+    at += 4 + size;
+  }
+  return at + 2 * NUMBER_SIZE;
+}
 
 export const uploadRow = versioned(1, startedUpload);
 
@@ -39,9 +76,9 @@ interface Group {
   readonly type: "group";
   readonly prefix: string;
 }
-type Pause = Extract<Step, { readonly type: "pause" }>;
-/** In pieces as large as they are found. */
-type Found<Item> = AsyncGenerator<readonly (Item | Group | Pause)[]>;
+type Pause = Extract<ScanItem, { readonly type: "pause" }>;
+/** Listing items, in batches. */
+type ItemStream<Item> = AsyncGenerator<readonly (Item | Group | Pause)[]>;
 
 interface UploadItem {
   readonly type: "upload";
@@ -59,32 +96,32 @@ interface VersionItem {
 
 export const listingMethods = {
   async list(context, { bucket, ...range }) {
-    const shard = openAt(context, bucket, range.from);
-    const { items, ...end } = await page(shard, range, objects(shard, range));
-    return { items: encodeListed(items), ...end };
+    const shard = openShardAt(context, bucket, range.from);
+    const { items, ...end } = await collectPage(shard, range, scanObjects(shard, range));
+    return { items: encodeListedItems(items), ...end };
   },
   async listVersions(context, { bucket, ...range }) {
-    const shard = openAt(context, bucket, range.from);
-    return await page(shard, range, versions(shard, range));
+    const shard = openShardAt(context, bucket, range.from);
+    return await collectPage(shard, range, scanVersions(shard, range));
   },
   async listUploads(context, { bucket, ...range }) {
-    const shard = openAt(context, bucket, range.from);
-    return await page(shard, range, uploads(shard, range));
+    const shard = openShardAt(context, bucket, range.from);
+    return await collectPage(shard, range, scanUploads(shard, range));
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
-async function page<Item extends EncodedObject | VersionItem | UploadItem>(
+async function collectPage<Item extends EncodedObject | VersionItem | UploadItem>(
   { header: { to, next } }: Shard,
-  { from, limit }: KeyRange,
-  found: Found<Item>,
+  { from, limit }: ListQuery,
+  stream: ItemStream<Item>,
 ) {
   const items: (Item | Group)[] = [];
-  for await (const some of found) {
-    for (const each of some) {
+  for await (const batch of stream) {
+    for (const each of batch) {
       if (each.type === "pause") return { items, end: each.end, to, next };
-      if (items.length >= Math.min(limit, PAGE_MAX)) {
+      if (items.length >= Math.min(limit, MAX_PAGE_ITEMS)) {
         const last = items.at(-1);
-        return { items, end: last === undefined ? from : behind(last), to, next };
+        return { items, end: last === undefined ? from : positionAfterItem(last), to, next };
       }
       items.push(each);
     }
@@ -92,13 +129,15 @@ async function page<Item extends EncodedObject | VersionItem | UploadItem>(
   return { items, to, next };
 }
 
-/** Where to go on if it is the last of a page. */
-function behind(item: Group | EncodedObject | VersionItem | UploadItem): IndexPosition | undefined {
+/** Returns the position at which the next page starts if this item ends a page. */
+function positionAfterItem(
+  item: Group | EncodedObject | VersionItem | UploadItem,
+): IndexPosition | undefined {
   switch (item.type) {
     case "group":
       return positionAfterPrefix(item.prefix);
     case "object":
-      return positionAfterKey(textOf(item.key));
+      return positionAfterKey(decodeUtf8(item.key));
     case "version":
       return positionAfterVersion(item.key, item.version.sequence);
     case "upload":
@@ -106,43 +145,44 @@ function behind(item: Group | EncodedObject | VersionItem | UploadItem): IndexPo
   }
 }
 
-async function* objects(shard: Shard, range: KeyRange): Found<EncodedObject> {
-  for await (const steps of walkKeys(shard, "e", range, isDeleteMarker)) {
-    yield steps.map((step) => {
-      if (step.type !== "row") return step;
-      const { key, value } = step.row;
-      return { type: "object", key: keyBytesOfRow(key), version: listedPart(value) };
+async function* scanObjects(shard: Shard, range: ListQuery): ItemStream<EncodedObject> {
+  for await (const batch of scanKeys(shard, "e", range, isDeleteMarker)) {
+    yield batch.map((item) => {
+      if (item.type !== "row") return item;
+      const { key, value } = item.row;
+      return { type: "object", key: keyBytesOfRow(key), version: sliceListedFields(value) };
     });
   }
 }
 
-async function* versions(shard: Shard, range: KeyRange): Found<VersionItem> {
-  const begun = keyAround(range.from);
-  if (begun !== undefined && isListed(begun, range)) {
-    yield await currentBehind(shard, begun, range.from);
-    yield* olderVersions(shard, begun, range.from);
+async function* scanVersions(shard: Shard, range: ListQuery): ItemStream<VersionItem> {
+  const resumedKey = keyContaining(range.from);
+  if (resumedKey !== undefined && isListed(resumedKey, range)) {
+    yield await findCurrentAfter(shard, resumedKey, range.from);
+    yield* scanNoncurrent(shard, resumedKey, range.from);
   }
-  const from = begun === undefined ? range.from : positionAfterKey(begun);
-  for await (const steps of walkKeys(shard, "e", { ...range, from })) {
+  const from = resumedKey === undefined ? range.from : positionAfterKey(resumedKey);
+  for await (const batch of scanKeys(shard, "e", { ...range, from })) {
     let items: (VersionItem | Group | Pause)[] = [];
-    for (const step of steps) {
-      if (step.type === "pause") {
-        // Behind an entry are its older versions, which came with it.
-        const last = keyAround(step.end);
-        items.push(last === undefined ? step : { ...step, end: positionAfterKey(last) });
+    for (const item of batch) {
+      if (item.type === "pause") {
+        // The scan paused after a key whose noncurrent versions are already listed, so resume at
+        // the next key.
+        const last = keyContaining(item.end);
+        items.push(last === undefined ? item : { ...item, end: positionAfterKey(last) });
         continue;
       }
-      if (step.type === "group") {
-        items.push(step);
+      if (item.type === "group") {
+        items.push(item);
         continue;
       }
-      const key = keyOfRow(step.row.key);
-      const { version, olderCount } = decode(entryRow, step.row.value);
+      const key = keyOfRow(item.row.key);
+      const { version, noncurrentCount } = decode(entryRow, item.row.value);
       items.push({ type: "version", key, version, isCurrent: true });
-      if (olderCount === 0) continue;
+      if (noncurrentCount === 0) continue;
       yield items;
       items = [];
-      yield* olderVersions(shard, key, positionOfKey(key));
+      yield* scanNoncurrent(shard, key, positionOfKey(key));
     }
     yield items;
   }
@@ -152,29 +192,40 @@ async function* versions(shard: Shard, range: KeyRange): Found<VersionItem> {
  * Whether the key belongs in the listing. A client-supplied marker must not reveal keys outside the
  * prefix and delimiter that a policy allows.
  */
-function isListed(key: string, { prefix, delimiter }: KeyRange): boolean {
+function isListed(key: string, { prefix, delimiter }: ListQuery): boolean {
   return key.startsWith(prefix) && (delimiter === "" || !key.includes(delimiter, prefix.length));
 }
 
-/** Whoever removes what a page showed before asking for the next one makes a version current that stands behind that page. */
-async function currentBehind(
+/**
+ * Returns the key's current version if it sorts after `position`. That happens when the client has
+ * deleted the versions on the previous page, so that a version not yet listed has become current.
+ */
+async function findCurrentAfter(
   shard: Shard,
   key: string,
   position: IndexPosition,
 ): Promise<readonly VersionItem[]> {
   const { current } = await KeyVersions.read(new KeyRows(shard, positionOfKey(key)));
   if (current === undefined) return [];
-  const isBehind = compareBytes(positionAfterVersion(key, current.sequence), position) > 0;
-  return isBehind ? [{ type: "version", key, version: current, isCurrent: true }] : [];
+  const isAfter = compareBytes(positionAfterVersion(key, current.sequence), position) > 0;
+  return isAfter ? [{ type: "version", key, version: current, isCurrent: true }] : [];
 }
 
-async function* olderVersions(shard: Shard, key: string, start: IndexPosition): Found<VersionItem> {
-  const ends = rangeOfKind("v", { from: start, until: positionAfterKey(key) });
-  let { from } = ends;
+async function* scanNoncurrent(
+  shard: Shard,
+  key: string,
+  start: IndexPosition,
+): ItemStream<VersionItem> {
+  const bounds = rangeOfKind("v", { from: start, until: positionAfterKey(key) });
+  let { from } = bounds;
   for (;;) {
-    const { rows, isComplete } = await shard.context.getRange({ ...ends, from, limit: PAGE_MAX });
+    const { rows, isComplete } = await shard.context.getRange({
+      ...bounds,
+      from,
+      limit: MAX_PAGE_ITEMS,
+    });
     yield rows.map(({ value }) => {
-      const version = decode(olderRow, value);
+      const version = decode(noncurrentRow, value);
       return { type: "version", key, version, isCurrent: false };
     });
     const last = rows.at(-1);
@@ -183,12 +234,12 @@ async function* olderVersions(shard: Shard, key: string, start: IndexPosition): 
   }
 }
 
-async function* uploads(shard: Shard, range: KeyRange): Found<UploadItem> {
-  for await (const steps of walkKeys(shard, "m", range)) {
-    yield steps.map((step) => {
-      if (step.type !== "row") return step;
-      const { key, value } = step.row;
-      const upload = textOf(restOfRow(key));
+async function* scanUploads(shard: Shard, range: ListQuery): ItemStream<UploadItem> {
+  for await (const batch of scanKeys(shard, "m", range)) {
+    yield batch.map((item) => {
+      if (item.type !== "row") return item;
+      const { key, value } = item.row;
+      const upload = decodeUtf8(suffixOfRow(key));
       return { type: "upload", key: keyOfRow(key), upload, started: decode(uploadRow, value) };
     });
   }

@@ -1,93 +1,154 @@
-/** Objects: what a client does with one key. */
+/** The index methods that read, write and delete one S3 object. Rows are omap entries. */
 
 import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
-import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type {
+  IndexCondition,
+  indexClass,
+} from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   type IndexedVersion,
   intent,
   type ObjectData,
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
-import type { MethodsOf } from "../object-class.ts";
-import { checkRemoval, checkWrite } from "./condition.ts";
-import { KeyVersions, markerBy } from "./key-versions.ts";
-import { type KeyRows, openForKey, openForMutation, refuse, type Shard } from "./shard.ts";
+import type { MethodContext, MethodsOf } from "../object-class.ts";
+import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
+import { failWith, type KeyRows, openForKey, openForMutation, type Shard } from "./shard.ts";
+
+/**
+ * Checks the preconditions of a write. Running in the write's transaction ensures that two writers
+ * cannot both pass. A delete marker counts as a missing object.
+ */
+export function checkWrite(
+  context: MethodContext,
+  condition: IndexCondition | undefined,
+  current: IndexedVersion | undefined,
+): void {
+  if (condition === undefined) return;
+  const object = current?.isDeleteMarker ? undefined : current;
+  if (object === undefined) {
+    if (condition.ifMatch !== undefined) failWith(context, "NO_KEY");
+    return;
+  }
+  const isNew = condition.ifNoneMatch === undefined || !matchesEtag(condition.ifNoneMatch, object);
+  if (!isNew || !meetsCondition(condition, object)) failWith(context, "PRECONDITION");
+}
+
+/** Checks the preconditions of a delete. They apply to a delete marker but not to a missing key. */
+function checkRemoval(
+  context: MethodContext,
+  condition: IndexCondition | undefined,
+  target: IndexedVersion | undefined,
+): void {
+  if (condition === undefined || target === undefined) return;
+  if (!meetsCondition(condition, target)) failWith(context, "PRECONDITION");
+}
+
+function meetsCondition(
+  { ifMatch, modifiedMs, size }: IndexCondition,
+  target: IndexedVersion,
+): boolean {
+  return (
+    (ifMatch === undefined || matchesEtag(ifMatch, target)) &&
+    (modifiedMs === undefined || toSeconds(modifiedMs) === toSeconds(target.modifiedMs)) &&
+    (size === undefined || size === target.summary.size)
+  );
+}
+
+function matchesEtag(
+  { etags }: NonNullable<IndexCondition["ifMatch"]>,
+  { summary: { etag } }: IndexedVersion,
+): boolean {
+  return etags === undefined || etags.includes(etag);
+}
+
+/** HTTP dates have a resolution of one second. */
+function toSeconds(ms: number): number {
+  return Math.floor(ms / 1_000);
+}
 
 export const intentRow = versioned(1, intent);
 
 export const objectMethods = {
-  async get(context, { which, ...place }) {
-    const versions = await KeyVersions.read(openForKey(context, place));
+  async get(context, { which, ...request }) {
+    const versions = await KeyVersions.read(openForKey(context, request));
     const version = await versions.find(which);
-    if (version === undefined) return refuse(context, missing(which));
+    if (version === undefined) return failWith(context, notFoundCode(which));
     const stored = await versions.details(version);
     return { version, isCurrent: version.sequence === versions.current?.sequence, stored };
   },
 
-  async put(context, { shown, details, data, condition, ...place }) {
-    const rows = openForMutation(context, place);
+  async put(context, { summary, details, data, condition, ...request }) {
+    const rows = openForMutation(context, request);
     const versions = await KeyVersions.read(rows);
     checkWrite(context, condition, versions.current);
-    await endIntents(rows, data);
-    const version = await versions.add(shown, { details, data }, place);
+    await consumeIntents(rows, data);
+    const version = await versions.add(summary, { details, data }, request);
     rows.shard.save();
-    return madeOf(rows.shard, version);
+    return toWriteResult(rows.shard, version);
   },
 
-  async remove(context, { which, condition, owner, ...place }) {
-    const rows = openForMutation(context, place);
+  async remove(context, { which, condition, owner, ...request }) {
+    const rows = openForMutation(context, request);
     const versions = await KeyVersions.read(rows);
     const target = await versions.find(which);
     checkRemoval(context, condition, target);
-    const makesMarker = which.type === "current" && rows.shard.header.versioning !== "off";
-    // A condition speaks of an object: without one, there is nothing to hide either.
-    if (target === undefined && (!makesMarker || condition !== undefined)) return {};
+    const addsMarker = which.type === "current" && rows.shard.header.versioning !== "off";
+    // A conditional delete of a missing object does not add a delete marker.
+    if (target === undefined && (!addsMarker || condition !== undefined)) return {};
     let version = target;
-    if (makesMarker) version = await versions.add(markerBy(owner), undefined, place);
+    if (addsMarker) version = await versions.add(deleteMarkerSummary(owner), undefined, request);
     else if (target !== undefined) await versions.remove(target);
     rows.shard.save();
-    return { version: version && nameOf(version) };
+    return { version: version && toVersionRef(version) };
   },
 
-  async amend(context, { sequence, expected, acl, tags, ...place }) {
-    const rows = openForMutation(context, place);
+  /**
+   * Replaces a version's ACL or tags, unless either has changed since the request was authorized.
+   */
+  async amend(context, { sequence, expected, acl, tags, ...request }) {
+    const rows = openForMutation(context, request);
     const versions = await KeyVersions.read(rows);
     const version = await versions.find({ type: "sequence", sequence });
     const stored = version && (await versions.details(version));
-    if (version === undefined || stored === undefined) return refuse(context, "CONFLICT");
+    if (version === undefined || stored === undefined) return failWith(context, "CONFLICT");
     const { details } = stored;
     const isUnchanged =
       equalBytes(details.acl, expected.acl) && equalBytes(details.tags, expected.tags);
-    if (!isUnchanged) refuse(context, "CONFLICT");
+    if (!isUnchanged) failWith(context, "CONFLICT");
     versions.amend(version, {
       ...stored,
       details: { ...details, acl: acl ?? details.acl, tags: tags ?? details.tags },
     });
     rows.shard.save();
-    return { version: nameOf(version) };
+    return { version: toVersionRef(version) };
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
-function missing({ type }: { readonly type: string }): "NO_KEY" | "NO_VERSION" {
+function notFoundCode({ type }: { readonly type: string }): "NO_KEY" | "NO_VERSION" {
   return type === "current" ? "NO_KEY" : "NO_VERSION";
 }
 
-export function madeOf({ isLarge }: Shard, version: IndexedVersion) {
-  return { version: nameOf(version), modifiedMs: version.modifiedMs, isLarge };
+export function toWriteResult({ isLarge }: Shard, version: IndexedVersion) {
+  return { version: toVersionRef(version), modifiedMs: version.modifiedMs, isLarge };
 }
 
-function nameOf({ sequence, isNull, isDeleteMarker }: IndexedVersion) {
+function toVersionRef({ sequence, isNull, isDeleteMarker }: IndexedVersion) {
   return { sequence, isNull, isDeleteMarker };
 }
 
-/** Of the commit and the collector's word that stripes are given up, the first counts (G4). */
-async function endIntents(rows: KeyRows, data: ObjectData): Promise<void> {
+/**
+ * Removes the intents (records of uncommitted uploads) of an object's stripes. Commit and garbage
+ * collection both consume the intent, so only one can succeed (invariant G4).
+ */
+async function consumeIntents(rows: KeyRows, data: ObjectData): Promise<void> {
   if (data.type !== "striped") return;
-  for (const id of new Set(data.segments.map(({ stripes }) => stripes))) await endIntent(rows, id);
+  for (const id of new Set(data.segments.map(({ stripes }) => stripes)))
+    await consumeIntent(rows, id);
 }
 
-export async function endIntent(rows: KeyRows, id: string): Promise<void> {
+export async function consumeIntent(rows: KeyRows, id: string): Promise<void> {
   const row = await rows.get("i", utf8(id));
-  if (row === undefined) refuse(rows.shard.context, "NO_INTENT", id);
+  if (row === undefined) failWith(rows.shard.context, "NO_INTENT", id);
   rows.shard.removeRow(rows.rowKey("i", utf8(id)), row.byteLength);
 }

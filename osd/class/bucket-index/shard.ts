@@ -1,21 +1,23 @@
 /**
- * A shard as a method sees it: its header, which every method looks at first, and rows whose number and size the header counts.
- * A method that changes anything ends with `save`.
+ * Access to a bucket index shard from a class method. Every method checks the header first, because
+ * only the shard itself decides which keys it owns (invariant G3). Rows (omap entries) are changed
+ * through `Shard`, which maintains the header's counters and the change log of a split. A mutation
+ * must end with `save`.
  */
 
 import { compareBytes, concatBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import {
-  INDEX_REFUSALS,
-  type IndexRefusal,
+  INDEX_ERRORS,
+  type IndexErrorCode,
   type KeyMutation,
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
-  CHANGED_ROWS,
   type IndexPosition,
   positionOfKey,
   positionOfRow,
   type RowKind,
   rowKey,
+  SPLIT_LOG_PREFIX,
   sequenceSuffix,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import {
@@ -27,18 +29,18 @@ import { type Codec, decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext } from "../object-class.ts";
 
-const HEADER = "shard";
+const HEADER_XATTR = "shard";
 const storedHeader = versioned(1, shardHeader);
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
-/** More rows than this are removed as a range: their keys might not fit in one change. */
+/** Maximum rows removed one by one. More are removed as a range, to bound the transaction. */
 export const MAX_SINGLE_REMOVALS = 100;
-const ROWS_MAX = 10_000;
-const ROW_BYTES_MAX = 16 << 20;
+const SPLIT_THRESHOLD_ROWS = 10_000;
+const SPLIT_THRESHOLD_BYTES = 16 << 20;
 
-/** A split that falls behind so many changes is given up: the shard is busy, and will be less so. */
-export const CHANGES_MAX = 10_000;
+/** Abort a split after this many concurrent changes. It is retried when the shard is less busy. */
+const MAX_SPLIT_CHANGES = 10_000;
 
 export class Shard {
   readonly context: MethodContext;
@@ -55,37 +57,44 @@ export class Shard {
     return this.context.wallMs;
   }
 
-  /** The later of two clocks, so that one slow clock cannot make lifecycle expire new data. */
+  /**
+   * Returns a mutation's timestamp: the later of the OSD's and the gateway's clocks, so that one
+   * slow clock cannot make lifecycle rules expire new data.
+   */
   timestampOf({ gatewayMs }: KeyMutation): number {
     return Math.max(this.wallMs, gatewayMs);
   }
 
-  /** Rows behind the end are another shard's, and not counted here any more. */
-  has(position: IndexPosition): boolean {
+  /** Whether the shard owns this position. */
+  owns(position: IndexPosition): boolean {
     const { from, to } = this.header;
     return (
       compareBytes(position, from) >= 0 && (to === undefined || compareBytes(position, to) < 0)
     );
   }
 
-  /** Larger than all before. */
   nextSequence(): number {
     this.header.sequence += 1;
     return this.header.sequence;
   }
 
-  /** `before`: the size of what it replaces; 0 if there is nothing. */
-  setRow(key: Uint8Array, value: Uint8Array, before: number): void {
-    this.#change(key, before, value.byteLength);
+  /**
+   * Sets an omap entry. `oldSize` is the size of the value being replaced, or 0 for a new entry.
+   */
+  setRow(key: Uint8Array, value: Uint8Array, oldSize: number): void {
+    this.#recordChange(key, oldSize, value.byteLength);
     this.context.setRow(key, value);
   }
 
-  removeRow(key: Uint8Array, before: number): void {
-    this.#change(key, before, 0);
+  removeRow(key: Uint8Array, oldSize: number): void {
+    this.#recordChange(key, oldSize, 0);
     this.context.setRow(key, undefined);
   }
 
-  /** Removes all rows under a prefix within one object key. `rows` must list every one of them. */
+  /**
+   * Removes all omap entries under a prefix, which must lie within one S3 key. `rows` must list
+   * every one of them.
+   */
   removePrefix(prefix: Uint8Array, rows: readonly { key: Uint8Array; size: number }[]): void {
     if (rows.length <= MAX_SINGLE_REMOVALS) {
       for (const { key, size } of rows) this.removeRow(key, size);
@@ -93,11 +102,12 @@ export class Shard {
     }
     const { split } = this.header;
     if (split !== undefined && compareBytes(positionOfRow(prefix), split.at) >= 0) {
-      if (split.isFrozen) refuse(this.context, "BUSY");
-      // The split's change log cannot express a range. A later write starts the split again.
+      if (split.isFrozen) failWith(this.context, "BUSY");
+      // The split's change log cannot record a range delete, so abort the split. A later write
+      // restarts it.
       this.endSplit();
     }
-    for (const { key, size } of rows) this.#change(key, size, 0);
+    for (const { key, size } of rows) this.#recordChange(key, size, 0);
     this.context.removeRange({ from: prefix, until: prefixEnd(prefix) });
   }
 
@@ -107,91 +117,98 @@ export class Shard {
     }
   }
 
-  /** A listing reads far less than all, so what counts is how long a split or the recovery of the shard takes. */
+  /** Whether the shard should be split. The limits bound the duration of a split or a recovery. */
   get isLarge(): boolean {
     const { rows, rowBytes } = this.#counts;
-    return rows > ROWS_MAX || rowBytes > ROW_BYTES_MAX;
+    return rows > SPLIT_THRESHOLD_ROWS || rowBytes > SPLIT_THRESHOLD_BYTES;
   }
 
   endSplit(): void {
     if (this.header.split === undefined) return;
     this.header.split = undefined;
-    this.context.removeRange({ from: CHANGED_ROWS, until: prefixEnd(CHANGED_ROWS) });
+    this.context.removeRange({ from: SPLIT_LOG_PREFIX, until: prefixEnd(SPLIT_LOG_PREFIX) });
   }
 
   save(): void {
-    this.context.setAttribute(HEADER, encode(storedHeader, this.header));
+    this.context.setAttribute(HEADER_XATTR, encode(storedHeader, this.header));
   }
 
-  /** A row's value is never empty, so 0 stands for none. */
-  #change(key: Uint8Array, before: number, after: number): void {
-    const rows = Number(after > 0) - Number(before > 0);
-    this.count({ rows, rowBytes: rows * key.byteLength + after - before });
+  /**
+   * Accounts for a row change and logs it for a split. A size of 0 means that the row is absent.
+   */
+  #recordChange(key: Uint8Array, oldSize: number, newSize: number): void {
+    const rows = Number(newSize > 0) - Number(oldSize > 0);
+    this.count({ rows, rowBytes: rows * key.byteLength + newSize - oldSize });
     const { split } = this.header;
     if (split === undefined || compareBytes(positionOfRow(key), split.at) < 0) return;
-    if (split.isFrozen) refuse(this.context, "BUSY");
-    if (split.changes === CHANGES_MAX) {
+    if (split.isFrozen) failWith(this.context, "BUSY");
+    if (split.changes === MAX_SPLIT_CHANGES) {
       this.endSplit();
       return;
     }
     const changes = split.changes + 1;
     this.header.split = { ...split, changes };
-    this.context.setRow(concatBytes(CHANGED_ROWS, sequenceSuffix(changes)), key);
+    this.context.setRow(concatBytes(SPLIT_LOG_PREFIX, sequenceSuffix(changes)), key);
   }
 }
 
-export function refuse(context: MethodContext, code: IndexRefusal, detail = ""): never {
-  return context.refuse(code, `${INDEX_REFUSALS[code]}${detail === "" ? "" : `: ${detail}`}`);
+export function failWith(context: MethodContext, code: IndexErrorCode, detail = ""): never {
+  return context.fail(code, `${INDEX_ERRORS[code]}${detail === "" ? "" : `: ${detail}`}`);
 }
 
-export function headerOf(context: MethodContext): ShardHeader {
-  const stored = context.attributes.get(HEADER);
-  return stored === undefined ? refuse(context, "GONE") : decode(storedHeader, stored);
+export function readHeader(context: MethodContext): ShardHeader {
+  const stored = context.attributes.get(HEADER_XATTR);
+  return stored === undefined ? failWith(context, "GONE") : decode(storedHeader, stored);
 }
 
 export function openShard(context: MethodContext, bucket: string): Shard {
-  const header = headerOf(context);
-  if (header.bucket !== bucket) refuse(context, "GONE", `it is of the bucket ${header.bucket}`);
+  const header = readHeader(context);
+  if (header.bucket !== bucket) failWith(context, "GONE", `it belongs to bucket ${header.bucket}`);
   return new Shard(context, header);
 }
 
-/** For what clients ask. */
-export function openAt(context: MethodContext, bucket: string, position: IndexPosition): Shard {
+/** Opens the shard for an S3 request. Fails unless it is in service and owns the position. */
+export function openShardAt(
+  context: MethodContext,
+  bucket: string,
+  position: IndexPosition,
+): Shard {
   const shard = openShard(context, bucket);
   const { state } = shard.header;
-  if (state === "closing") refuse(context, "CLOSING");
-  if (state === "filling") refuse(context, "BUSY");
-  if (!shard.has(position)) refuse(context, "ELSEWHERE");
+  if (state === "closing") failWith(context, "CLOSING");
+  if (state === "filling") failWith(context, "BUSY");
+  if (!shard.owns(position)) failWith(context, "ELSEWHERE");
   return shard;
 }
 
-export interface ToKey {
+export interface KeyTarget {
   readonly bucket: string;
   readonly key: string;
 }
 
-export function openForKey(context: MethodContext, { bucket, key }: ToKey): KeyRows {
+export function openForKey(context: MethodContext, { bucket, key }: KeyTarget): KeyRows {
   const position = positionOfKey(key);
-  return new KeyRows(openAt(context, bucket, position), position);
+  return new KeyRows(openShardAt(context, bucket, position), position);
 }
 
-/** Refuses a mutation that was authorized against outdated bucket settings (invariant G1). */
+/** Rejects a mutation that was authorized against outdated bucket settings (invariant G1). */
 export function openForMutation(context: MethodContext, mutation: KeyMutation): KeyRows {
   const rows = openForKey(context, mutation);
-  if (mutation.generation < rows.shard.header.generation) refuse(context, "CONFLICT");
+  if (mutation.generation < rows.shard.header.generation) failWith(context, "CONFLICT");
   const { generation, versioning } = mutation;
   // A PutBucketVersioning that failed halfway has changed the bucket record but not every shard.
-  // Catch up, or the write would destroy a version. Versioning never returns to "off".
+  // Adopt the new state, or this write would overwrite a version that must be kept. Versioning
+  // never returns to "off".
   if (versioning !== "off" && versioning !== rows.shard.header.versioning) {
     Object.assign(rows.shard.header, { generation, versioning });
-    // The target of a split has a copy of the old header.
+    // The target shard of a split copied the old header, so abort the split.
     rows.shard.endSplit();
     rows.shard.save();
   }
   return rows;
 }
 
-/** The rows of one key. */
+/** Reads the omap entries that belong to one S3 key. */
 export class KeyRows {
   readonly shard: Shard;
   readonly #position: IndexPosition;

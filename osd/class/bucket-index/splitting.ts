@@ -1,57 +1,57 @@
 /**
- * A shard gives the upper half of its keys, or those at its end, to a new one while clients go on (G3). Whoever drives it (gateway/store/splitter.ts) can
- * die at any step:
+ * Online resharding (invariant G3). A shard moves its upper half, or just its tail, to a new shard
+ * while clients continue to write. The gateway drives the split and may crash after any step:
  *
- *   begin      the shard writes down which rows change from now on
- *   fill       the new one gets all rows, then those that have changed
- *   freeze     changes wait; the last ones are filled in
- *   close      the shard ends where the new one begins: this is the split
- *   open       the new one takes over
- *   trim       what was left behind goes
+ *   beginSplit   the source starts to log changed rows (omap entries)
+ *   fill         the target receives all moving rows, then the changed ones
+ *   freeze       writes to the moving range fail with BUSY; the last changes are copied
+ *   closeSplit   the source gives up the range: this is the commit point
+ *   openFilled   the target starts to serve the range
+ *   trim         the source deletes the rows that moved
  *
- * Before `close` it can be given up, after it only be finished.
+ * A split can be aborted before `closeSplit`. After that it can only be completed.
  */
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { compareBytes, concatBytes, prefixEnd, toHex } from "../../../cluster/base/bytes.ts";
 import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   afterRow,
-  CHANGED_ROWS,
   type IndexPosition,
   keyOfRow,
   positionOfKey,
   ROW_KINDS,
   type RowKind,
   rangeOfKind,
+  SPLIT_LOG_PREFIX,
   sequenceSuffix,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import type { ShardCounts } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodsOf } from "../object-class.ts";
-import { entryRow, olderRow } from "./key-versions.ts";
-import { openShard, refuse, type Shard } from "./shard.ts";
+import { entryRow, noncurrentRow } from "./key-versions.ts";
+import { failWith, openShard, type Shard } from "./shard.ts";
 import { countPart, partRow } from "./uploads.ts";
 
-/** Somebody who has not frozen the shard for so long is not splitting it any more. */
-const SPLIT_MS_MAX = 60_000;
+/** A split that has not frozen the shard within this time can be replaced by a new one. */
+const SPLIT_TIMEOUT_MS = 60_000;
 const PAGE_ROWS = 1_000;
-const TRIMMED_ROWS = 2_000;
-/** One in so many keys, or fewer, are the end of a shard: as many as may be written at once. */
-const TAIL_SHARE = 16;
-const FROZEN_ROWS_MAX = 64;
+const TRIM_PAGE_ROWS = 2_000;
+/** The tail of a shard is the last sixteenth of its keys. */
+const TAIL_DIVISOR = 16;
+const MAX_ROWS_TO_FREEZE = 64;
 
 export const splittingMethods = {
   async beginSplit(context, { bucket, token, target, written }) {
     const shard = openShard(context, bucket);
     const { state, split } = shard.header;
-    const isOld = split !== undefined && split.sinceMs + SPLIT_MS_MAX < context.wallMs;
-    if (state !== "open" || (split !== undefined && (!isOld || split.isFrozen))) {
-      refuse(context, "BUSY");
+    const isStale = split !== undefined && split.sinceMs + SPLIT_TIMEOUT_MS < context.wallMs;
+    if (state !== "open" || (split !== undefined && (!isStale || split.isFrozen))) {
+      failWith(context, "BUSY");
     }
-    const tail = await tailFrom(shard, positionOfKey(written));
-    const at = tail ?? (await middleOf(shard)) ?? refuse(context, "TOO_SMALL");
-    // Whoever writes keys in their order writes there: a short wait costs less than to write all twice meanwhile.
-    const isFrozen = tail !== undefined && (await hasFewFrom(shard, at));
+    const tail = await findTailSplit(shard, positionOfKey(written));
+    const at = tail ?? (await findMedianKey(shard)) ?? failWith(context, "TOO_SMALL");
+    // Sequential writes all hit the tail, so a brief freeze is cheaper than writing them twice.
+    const isFrozen = tail !== undefined && (await hasFewRowsFrom(shard, at));
     shard.endSplit();
     const { wallMs: sinceMs } = context;
     shard.header.split = { token, at, target, isFrozen, sinceMs, changes: 0 };
@@ -61,28 +61,29 @@ export const splittingMethods = {
 
   async readMoving(context, { bucket, token, after }) {
     const shard = openShard(context, bucket);
-    const { at } = splitOf(shard, token);
+    const { at } = requireSplit(shard, token);
     const { to } = shard.header;
     for (const kind of ROW_KINDS) {
       const range = rangeOfKind(kind, { from: at, until: to });
-      const end = present(range.until, "an end");
+      const end = assertDefined(range.until, "the end of the row range");
       if (after !== undefined && compareBytes(after, end) >= 0) continue;
       const isWithin = after !== undefined && compareBytes(after, range.from) > 0;
       const from = isWithin ? after : range.from;
       const { rows, isComplete } = await context.getRange({ ...range, from, limit: PAGE_ROWS });
       const last = rows.at(-1);
-      // What is written behind them meanwhile is among the changes; whoever writes keys in their order would never let this end.
+      // Entries appended later are copied through the change log. Following sequential writes here
+      // might never finish.
       if (last !== undefined) return { rows, after: isComplete ? end : afterRow(last.key) };
     }
     return { rows: [] };
   },
 
   async readChanged(context, { bucket, token, after }) {
-    const { changes } = splitOf(openShard(context, bucket), token);
-    const from = concatBytes(CHANGED_ROWS, sequenceSuffix(after + 1));
-    const range = { from, until: prefixEnd(CHANGED_ROWS), limit: PAGE_ROWS };
+    const { changes } = requireSplit(openShard(context, bucket), token);
+    const from = concatBytes(SPLIT_LOG_PREFIX, sequenceSuffix(after + 1));
+    const range = { from, until: prefixEnd(SPLIT_LOG_PREFIX), limit: PAGE_ROWS };
     const { rows } = await context.getRange(range);
-    // One that changed often is given once, as it is now.
+    // Return each changed row once, with its current value.
     const keys = [...new Map(rows.map(({ value }) => [toHex(value), value])).values()];
     const values = await context.getRows(keys);
     return {
@@ -94,13 +95,13 @@ export const splittingMethods = {
 
   async fill(context, { bucket, token, rows }) {
     const shard = openShard(context, bucket);
-    if (shard.header.state !== "filling" || shard.header.token !== token) refuse(context, "GONE");
+    if (shard.header.state !== "filling" || shard.header.token !== token) failWith(context, "GONE");
     const before = await context.getRows(rows.map(({ key }) => key));
     for (const [index, { key, value }] of rows.entries()) {
       const old = before[index];
       if (value === undefined && old === undefined) continue;
-      count(shard, key, old, -1);
-      count(shard, key, value, 1);
+      countRow(shard, key, old, -1);
+      countRow(shard, key, value, 1);
       if (value === undefined) shard.removeRow(key, old?.byteLength ?? 0);
       else shard.setRow(key, value, old?.byteLength ?? 0);
     }
@@ -110,7 +111,7 @@ export const splittingMethods = {
 
   freeze(context, { bucket, token }) {
     const shard = openShard(context, bucket);
-    const split = splitOf(shard, token);
+    const split = requireSplit(shard, token);
     shard.header.split = { ...split, isFrozen: true, sinceMs: context.wallMs };
     shard.save();
     return {};
@@ -118,8 +119,8 @@ export const splittingMethods = {
 
   closeSplit(context, { bucket, token, moved }) {
     const shard = openShard(context, bucket);
-    const { at, target, isFrozen } = splitOf(shard, token);
-    if (!isFrozen) refuse(context, "BUSY");
+    const { at, target, isFrozen } = requireSplit(shard, token);
+    if (!isFrozen) failWith(context, "BUSY");
     Object.assign(shard.header, { to: at, next: target });
     const { keys, objects, bytes, rows, rowBytes } = moved;
     shard.count({
@@ -136,9 +137,9 @@ export const splittingMethods = {
 
   openFilled(context, { bucket, token, sequence }) {
     const shard = openShard(context, bucket);
-    const { state, token: filler } = shard.header;
-    // Whoever asks twice may be late.
-    if (state !== "filling" || filler !== token) return {};
+    const { state, token: currentToken } = shard.header;
+    // A delayed or repeated call has no effect.
+    if (state !== "filling" || currentToken !== token) return {};
     Object.assign(shard.header, { state: "open", token: "" });
     shard.header.sequence = Math.max(shard.header.sequence, sequence);
     shard.save();
@@ -147,10 +148,10 @@ export const splittingMethods = {
 
   abortSplit(context, { bucket, token }) {
     const shard = openShard(context, bucket);
-    if (shard.header.split?.token !== token) return { isEnded: false };
+    if (shard.header.split?.token !== token) return { isAborted: false };
     shard.endSplit();
     shard.save();
-    return { isEnded: true };
+    return { isAborted: true };
   },
 
   async trim(context, { bucket }) {
@@ -158,7 +159,7 @@ export const splittingMethods = {
     if (to === undefined) return { isDone: true };
     for (const kind of ROW_KINDS) {
       const range = rangeOfKind(kind, { from: to, until: undefined });
-      const { rows } = await context.getRange({ ...range, limit: TRIMMED_ROWS });
+      const { rows } = await context.getRange({ ...range, limit: TRIM_PAGE_ROWS });
       for (const { key } of rows) context.setRow(key, undefined);
       if (rows.length > 0) return { isDone: false };
     }
@@ -166,27 +167,31 @@ export const splittingMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
-function splitOf({ context, header }: Shard, token: string) {
+function requireSplit({ context, header }: Shard, token: string) {
   const { split } = header;
-  return split?.token === token ? split : refuse(context, "GONE", "the split was given up");
+  return split?.token === token ? split : failWith(context, "GONE", "the split was aborted");
 }
 
 /**
- * The position, if almost all keys are before it. Keys are often written in their order, and then all that comes is for the new shard:
- * there is no need to move half of what is here, with the bytes of small objects, again and again.
+ * Returns `position` as the split point if it is in the shard's tail. With sequential keys, all
+ * further writes go to the new shard, so splitting there avoids repeatedly moving half of the
+ * entries and their inline data.
  */
-async function tailFrom(shard: Shard, position: IndexPosition) {
+async function findTailSplit(shard: Shard, position: IndexPosition) {
   const { context, header } = shard;
-  const keysMax = Math.floor(header.counts.keys / TAIL_SHARE);
-  if (keysMax === 0 || !shard.has(position)) return undefined;
+  const maxKeys = Math.floor(header.counts.keys / TAIL_DIVISOR);
+  if (maxKeys === 0 || !shard.owns(position)) return undefined;
   const range = rangeOfKind("e", { from: position, until: header.to });
-  const behind = await context.getRange({ ...range, limit: keysMax + 1 });
-  return behind.isComplete && behind.rows.length <= keysMax ? position : undefined;
+  const tail = await context.getRange({ ...range, limit: maxKeys + 1 });
+  return tail.isComplete && tail.rows.length <= maxKeys ? position : undefined;
 }
 
-/** Rows of any kind: a key can have many versions, and parts of uploads. */
-async function hasFewFrom({ context, header }: Shard, at: IndexPosition): Promise<boolean> {
-  let left = FROZEN_ROWS_MAX;
+/**
+ * Whether so few omap entries will move that the split can freeze writes immediately. Entries of
+ * all kinds are counted, because one key can have many versions.
+ */
+async function hasFewRowsFrom({ context, header }: Shard, at: IndexPosition): Promise<boolean> {
+  let left = MAX_ROWS_TO_FREEZE;
   for (const kind of ROW_KINDS) {
     const range = rangeOfKind(kind, { from: at, until: header.to });
     left -= (await context.getRange({ ...range, limit: left + 1 })).rows.length;
@@ -195,8 +200,8 @@ async function hasFewFrom({ context, header }: Shard, at: IndexPosition): Promis
   return true;
 }
 
-/** The first key of the upper half; undefined if there are too few to part. */
-async function middleOf({ context, header }: Shard) {
+/** Returns the position of the median key, or undefined if there are fewer than two keys. */
+async function findMedianKey({ context, header }: Shard) {
   const { from, to, counts } = header;
   const range = rangeOfKind("e", { from, until: to });
   let left = Math.floor(counts.keys / 2);
@@ -216,16 +221,16 @@ async function middleOf({ context, header }: Shard) {
   }
 }
 
-/** Keys, versions and parts that a row stands for; its size the shard counts itself. */
-function count(shard: Shard, key: Uint8Array, value: Uint8Array | undefined, by: 1 | -1): void {
+/** Updates the key, object and byte counters for a copied row. `Shard` counts the row itself. */
+function countRow(shard: Shard, key: Uint8Array, value: Uint8Array | undefined, by: 1 | -1): void {
   const kind = String.fromCharCode(key[0] ?? 0) as RowKind;
   if (value === undefined) return;
   if (kind === "p") countPart(shard, decode(partRow, value), by);
   if (kind !== "e" && kind !== "v") return;
-  const version = kind === "e" ? decode(entryRow, value).version : decode(olderRow, value);
-  const { isDeleteMarker, shown } = version;
+  const version = kind === "e" ? decode(entryRow, value).version : decode(noncurrentRow, value);
+  const { isDeleteMarker, summary } = version;
   const versions: Partial<ShardCounts> = isDeleteMarker
     ? {}
-    : { objects: by, bytes: by * shown.size };
+    : { objects: by, bytes: by * summary.size };
   shard.count({ ...versions, keys: kind === "e" ? by : 0 });
 }

@@ -1,19 +1,20 @@
 /**
- * Uploads in parts. Parts are replaced one by one; in the end those that are named become a version, and the others go. Until then their
- * bytes count as those of versions do: they take as much room, and quotas are about that.
+ * The index methods for multipart uploads. Each upload and each part is a row (omap entry).
+ * Completing an upload turns the listed parts into a version and queues the others for garbage
+ * collection. Until then, all parts count towards quotas.
  */
-import { prefixEnd, textOf, utf8 } from "../../../cluster/base/bytes.ts";
+import { decodeUtf8, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { PAGE_MAX } from "../../../cluster/client/class/bucket-index/index-fields.ts";
 import {
   afterRow,
   keyOfRow,
   positionOfKey,
   rangeOfKind,
-  restOfRow,
+  suffixOfRow,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import {
-  PARTS_MAX,
+  MAX_PAGE_ITEMS,
+  MAX_PARTS,
   type Segment,
   type StoredPart,
   storedPart,
@@ -22,17 +23,16 @@ import {
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
-import { checkWrite } from "./condition.ts";
 import { deferSegments, KeyVersions } from "./key-versions.ts";
 import { uploadRow } from "./listings.ts";
-import { endIntent, madeOf } from "./objects.ts";
+import { checkWrite, consumeIntent, toWriteResult } from "./objects.ts";
 import {
+  failWith,
   KeyRows,
   MAX_SINGLE_REMOVALS,
   openForKey,
   openForMutation,
   openShard,
-  refuse,
   type Shard,
 } from "./shard.ts";
 
@@ -40,8 +40,8 @@ export const partRow = versioned(2, storedPart, {
   previous: versioned(1, uploadedPart),
   migrate: (old) => ({ ...old, isCounted: false }),
 });
-/** Before the parts of an upload, whose id is as long as all others. */
-const NUMBER_SIZE = 2;
+/** A part's row key ends in the upload ID, which has a fixed length, and a u16 part number. */
+const PART_NUMBER_SIZE = 2;
 
 interface PartRow {
   readonly number: number;
@@ -51,24 +51,24 @@ interface PartRow {
 }
 
 export const uploadMethods = {
-  beginUpload(context, { upload, owner, storageClass, details, ...place }) {
-    const rows = openForMutation(context, place);
-    const createdMs = rows.shard.timestampOf(place);
+  beginUpload(context, { upload, owner, storageClass, details, ...request }) {
+    const rows = openForMutation(context, request);
+    const createdMs = rows.shard.timestampOf(request);
     const value = encode(uploadRow, { owner, storageClass, details, createdMs });
     rows.shard.setRow(rows.rowKey("m", utf8(upload)), value, 0);
     rows.shard.save();
     return { createdMs };
   },
 
-  async getUpload(context, { upload, ...place }) {
-    const stored = await storedUpload(openForKey(context, place), upload);
+  async getUpload(context, { upload, ...request }) {
+    const stored = await requireUpload(openForKey(context, request), upload);
     return { upload: decode(uploadRow, stored) };
   },
 
-  async putPart(context, { upload, number, part, ...place }) {
-    const rows = openForMutation(context, place);
-    await storedUpload(rows, upload);
-    await endIntent(rows, part.stripes);
+  async putPart(context, { upload, number, part, ...request }) {
+    const rows = openForMutation(context, request);
+    await requireUpload(rows, upload);
+    await consumeIntent(rows, part.stripes);
     const key = rows.rowKey("p", partSuffix(upload, number));
     const [before] = await context.getRows([key]);
     if (before !== undefined) {
@@ -76,7 +76,7 @@ export const uploadMethods = {
       countPart(rows.shard, replaced, -1);
       deferSegments(rows, [replaced.part]);
     }
-    const modifiedMs = rows.shard.timestampOf(place);
+    const modifiedMs = rows.shard.timestampOf(request);
     const stored = { part, modifiedMs, isCounted: true };
     countPart(rows.shard, stored, 1);
     rows.shard.setRow(key, encode(partRow, stored), before?.byteLength ?? 0);
@@ -84,40 +84,43 @@ export const uploadMethods = {
     return { modifiedMs };
   },
 
-  async listParts(context, { upload, after, limit, ...place }) {
-    const rows = openForKey(context, place);
-    await storedUpload(rows, upload);
+  async listParts(context, { upload, after, limit, ...request }) {
+    const rows = openForKey(context, request);
+    await requireUpload(rows, upload);
     const from = afterRow(rows.rowKey("p", partSuffix(upload, after)));
-    const { parts, isComplete } = await partsFrom(rows, upload, {
+    const { parts, isComplete } = await readParts(rows, upload, {
       from,
-      limit: Math.min(limit, PAGE_MAX),
+      limit: Math.min(limit, MAX_PAGE_ITEMS),
     });
     return { parts: parts.map(({ number, uploaded }) => ({ number, uploaded })), isComplete };
   },
 
-  async completeUpload(context, { upload, parts: named, shown, details, condition, ...place }) {
-    const rows = openForMutation(context, place);
+  async completeUpload(
+    context,
+    { upload, parts: listed, summary, details, condition, ...request },
+  ) {
+    const rows = openForMutation(context, request);
     const versions = await KeyVersions.read(rows);
     checkWrite(context, condition, versions.current);
-    const parts = await takeUpload(rows, upload);
-    const left = new Map(parts.map((part) => [part.number, part.uploaded.part]));
-    const segments: Segment[] = named.map(({ number, stripes }) => {
-      const part = left.get(number);
-      if (part?.stripes !== stripes) return refuse(context, "NO_PART", String(number));
-      left.delete(number);
+    const parts = await removeUpload(rows, upload);
+    const unlisted = new Map(parts.map((part) => [part.number, part.uploaded.part]));
+    const segments: Segment[] = listed.map(({ number, stripes }) => {
+      const part = unlisted.get(number);
+      if (part?.stripes !== stripes) return failWith(context, "NO_PART", String(number));
+      unlisted.delete(number);
       return { stripes, size: part.size, part: number };
     });
-    deferSegments(rows, [...left.values()]);
+    deferSegments(rows, [...unlisted.values()]);
     const size = segments.reduce((sum, segment) => sum + segment.size, 0);
     const data = { type: "striped", segments } as const;
-    const version = await versions.add({ ...shown, size }, { details, data }, place);
+    const version = await versions.add({ ...summary, size }, { details, data }, request);
     rows.shard.save();
-    return madeOf(rows.shard, version);
+    return toWriteResult(rows.shard, version);
   },
 
-  async abortUpload(context, { upload, ...place }) {
-    const rows = openForMutation(context, place);
-    const parts = await takeUpload(rows, upload);
+  async abortUpload(context, { upload, ...request }) {
+    const rows = openForMutation(context, request);
+    const parts = await removeUpload(rows, upload);
     deferSegments(
       rows,
       parts.map(({ uploaded }) => uploaded.part),
@@ -128,17 +131,17 @@ export const uploadMethods = {
 
   async abandonUploads(context, { bucket, limit }) {
     const shard = openShard(context, bucket);
-    if (shard.header.state !== "closing") return refuse(context, "NOT_EMPTY");
+    if (shard.header.state !== "closing") return failWith(context, "NOT_EMPTY");
     const range = rangeOfKind("m", { from: shard.header.from, until: shard.header.to });
     const { rows: uploads, isComplete } = await context.getRange({ ...range, limit });
     for (const { key: row } of uploads) {
       const rows = new KeyRows(shard, positionOfKey(keyOfRow(row)));
-      const parts = await takeUpload(rows, textOf(restOfRow(row)));
+      const parts = await removeUpload(rows, decodeUtf8(suffixOfRow(row)));
       deferSegments(
         rows,
         parts.map(({ uploaded }) => uploaded.part),
       );
-      // A second large upload could exceed the limits of one operation.
+      // Stop here: aborting a second large upload could exceed the limits of one operation.
       if (parts.length > MAX_SINGLE_REMOVALS) {
         shard.save();
         return { isDone: false };
@@ -153,19 +156,22 @@ export function countPart(shard: Shard, { part, isCounted }: StoredPart, by: 1 |
   if (isCounted) shard.count({ bytes: by * part.size });
 }
 
-async function storedUpload(rows: KeyRows, upload: string): Promise<Uint8Array> {
-  return (await rows.get("m", utf8(upload))) ?? refuse(rows.shard.context, "NO_UPLOAD");
+async function requireUpload(rows: KeyRows, upload: string): Promise<Uint8Array> {
+  return (await rows.get("m", utf8(upload))) ?? failWith(rows.shard.context, "NO_UPLOAD");
 }
 
-/** Its rows are gone, and the caller has to do something about the stripes. */
-async function takeUpload(rows: KeyRows, upload: string): Promise<readonly PartRow[]> {
+/**
+ * Removes an upload's omap entries and returns its parts. The caller must either reference their
+ * stripes from a version or queue them for garbage collection.
+ */
+async function removeUpload(rows: KeyRows, upload: string): Promise<readonly PartRow[]> {
   const { shard } = rows;
-  const stored = await storedUpload(rows, upload);
+  const stored = await requireUpload(rows, upload);
   const parts: PartRow[] = [];
   for (let isComplete = false; !isComplete; ) {
     const last = parts.at(-1);
     const from = last === undefined ? rows.rowKey("p", utf8(upload)) : afterRow(last.key);
-    const page = await partsFrom(rows, upload, { from, limit: PARTS_MAX });
+    const page = await readParts(rows, upload, { from, limit: MAX_PARTS });
     parts.push(...page.parts);
     isComplete = page.isComplete;
   }
@@ -175,7 +181,7 @@ async function takeUpload(rows: KeyRows, upload: string): Promise<readonly PartR
   return parts;
 }
 
-async function partsFrom(
+async function readParts(
   rows: KeyRows,
   upload: string,
   { from, limit }: { readonly from: Uint8Array; readonly limit: number },
@@ -183,7 +189,7 @@ async function partsFrom(
   const until = prefixEnd(rows.rowKey("p", utf8(upload)));
   const page = await rows.shard.context.getRange({ from, until, limit });
   const parts = page.rows.map(({ key, value }) => ({
-    number: numberIn(restOfRow(key)),
+    number: decodePartNumber(suffixOfRow(key)),
     key,
     size: value.byteLength,
     uploaded: decode(partRow, value),
@@ -195,7 +201,7 @@ function partSuffix(upload: string, number: number): Uint8Array {
   return Buffer.concat([utf8(upload), Uint8Array.of(number >> 8, number & 0xff)]);
 }
 
-function numberIn(suffix: Uint8Array): number {
-  const [high = 0, low = 0] = suffix.subarray(suffix.byteLength - NUMBER_SIZE);
+function decodePartNumber(suffix: Uint8Array): number {
+  const [high = 0, low = 0] = suffix.subarray(suffix.byteLength - PART_NUMBER_SIZE);
   return (high << 8) | low;
 }

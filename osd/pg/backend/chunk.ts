@@ -1,22 +1,103 @@
-/** A PG is compared a stretch at a time, because clients' writes to it wait for that: so it is short. */
+/**
+ * Chunks: the short ranges of a PG that backfill and scrub compare at a time.
+ *
+ * Client writes to a chunk are blocked while it is compared, so chunks are kept small. This
+ * corresponds to Ceph's chunky scrub and its backfill intervals.
+ */
+
+import { assert } from "../../../cluster/base/assert.ts";
 import { successorOf } from "../../../cluster/base/bytes.ts";
+import type { ScannedObject } from "../../message/peer-messages.ts";
 import type { ObjectRange, ObjectStore, Position } from "../../store/object-store.ts";
+import { isWithin, type PositionRange, positionOf } from "../../store/position.ts";
+import type { ObjectRef } from "../../types/log-entry.ts";
+import type { LocalPg } from "../state/local-pg.ts";
+import type { Replication } from "./replication.ts";
 
-const OBJECTS = 32;
-/** If the data of its objects is read. */
-export const STRETCH_BYTES = 4 << 20;
+const SCAN_PAGE_SIZE = 1_024;
+const MAX_CHUNK_OBJECTS = 32;
+/** Size limit of a chunk whose object data is read. */
+export const MAX_CHUNK_BYTES = 4 << 20;
 
-/** Behind the next few objects that are here; undefined if no more than those are left of the range. */
-export async function stretchEnd(
+/**
+ * Returns the exclusive end of the next chunk, or undefined if the rest of the range fits in one.
+ */
+export async function findChunkEnd(
   store: Pick<ObjectStore, "list">,
   range: Omit<ObjectRange, "limit">,
-  bytesMax: number,
+  maxBytes: number,
 ): Promise<Position | undefined> {
-  const next = await store.list({ ...range, limit: OBJECTS });
+  const next = await store.list({ ...range, limit: MAX_CHUNK_OBJECTS });
   let bytes = 0;
   for (const [index, { position, size }] of next.entries()) {
     bytes += size;
-    if (index === OBJECTS - 1 || bytes >= bytesMax) return successorOf(position);
+    if (index === MAX_CHUNK_OBJECTS - 1 || bytes >= maxBytes) return successorOf(position);
   }
   return undefined;
+}
+
+export interface ScannedRange {
+  readonly objects: readonly ScannedObject[];
+  /** Exclusive end of the range covered. Undefined means the end of the pool. */
+  readonly until: Uint8Array | undefined;
+}
+
+/** Lists at most one page of the objects stored in a range, with their versions. */
+export async function scan(
+  { store, local }: { readonly store: ObjectStore; readonly local: LocalPg },
+  range: Pick<ObjectRange, "from" | "until">,
+): Promise<ScannedRange> {
+  const { pool } = local.pg;
+  const listed = await store.list({ pool, ...range, limit: SCAN_PAGE_SIZE });
+  const last = listed.at(-1);
+  const isTruncated = listed.length === SCAN_PAGE_SIZE && last !== undefined;
+  return {
+    objects: listed.map(({ key: { name, hash }, version }) => ({ name, hash, version })),
+    until: isTruncated ? successorOf(last.position) : range.until,
+  };
+}
+
+interface BlockedRange extends PositionRange {
+  readonly unblocked: Promise<void>;
+}
+
+/** Blocks client writes to a chunk while it is compared. Reads are not affected. */
+export class WriteBlocker {
+  readonly #replication: Pick<Replication, "untilAllCommitted">;
+  #blocked: BlockedRange | undefined;
+
+  constructor(replication: Pick<Replication, "untilAllCommitted">) {
+    this.#replication = replication;
+  }
+
+  get isBlocking(): boolean {
+    return this.#blocked !== undefined;
+  }
+
+  /** Resolves when writes to the object are unblocked. Undefined if they are not blocked. */
+  untilUnblocked({ object, hash }: ObjectRef): Promise<void> | undefined {
+    if (this.#blocked === undefined) return undefined;
+    const position = positionOf({ hash, name: object });
+    return isWithin(position, this.#blocked) ? this.#blocked.unblocked : undefined;
+  }
+
+  /**
+   * Blocks `range`, waits for in-flight writes to commit, then runs `action`. Calls are serialized.
+   */
+  async withWritesBlocked<T>(range: PositionRange, action: () => Promise<T>): Promise<T> {
+    while (this.#blocked !== undefined) await this.#blocked.unblocked;
+    let unblock: () => void = () => {};
+    const unblocked = new Promise<void>((resolve) => {
+      unblock = resolve;
+    });
+    this.#blocked = { ...range, unblocked };
+    try {
+      await this.#replication.untilAllCommitted();
+      assert(this.#blocked?.unblocked === unblocked, "only one chunk may be blocked at a time");
+      return await action();
+    } finally {
+      this.#blocked = undefined;
+      unblock();
+    }
+  }
 }

@@ -1,93 +1,98 @@
 /**
- * The time for which a PG has the same members. Whatever was begun in it ends with it: peering, recovery, writes that are not
- * acknowledged yet. Work is written as a straight line that looks, after each wait, whether its interval still lasts.
+ * A peering interval: a run of epochs in which a PG's mapping does not change.
+ *
+ * All work started in an interval (peering, recovery, unacknowledged writes) is cancelled when it
+ * ends. That work is sequential async code, which must check after each await that the interval is
+ * still current.
  */
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Epoch } from "../../../cluster/base/ids.ts";
-import { membersOf, type PgSituation } from "../../../cluster/map/pg-interval.ts";
+import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
 
-/** No error of anybody: it ends work that has lost its point. */
-export class IntervalOver extends Error {
-  override readonly name = "IntervalOver";
+/** Cancels work whose interval has ended. It does not indicate a failure. */
+export class IntervalEnded extends Error {
+  override readonly name = "IntervalEnded";
 }
 
 export class Interval {
+  /** The first epoch of the interval (same_interval_since). */
   readonly since: Epoch;
-  readonly situation: PgSituation;
+  readonly mapping: PgMapping;
   readonly #clock: Clock;
-  readonly #beganMs: number;
-  readonly #ending = new Set<() => void>();
-  /** Asked far too often to ask the signal. */
-  #isOver = false;
+  readonly #startMs: number;
+  readonly #endCallbacks = new Set<() => void>();
+  /** Mirrors `signal.aborted`, which is too slow for the hot path. */
+  #hasEnded = false;
   readonly #abort = new AbortController();
 
-  constructor(since: Epoch, situation: PgSituation, clock: Clock) {
+  constructor(since: Epoch, mapping: PgMapping, clock: Clock) {
     this.since = since;
-    this.situation = situation;
+    this.mapping = mapping;
     this.#clock = clock;
-    this.#beganMs = clock.nowMs();
+    this.#startMs = clock.nowMs();
   }
 
   get ageMs(): number {
-    return this.#clock.nowMs() - this.#beganMs;
+    return this.#clock.nowMs() - this.#startMs;
   }
 
-  /** With too few members it takes no writes, and no copy gets ahead of others by having been in it. */
-  get hasEnoughMembers(): boolean {
-    const { acting, minSize } = this.situation;
+  /**
+   * Below min_size the PG accepts no writes, and activation does not advance `lastIntervalStarted`.
+   */
+  get hasMinSize(): boolean {
+    const { acting, minSize } = this.mapping;
     return membersOf(acting).length >= minSize;
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get hasEnded(): boolean {
+    return this.#hasEnded;
   }
 
-  /** Aborted when it ends, with IntervalOver as the reason. */
+  /** Aborted with an IntervalEnded reason when the interval ends. */
   get signal(): AbortSignal {
     return this.#abort.signal;
   }
 
   end(): void {
-    this.#isOver = true;
-    this.#abort.abort(this.#over());
-    for (const callback of this.#ending) callback();
-    this.#ending.clear();
+    this.#hasEnded = true;
+    this.#abort.abort(this.#endedError());
+    for (const callback of this.#endCallbacks) callback();
+    this.#endCallbacks.clear();
   }
 
-  /** Called once, when it ends. The returned function takes that back. */
-  whenOver(callback: () => void): () => void {
-    if (this.isOver) callback();
-    else this.#ending.add(callback);
-    return () => this.#ending.delete(callback);
+  /** Calls `callback` once when the interval ends. Returns a function that unregisters it. */
+  onEnd(callback: () => void): () => void {
+    if (this.hasEnded) callback();
+    else this.#endCallbacks.add(callback);
+    return () => this.#endCallbacks.delete(callback);
   }
 
-  /** Throws IntervalOver. */
-  check(): void {
-    if (this.isOver) throw this.#over();
+  throwIfEnded(): void {
+    if (this.hasEnded) throw this.#endedError();
   }
 
-  /** What comes of something, unless the interval ends first: then IntervalOver. */
-  until<T>(result: Promise<T>): Promise<T> {
+  /** Settles like `result`, or rejects with IntervalEnded if the interval ends first. */
+  waitFor<T>(result: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const forget = this.whenOver(() => reject(this.#over()));
-      result.then(resolve, reject).finally(forget);
+      const unregister = this.onEnd(() => reject(this.#endedError()));
+      result.then(resolve, reject).finally(unregister);
     });
   }
 
-  pause(durationMs: number): Promise<void> {
+  sleep(durationMs: number): Promise<void> {
     return new Promise((resolve, reject) => {
       const timer = this.#clock.after(durationMs, () => {
-        forget();
+        unregister();
         resolve();
       });
-      const forget = this.whenOver(() => {
+      const unregister = this.onEnd(() => {
         timer.cancel();
-        reject(this.#over());
+        reject(this.#endedError());
       });
     });
   }
 
-  #over(): IntervalOver {
-    return new IntervalOver(`the interval from epoch ${this.since} on is over`);
+  #endedError(): IntervalEnded {
+    return new IntervalEnded(`the interval that started in epoch ${this.since} has ended`);
   }
 }

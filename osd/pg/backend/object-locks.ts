@@ -1,16 +1,16 @@
 /**
- * Who works on which object of a PG: one writer or several readers, in the order in which they came. That order is also what a
- * client's operations on an object are carried out in.
+ * Per-object reader-writer locks of a PG. Locks are granted in FIFO order, which preserves the
+ * order of a client's operations on an object.
  */
-import { assert, present } from "../../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 
 interface Waiter {
   readonly isExclusive: boolean;
-  readonly enter: () => void;
+  readonly grant: () => void;
 }
 
 interface Lock {
-  /** Readers inside; -1 for a writer. */
+  /** Number of readers, or -1 for a writer. */
   holders: number;
   readonly waiters: Waiter[];
 }
@@ -18,7 +18,7 @@ interface Lock {
 export class ObjectLocks {
   readonly #locks = new Map<string, Lock>();
 
-  /** Resolves when it is held; undefined if it is at once. Who held it calls `release`. */
+  /** Returns undefined if the lock is granted immediately, otherwise a promise for the grant. */
   acquire(object: string, isExclusive: boolean): Promise<void> | undefined {
     const lock = this.#locks.get(object);
     if (lock === undefined) {
@@ -29,24 +29,29 @@ export class ObjectLocks {
       lock.holders += 1;
       return undefined;
     }
-    return new Promise((resolve) => lock.waiters.push({ isExclusive, enter: resolve }));
+    return new Promise((resolve) => lock.waiters.push({ isExclusive, grant: resolve }));
+  }
+
+  isHeld(object: string): boolean {
+    return this.#locks.has(object);
   }
 
   release(object: string): void {
-    const lock = present(this.#locks.get(object), "a lock that is held");
-    assert(lock.holders !== 0, "who releases a lock held it");
+    const lock = assertDefined(this.#locks.get(object), "the held lock being released");
+    assert(lock.holders !== 0, "a lock must be held when it is released");
     lock.holders = lock.holders < 0 ? 0 : lock.holders - 1;
-    this.#admit(lock);
+    this.#grantWaiters(lock);
+    assert(lock.holders !== 0 || lock.waiters.length === 0, "a free lock must have no waiters");
     if (lock.holders === 0) this.#locks.delete(object);
   }
 
-  /** The next writer, or all readers up to it. */
-  #admit(lock: Lock): void {
+  /** Grants the lock to the next writer, or to all readers queued before it. */
+  #grantWaiters(lock: Lock): void {
     for (let next = lock.waiters[0]; next !== undefined; next = lock.waiters[0]) {
       if (next.isExclusive ? lock.holders !== 0 : lock.holders < 0) return;
       lock.waiters.shift();
       lock.holders = next.isExclusive ? -1 : lock.holders + 1;
-      next.enter();
+      next.grant();
     }
   }
 }

@@ -1,26 +1,26 @@
-/** What the PGs of an OSD have of the process that they are in. */
+/** The services that an OSD provides to its PGs (Ceph's OSDService). */
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
-import type { OsdSettings } from "../../daemon/osd-config.ts";
+import type { OsdSettings } from "../../config/osd-config.ts";
 import type { OsdMessage, OsdMessageOf, Sender } from "../../message/peer-messages.ts";
 import type { OperationPlanner } from "../../op/plan.ts";
 import type { ObjectStore } from "../../store/object-store.ts";
 import type { Interval } from "./interval.ts";
 
-export interface Answer<Type extends OsdMessage["type"]> {
+export interface PeerResponse<Type extends OsdMessage["type"]> {
   readonly message: OsdMessageOf<Type>;
   readonly payload: Uint8Array;
 }
 
-export type Background = "recovery" | "backfill" | "scrub" | "trim";
+export type BackgroundWork = "recovery" | "backfill" | "scrub" | "trim";
 
-export interface PlacesWanted {
+export interface ReservationRequest {
   readonly kind: "backfill" | "scrub";
   readonly osds: readonly OsdId[];
-  /** Comes before those that can wait. */
+  /** Urgent requests are granted first. */
   readonly isUrgent?: boolean;
 }
 
@@ -31,54 +31,57 @@ export interface PgHost {
   readonly store: ObjectStore;
   readonly settings: OsdSettings;
   readonly planner: OperationPlanner;
-  /** The newest that this process has. */
+  /** The newest map that this OSD has. */
   readonly map: OsdMap;
-  /** This process, as it signs what it says. */
+  /** Identifies this incarnation and its map epoch in outgoing messages. */
   readonly sender: Sender;
 
-  /** When there is another map, or that time has passed. */
-  nextMap(withinMs: number): Promise<void>;
+  /** Resolves on the next map or after `withinMs`, whichever comes first. */
+  waitForMap(withinMs: number): Promise<void>;
   /**
-   * Asks until there is an answer; undefined if the map says meanwhile that the peer is down, or that process is gone. Throws
-   * IntervalOver.
+   * Sends a request and retries until a response of `type` arrives. Returns undefined if the map
+   * shows that the peer is down or has restarted. Throws IntervalEnded.
    */
-  ask<Type extends OsdMessage["type"]>(
+  call<Type extends OsdMessage["type"]>(
     interval: Interval,
     osd: OsdId,
-    question: OsdMessage,
+    request: OsdMessage,
     type: Type,
     payload?: Uint8Array,
-  ): Promise<Answer<Type> | undefined>;
-  /** Best effort. False: there is no room or no way. */
+  ): Promise<PeerResponse<Type> | undefined>;
+  /** Sends a one-way message, best effort. Returns false if the transport cannot accept it. */
   send(osd: OsdId, message: OsdMessage, payload?: Uint8Array): boolean;
 
-  /** Asks the controller to write down that this OSD was alive in that epoch; the map shows when it is done. */
-  askUpThru(since: Epoch): void;
-  /** Asks for who is to serve a PG; none: those who should have it. */
-  askPgTemp(pg: PgId, osds: readonly OsdId[]): void;
-  /** Says that a PG exists now. */
-  tellCreated(pg: PgId): void;
-  /** How long these members let this OSD read, on its own clock (O2). */
+  /** Asks the controller to raise this OSD's up_thru to `since`. The result appears in the map. */
+  requestUpThru(since: Epoch): void;
+  /** Asks the controller for a temporary acting set. An empty list clears pg_temp. */
+  requestPgTemp(pg: PgId, osds: readonly OsdId[]): void;
+  /** Tells the controller that a PG has been created. */
+  reportCreated(pg: PgId): void;
+  /** Local time until which all of `members` have granted this OSD a read lease (invariant O2). */
   leaseUntilMs(members: readonly OsdId[], since: Epoch): number;
-  /** Until when another may read by what this OSD granted it. */
+  /** Local time until which this OSD has granted `osd` a read lease. */
   grantedUntilMs(osd: OsdId): number;
-  /** Asks them for a lease now. */
   renewLeases(members: readonly OsdId[]): void;
   /**
-   * Resolves when background work of such a size may go on; rejects with the signal's reason. Never asked while it keeps clients
-   * from an object, and by few at a time for one PG.
+   * Waits until the scheduler admits background work of this size, or rejects with the signal's
+   * reason. Callers must not be blocking client I/O, and each PG may queue only a few requests.
    */
-  admit(kind: Background, bytes: number, signal: AbortSignal): Promise<void>;
-  /** Background work of such a size went on without asking, so that nobody waits for it; the next one waits for longer. */
-  spent(kind: Background, bytes: number): void;
-  /** So many objects, or a piece of one, are where they belong: for people who watch. */
-  recovered(objects: number, bytes: number): void;
-  /** What a client wrote is on the disk here; background work makes room for clients. */
-  committed(bytes: number, latencyMs: number): void;
-  /** A place here and on these OSDs among the PGs that do so at once; the returned function gives it back. */
-  reserve(interval: Interval, pg: PgId, wanted: PlacesWanted): Promise<() => void>;
-  /** The PG is removed from this OSD. */
-  forget(pg: PgId): void;
-  /** A store that failed: the process ends. */
+  admit(kind: BackgroundWork, bytes: number, signal: AbortSignal): Promise<void>;
+  /** Charges background work that ran without admission, which delays later admissions. */
+  charge(kind: BackgroundWork, bytes: number): void;
+  /** Updates the recovery statistics. */
+  recordRecovery(objects: number, bytes: number): void;
+  /**
+   * Records that a client write is durable on this OSD. The scheduler derives client load from it.
+   */
+  recordCommit(bytes: number, latencyMs: number): void;
+  /**
+   * Acquires a local reservation and one on each listed OSD. Returns a function that releases them.
+   */
+  reserve(interval: Interval, pg: PgId, request: ReservationRequest): Promise<() => void>;
+  /** Unregisters a PG whose data has been removed. */
+  unregisterPg(pg: PgId): void;
+  /** Reports a fatal error, such as a store failure, and terminates the OSD. */
   fail(error: unknown): void;
 }

@@ -1,29 +1,32 @@
-/** What the primary of a PG knows of another OSD that has to do with it in this interval. */
+/** The primary's view of a replica or backfill target during one interval. */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { Position } from "../../store/object-store.ts";
 import { positionOf } from "../../store/position.ts";
-import type { NamedObject } from "../peering/merge-log.ts";
+import type { ObjectRef } from "../../types/log-entry.ts";
 import { MissingSet } from "../state/missing-set.ts";
 
-export class PgMember {
+export class PgPeer {
   readonly osd: OsdId;
-  /** Of what it is to have by now, what it has not. */
+  /** Objects below `lastBackfill` that the peer has yet to recover. */
   readonly missing = new MissingSet();
-  /** Undefined: it is to have everything. Others are filled object by object, and count for nothing until then (O6). */
-  backfilledTo: Position | undefined;
+  /** Backfill progress, or undefined if the peer is complete (invariant O6). */
+  lastBackfill: Position | undefined;
 
-  constructor(osd: OsdId, backfilledTo: Position | undefined) {
+  constructor(osd: OsdId, lastBackfill: Position | undefined) {
     this.osd = osd;
-    this.backfilledTo = backfilledTo;
+    this.lastBackfill = lastBackfill;
   }
 
-  get isWhole(): boolean {
-    return this.backfilledTo === undefined;
+  get isComplete(): boolean {
+    return this.lastBackfill === undefined;
   }
 
-  /** Whether it is to have that object by now; else it gets the log entry alone. */
-  holds({ object, hash }: NamedObject): boolean {
-    if (this.backfilledTo === undefined) return true;
-    return Buffer.compare(positionOf({ hash, name: object }), this.backfilledTo) < 0;
+  /**
+   * Whether backfill has passed the object. If not, the peer receives the log entries of writes to
+   * the object, but not their data.
+   */
+  isBackfilled({ object, hash }: ObjectRef): boolean {
+    if (this.lastBackfill === undefined) return true;
+    return Buffer.compare(positionOf({ hash, name: object }), this.lastBackfill) < 0;
   }
 }

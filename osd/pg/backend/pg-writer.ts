@@ -1,123 +1,136 @@
 /**
- * Transactions on a copy of a PG, in the order in which they were decided. A change needs its object open, which may take a
- * read; those behind it wait, so that store and log stay in step. What was decided is carried out, also when the interval has
- * ended since: the log in memory has it already.
+ * Submits a PG's transactions to the store in order.
+ *
+ * A transaction needs its objects open, which may require a disk read. Later transactions queue
+ * behind it, so that the store stays consistent with the PG log. Queued transactions are submitted
+ * even if the interval ends, because the in-memory log already contains their entries.
  */
 
+import { assert } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
-import type { ObjectChange } from "../../message/object-change.ts";
 import type { ObjectKey, ObjectStore, OpenObject, Transaction } from "../../store/object-store.ts";
-import type { NamedObject } from "../peering/merge-log.ts";
-import type { PgCopy } from "../state/local-pg.ts";
+import type { ObjectRef } from "../../types/log-entry.ts";
+import type { ObjectChange } from "../../types/object-change.ts";
+import type { LocalPg } from "../state/local-pg.ts";
 
-type Decided = Omit<Transaction, "lane">;
+type PgTransaction = Omit<Transaction, "sequencer">;
 
-/** For objects that are replaced as a whole, whatever is there. */
-export const REPLACED: ApplyOptions = { ifDamaged: () => {} };
+/**
+ * Options for overwriting or removing an object, where corruption of the old version is harmless.
+ */
+export const IGNORE_CORRUPTION: ApplyOptions = { onCorrupt: () => {} };
 
 export interface ApplyOptions {
-  /** Called if an object is damaged, which is then given as if it were not there. Without it, damage ends the process. */
-  readonly ifDamaged?: () => void;
-  /** There are no such objects yet. */
+  /**
+   * Called for a corrupt object, which is then opened as nonexistent. If unset, corruption is
+   * fatal.
+   */
+  readonly onCorrupt?: () => void;
+  /** The objects are known not to exist, so opening them needs no read. */
   readonly isNew?: boolean;
 }
 
-export class CopyWriter {
+export class PgWriter {
   readonly #store: ObjectStore;
-  readonly #copy: PgCopy;
+  readonly #local: LocalPg;
   readonly #fail: (error: unknown) => void;
-  /** Resolves when everything so far was handed over. */
-  #handedOver: Promise<void> = Promise.resolve();
+  /** Resolves when all earlier transactions have been submitted to the store. */
+  #submitted: Promise<void> = Promise.resolve();
   #waitingCount = 0;
 
-  constructor(store: ObjectStore, copy: PgCopy, fail: (error: unknown) => void) {
+  constructor(store: ObjectStore, local: LocalPg, fail: (error: unknown) => void) {
     this.#store = store;
-    this.#copy = copy;
+    this.#local = local;
     this.#fail = fail;
   }
 
-  /** Resolves when it is durable. `decide` gets the objects in the order of their keys. */
+  /**
+   * Resolves when the transaction is durable. `build` receives the open objects in the order of
+   * `keys`.
+   */
   apply(
     keys: readonly ObjectKey[],
-    decide: (objects: readonly OpenObject[]) => Decided,
+    build: (objects: readonly OpenObject[]) => PgTransaction,
     options: ApplyOptions = {},
   ): Promise<void> {
     const objects = this.#waitingCount === 0 ? this.#openNow(keys, options) : undefined;
     return objects === undefined
-      ? this.#applyLater(keys, decide, options)
-      : this.#handOver(objects, decide);
+      ? this.#applyLater(keys, build, options)
+      : this.#submit(objects, build);
   }
 
   /**
-   * What a primary's copy says of itself besides its log. It is written down as it is when its turn comes: clients' writes do not
-   * wait here, and an older row behind theirs would speak of a log that is not there any more.
+   * Updates the PG info on the primary. The info is encoded only when the transaction is submitted.
+   * Client writes bypass this queue, so an info encoded earlier could overwrite a newer one and
+   * restore a log tail that has since been trimmed.
    */
-  set(changes: Parameters<PgCopy["set"]>[0]): Promise<void> {
-    return this.apply([], () => ({ rows: [this.#copy.set(changes)] }));
+  updateInfo(changes: Parameters<LocalPg["updateInfo"]>[0]): Promise<void> {
+    return this.apply([], () => ({ rows: [this.#local.updateInfo(changes)] }));
   }
 
-  /** Rows alone. */
+  /** Writes PG metadata without touching any object. */
   write(rows: readonly Write[]): Promise<void> {
     return this.apply([], () => ({ rows }));
   }
 
-  /** Removes objects together with those rows. */
-  remove(objects: readonly NamedObject[], rows: readonly Write[]): Promise<void> {
-    const { pool } = this.#copy.pg;
+  /** Removes `objects` and writes the PG metadata in `rows`, in one transaction. */
+  remove(objects: readonly ObjectRef[], rows: readonly Write[]): Promise<void> {
+    const { pool } = this.#local.pg;
     const keys = objects.map(({ object, hash }) => ({ pool, hash, name: object }));
     return this.apply(
       keys,
       (opened) => ({
         changes: opened.map((object) => ({
           object,
-          change: removalAt(VERSION_ZERO),
+          change: removalChange(VERSION_ZERO),
           payload: EMPTY_BYTES,
         })),
         rows,
       }),
-      REPLACED,
+      IGNORE_CORRUPTION,
     );
   }
 
-  #handOver(
+  #submit(
     objects: readonly OpenObject[],
-    decide: (objects: readonly OpenObject[]) => Decided,
+    build: (objects: readonly OpenObject[]) => PgTransaction,
   ): Promise<void> {
-    const durable = this.#store.commit({ lane: this.#copy.name, ...decide(objects) });
+    const durable = this.#store.commit({ sequencer: this.#local.name, ...build(objects) });
     for (const object of objects) object.close();
-    // The host is told of a failure, also when the interval of who waits is over.
+    // Report the failure even if the caller's interval has ended.
     durable.catch(this.#fail);
     return durable;
   }
 
   async #applyLater(
     keys: readonly ObjectKey[],
-    decide: (objects: readonly OpenObject[]) => Decided,
-    { ifDamaged }: ApplyOptions,
+    build: (objects: readonly OpenObject[]) => PgTransaction,
+    { onCorrupt }: ApplyOptions,
   ): Promise<void> {
     this.#waitingCount += 1;
-    const before = this.#handedOver;
-    const opened = Promise.all(keys.map((key) => this.#open(key, ifDamaged)));
-    // Whoever waits for them may come to it late, and hears of a failure then.
+    const before = this.#submitted;
+    const opened = Promise.all(keys.map((key) => this.#open(key, onCorrupt)));
+    // Avoid an unhandled rejection: `opened` is awaited only after the earlier transactions.
     opened.catch(() => {});
     let durable: Promise<void> | undefined;
-    const handOver = async (): Promise<void> => {
+    const submit = async (): Promise<void> => {
       await before;
       const objects = await opened;
+      assert(this.#waitingCount > 0, "a queued transaction must be counted as waiting");
       this.#waitingCount -= 1;
-      durable = this.#handOver(objects, decide);
+      durable = this.#submit(objects, build);
     };
-    const handedOver = handOver();
-    this.#handedOver = handedOver.catch(this.#fail);
-    await handedOver;
+    const submitted = submit();
+    this.#submitted = submitted.catch(this.#fail);
+    await submitted;
     await durable;
   }
 
-  /** Undefined if one of them has to be waited for. */
+  /** Opens the objects synchronously. Returns undefined if any of them needs a disk read. */
   #openNow(keys: readonly ObjectKey[], { isNew }: ApplyOptions): OpenObject[] | undefined {
     const objects: OpenObject[] = [];
     for (const key of keys) {
@@ -131,28 +144,28 @@ export class CopyWriter {
     return objects;
   }
 
-  #open(key: ObjectKey, ifDamaged: (() => void) | undefined): Promise<OpenObject> {
+  #open(key: ObjectKey, onCorrupt: (() => void) | undefined): Promise<OpenObject> {
     const opened = this.#store.open(key);
-    if (ifDamaged === undefined) return opened;
+    if (onCorrupt === undefined) return opened;
     return opened.catch((error: unknown) => {
       if (!isClusterError(error, "STORE_CORRUPT")) throw error;
-      ifDamaged();
-      return this.#store.openAnew(key);
+      onCorrupt();
+      return this.#store.openForReplace(key);
     });
   }
 
-  /** Resolves when everything that was decided is durable. */
-  settled(): Promise<void> {
+  /** Resolves when all queued transactions are durable. */
+  flush(): Promise<void> {
     return this.write([]);
   }
 }
 
-export function removalAt(version: ObjectVersion): ObjectChange {
+export function removalChange(version: ObjectVersion): ObjectChange {
   return {
     version,
     exists: false,
     isFresh: false,
-    keeps: 0,
+    keepBytes: 0,
     size: 0,
     writes: [],
     attributes: [],

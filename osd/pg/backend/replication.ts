@@ -1,24 +1,128 @@
 /**
- * Writes of a PG from the moment when its primary has taken them until every member has them on its disk: only then are they
- * acknowledged. Own disk and members work side by side. Writes become committed in the order of the log.
+ * The primary's side of primary-copy replication (Ceph's ReplicatedBackend).
+ *
+ * A write goes to the local store and to all peers in parallel. It commits, and may be
+ * acknowledged, only when it is durable on the primary, every replica and every backfill target
+ * (invariant O6). Writes commit in log order.
  */
 
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import type { ObjectChange } from "../../message/object-change.ts";
 import type { OpenObject } from "../../store/object-store.ts";
-import type { PgCopy } from "../state/local-pg.ts";
-import type { LogEntry } from "../state/log-entry.ts";
-import type { Interval } from "./interval.ts";
-import { IntervalOver } from "./interval.ts";
+import type { LogEntry } from "../../types/log-entry.ts";
+import type { ObjectChange } from "../../types/object-change.ts";
+import type { LocalPg } from "../state/local-pg.ts";
+import { type Interval, IntervalEnded } from "./interval.ts";
 import type { PgHost } from "./pg-host.ts";
-import type { PgMember } from "./pg-peer.ts";
-import { type Acknowledgement, MemberStream, type ReplicatedWrite } from "./replica-stream.ts";
+import type { PgPeer } from "./pg-peer.ts";
+
+/** Maximum unacknowledged bytes per peer, so that a slow peer does not fill the connection. */
+const WINDOW_BYTES = 16 << 20;
+/** Resend unacknowledged writes after this long without progress. */
+const RESEND_MS = 1_000;
+
+export interface ReplicatedWrite {
+  readonly entry: LogEntry;
+  readonly change: ObjectChange | undefined;
+  readonly payload: Uint8Array;
+  readonly trimTo: number;
+}
+
+export interface ReplicaAck {
+  /** The peer has durably applied all writes up to this number. */
+  readonly number: number;
+  /** The peer has durably logged all writes up to this number, so they need no resending. */
+  readonly logged: number;
+  /** The peer received a write out of sequence. */
+  readonly isBehind: boolean;
+}
+
+/** Sends a PG's writes to one peer in order, with cumulative acks and go-back-N retransmission. */
+export class ReplicaStream {
+  /** The peer has durably applied all writes up to this number. */
+  ackedNumber: number;
+  readonly #deliver: (write: ReplicatedWrite) => boolean;
+  #writes: ReplicatedWrite[] = [];
+  /** Number of leading `#writes` that have been sent. */
+  #sentCount = 0;
+  #sentBytes = 0;
+  #progressMs = 0;
+
+  /** `deliver` returns false if the transport cannot accept the write now. */
+  constructor(ackedNumber: number, deliver: (write: ReplicatedWrite) => boolean) {
+    this.ackedNumber = ackedNumber;
+    this.#deliver = deliver;
+  }
+
+  push(write: ReplicatedWrite, nowMs: number): void {
+    const previous = this.#writes.at(-1)?.entry.version.number;
+    assert(
+      previous === undefined || write.entry.version.number === previous + 1,
+      "writes must be replicated in log order",
+    );
+    if (this.#writes.length === 0) this.#progressMs = nowMs;
+    this.#writes.push(write);
+    this.#sendPending();
+  }
+
+  handleAck({ number, logged, isBehind }: ReplicaAck, nowMs: number): void {
+    let count = 0;
+    while ((this.#writes[count]?.entry.version.number ?? Number.POSITIVE_INFINITY) <= logged) {
+      if (count < this.#sentCount) this.#sentBytes -= estimateSize(this.#writes[count]);
+      count += 1;
+    }
+    const newest = this.#writes[count - 1];
+    if (count > 0) {
+      this.#writes = this.#writes.slice(count);
+      this.#sentCount = Math.max(0, this.#sentCount - count);
+      this.#progressMs = nowMs;
+    }
+    this.ackedNumber = Math.max(this.ackedNumber, number);
+    const isAllLogged = newest !== undefined && this.#writes.length === 0;
+    if (isAllLogged && newest.entry.version.number > this.ackedNumber) {
+      // The peer has logged the write but must repair its object first, and the only ack that
+      // follows the repair can be lost. Keep the entry queued: each resend triggers another ack.
+      this.#writes = [{ ...newest, change: undefined, payload: EMPTY_BYTES }];
+      this.#sentCount = 1;
+      this.#sentBytes += estimateSize(this.#writes[0]);
+    }
+    if (isBehind) this.#rewind(nowMs);
+    this.#sendPending();
+  }
+
+  tick(nowMs: number): void {
+    if (this.#writes.length > 0 && nowMs - this.#progressMs >= RESEND_MS) this.#rewind(nowMs);
+    this.#sendPending();
+  }
+
+  #rewind(nowMs: number): void {
+    this.#sentCount = 0;
+    this.#sentBytes = 0;
+    this.#progressMs = nowMs;
+  }
+
+  #sendPending(): void {
+    for (;;) {
+      const next = this.#writes[this.#sentCount];
+      if (next === undefined) return;
+      const bytes = estimateSize(next);
+      if (this.#sentBytes > 0 && this.#sentBytes + bytes > WINDOW_BYTES) return;
+      if (!this.#deliver(next)) return;
+      this.#sentCount += 1;
+      this.#sentBytes += bytes;
+    }
+  }
+}
+
+function estimateSize(write: ReplicatedWrite | undefined): number {
+  return (write?.payload.byteLength ?? 0) + 256;
+}
 
 interface Waiter {
   readonly number: number;
   readonly resolve: () => void;
-  readonly reject: (error: IntervalOver) => void;
+  readonly reject: (error: IntervalEnded) => void;
 }
 
 export interface PlannedWrite {
@@ -30,64 +134,72 @@ export interface PlannedWrite {
 
 export class Replication {
   readonly #host: PgHost;
-  readonly #copy: PgCopy;
+  readonly #local: LocalPg;
   readonly #interval: Interval;
-  readonly #members: readonly PgMember[];
+  readonly #peers: readonly PgPeer[];
   readonly #repair: (entry: LogEntry) => Promise<void>;
-  readonly #streams = new Map<OsdId, MemberStream>();
+  readonly #streams = new Map<OsdId, ReplicaStream>();
   readonly #waiters: Waiter[] = [];
-  /** By object, the number of its newest write that is not committed. */
+  /** For each object, the number of its newest uncommitted write. */
   readonly #inFlight = new Map<string, number>();
-  #ownNumber: number;
-  /** Writes whose objects turned out to be damaged here, so that this OSD lacks what they did. */
-  readonly #damaged = new Set<number>();
+  #localNumber: number;
+  /** Writes that could not be applied locally because their object is corrupt. */
+  readonly #awaitingRepair = new Set<number>();
   #committedNumber: number;
 
-  /** `repair` gets an object that a write found damaged here from who has it. */
+  /** `repair` recovers an object that a write found to be corrupt on the primary. */
   constructor(
     host: PgHost,
-    copy: PgCopy,
+    local: LocalPg,
     interval: Interval,
-    members: readonly PgMember[],
+    peers: readonly PgPeer[],
     repair: (entry: LogEntry) => Promise<void>,
   ) {
     this.#host = host;
-    this.#copy = copy;
+    this.#local = local;
     this.#interval = interval;
-    this.#members = members;
+    this.#peers = peers;
     this.#repair = repair;
-    const { number } = copy.log.head;
-    this.#ownNumber = number;
+    const { number } = local.log.head;
+    this.#localNumber = number;
     this.#committedNumber = number;
-    for (const { osd } of members) {
-      this.#streams.set(osd, new MemberStream(number, (write) => this.#deliver(osd, write)));
+    for (const { osd } of peers) {
+      this.#streams.set(osd, new ReplicaStream(number, (write) => this.#deliver(osd, write)));
     }
-    interval.whenOver(() => this.#abandon());
+    interval.onEnd(() => this.#rejectWaiters());
   }
 
   get committedNumber(): number {
     return this.#committedNumber;
   }
 
-  /** The change takes effect here at once; resolves when it is committed, and throws IntervalOver if that is not known. */
+  /**
+   * Applies the write to the projected state immediately, and resolves when it commits. Rejects
+   * with IntervalEnded if the outcome is unknown.
+   */
   submit({ object, entry, change, payload }: PlannedWrite): Promise<void> {
+    assert(!this.#interval.hasEnded, "a write must be submitted before its interval ends");
     const { clock, store } = this.#host;
     const nowMs = clock.nowMs();
     const { number } = entry.version;
     const bytes = payload.length === 0 ? EMPTY_BYTES : concatBytes(...payload);
-    const rows = [this.#copy.append(entry, nowMs)];
+    const rows = [this.#local.append(entry, nowMs)];
     const trimTo = this.#trimPoint();
-    rows.push(...this.#copy.trimTo(trimTo, { nowMs }));
-    // Also what nobody could find can go, or be written anew: nothing else is written to while it is missed here.
-    rows.push(...this.#copy.found(entry.object));
-    for (const member of this.#members) {
-      if (entry.isRemoval) member.missing.delete(entry.object);
-      const isHeld = member.holds(entry) && !member.missing.has(entry.object);
-      this.#streams.get(member.osd)?.push(
+    rows.push(...this.#local.trimTo(trimTo, { nowMs }));
+    assert(
+      this.#local.log.tail.number <= this.#committedNumber,
+      "uncommitted log entries must not be trimmed",
+    );
+    // The object can still be missing here only if this write reverts or deletes an unfound object.
+    rows.push(...this.#local.clearMissing(entry.object));
+    for (const peer of this.#peers) {
+      if (entry.isRemoval) peer.missing.delete(entry.object);
+      const sendsData = peer.isBackfilled(entry) && !peer.missing.has(entry.object);
+      this.#streams.get(peer.osd)?.push(
         {
           entry,
-          change: isHeld ? change : undefined,
-          payload: isHeld ? bytes : EMPTY_BYTES,
+          change: sendsData ? change : undefined,
+          payload: sendsData ? bytes : EMPTY_BYTES,
           trimTo,
         },
         nowMs,
@@ -95,36 +207,39 @@ export class Replication {
     }
     this.#inFlight.set(entry.object, number);
     const changes = [{ object, change, payload: bytes }];
-    const ifDamaged = (): void => this.#holdBack(entry);
-    store.commit({ lane: this.#copy.name, changes, rows, ifDamaged }).then(
+    const onCorrupt = (): void => this.#holdUntilRepaired(entry);
+    store.commit({ sequencer: this.#local.name, changes, rows, onCorrupt }).then(
       () => {
-        this.#host.committed(bytes.byteLength, clock.nowMs() - nowMs);
-        // A large write settles later than a small one behind it that became durable with it.
-        this.#ownNumber = Math.max(this.#ownNumber, number);
+        this.#host.recordCommit(bytes.byteLength, clock.nowMs() - nowMs);
+        // Completions can be reordered: a large write may resolve after a small one in the same
+        // sync.
+        this.#localNumber = Math.max(this.#localNumber, number);
         this.#advance();
       },
       (error: unknown) => this.#host.fail(error),
     );
-    return this.#untilNumber(number);
+    return this.#waitForCommit(number);
   }
 
-  /** Until everything is committed that has been submitted for the object; undefined if nothing is under way. */
-  untilSettled(object: string): Promise<void> | undefined {
+  /**
+   * Resolves when all writes submitted for the object have committed. Undefined if none is in
+   * flight.
+   */
+  untilObjectCommitted(object: string): Promise<void> | undefined {
     const number = this.#inFlight.get(object);
-    return number === undefined ? undefined : this.#untilNumber(number);
+    return number === undefined ? undefined : this.#waitForCommit(number);
   }
 
-  /** Until everything that has been submitted is committed. */
   untilAllCommitted(): Promise<void> {
-    return this.untilCommitted(this.#copy.log.head.number);
+    return this.untilCommitted(this.#local.log.head.number);
   }
 
   untilCommitted(number: number): Promise<void> {
-    return number <= this.#committedNumber ? Promise.resolve() : this.#untilNumber(number);
+    return number <= this.#committedNumber ? Promise.resolve() : this.#waitForCommit(number);
   }
 
-  acked(osd: OsdId, acknowledgement: Acknowledgement): void {
-    this.#streams.get(osd)?.acked(acknowledgement, this.#host.clock.nowMs());
+  handleAck(osd: OsdId, ack: ReplicaAck): void {
+    this.#streams.get(osd)?.handleAck(ack, this.#host.clock.nowMs());
     this.#advance();
   }
 
@@ -132,56 +247,64 @@ export class Replication {
     for (const stream of this.#streams.values()) stream.tick(nowMs);
   }
 
-  /** Never what is not committed: a member that lacks it may be asked for nothing else. */
+  /**
+   * Returns how far to trim the log. Uncommitted entries are kept, because peering may find them
+   * divergent.
+   */
   #trimPoint(): number {
-    const oldest = this.#copy.log.head.number - this.#host.settings.pgLogEntries;
+    const oldest = this.#local.log.head.number - this.#host.settings.pgLogEntries;
     return Math.max(0, Math.min(oldest, this.#committedNumber));
   }
 
-  #untilNumber(number: number): Promise<void> {
+  #waitForCommit(number: number): Promise<void> {
     return new Promise((resolve, reject) => {
-      if (this.#interval.isOver) reject(new IntervalOver("the interval is over"));
+      if (this.#interval.hasEnded) reject(new IntervalEnded("the interval has ended"));
       else this.#waiters.push({ number, resolve, reject });
     });
   }
 
   #deliver(osd: OsdId, { entry, change, payload, trimTo }: ReplicatedWrite): boolean {
     const { sender } = this.#host;
-    const about = { sender, pg: this.#copy.pg, since: this.#interval.since };
-    return this.#host.send(osd, { type: "replicate", ...about, entry, change, trimTo }, payload);
+    const header = { sender, pg: this.#local.pg, since: this.#interval.since };
+    return this.#host.send(osd, { type: "replicate", ...header, entry, change, trimTo }, payload);
   }
 
-  /** Until the object is whole here. */
-  #holdBack(entry: LogEntry): void {
+  /** Keeps a write from committing until its corrupt object has been repaired on the primary. */
+  #holdUntilRepaired(entry: LogEntry): void {
     const { number } = entry.version;
-    this.#damaged.add(number);
+    this.#awaitingRepair.add(number);
     this.#repair(entry).then(
       () => {
-        this.#damaged.delete(number);
+        this.#awaitingRepair.delete(number);
         this.#advance();
       },
       (error: unknown) => {
-        if (!(error instanceof IntervalOver)) this.#host.fail(error);
+        if (!(error instanceof IntervalEnded)) this.#host.fail(error);
       },
     );
   }
 
   #advance(): void {
-    let number = Math.min(this.#ownNumber, ...Array.from(this.#damaged, (each) => each - 1));
+    let number = Math.min(
+      this.#localNumber,
+      ...Array.from(this.#awaitingRepair, (each) => each - 1),
+    );
     for (const { ackedNumber } of this.#streams.values()) number = Math.min(number, ackedNumber);
-    if (number <= this.#committedNumber || this.#interval.isOver) return;
+    if (number <= this.#committedNumber || this.#interval.hasEnded) return;
+    assert(number <= this.#local.log.head.number, "a write must be logged before it commits");
     for (let next = this.#committedNumber + 1; next <= number; next++) {
-      const object = this.#copy.log.at(next)?.object;
-      if (object !== undefined && this.#inFlight.get(object) === next) {
-        this.#inFlight.delete(object);
-      }
+      const { object } = assertDefined(
+        this.#local.log.at(next),
+        "the log entry of a committing write",
+      );
+      if (this.#inFlight.get(object) === next) this.#inFlight.delete(object);
     }
     this.#committedNumber = number;
-    this.#release();
+    this.#resolveWaiters();
   }
 
-  /** Those who wait ask for numbers in almost the order in which they came. */
-  #release(): void {
+  /** Resolves the waiters whose writes have committed. The list is not strictly sorted. */
+  #resolveWaiters(): void {
     const waiting = this.#waiters.splice(0);
     for (const waiter of waiting) {
       if (waiter.number <= this.#committedNumber) waiter.resolve();
@@ -189,8 +312,8 @@ export class Replication {
     }
   }
 
-  #abandon(): void {
-    const over = new IntervalOver("the interval is over");
-    for (const { reject } of this.#waiters.splice(0)) reject(over);
+  #rejectWaiters(): void {
+    const ended = new IntervalEnded("the interval has ended");
+    for (const { reject } of this.#waiters.splice(0)) reject(ended);
   }
 }

@@ -1,47 +1,56 @@
 /**
- * Whose log of a PG counts, and who is to serve it: decided by the primary from what everybody who may know has said. Both
- * follow Ceph's peering, whose argument is known: what was acknowledged is on every member of its interval, so it is in the
- * log of each copy that took part in the newest interval, and of those the one that goes furthest has it all.
+ * Selects a PG's authoritative log and acting set from the infos collected during peering (Ceph's
+ * find_best_info and choose_acting).
+ *
+ * An acknowledged write is durable on every member of its interval. It is therefore in the log of
+ * every complete OSD that activated in the latest started interval, and the newest of those logs
+ * contains all acknowledged writes.
  */
-import { present } from "../../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { membersOf, type PgSituation } from "../../../cluster/map/pg-interval.ts";
+import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
 import { compareVersions } from "../../../cluster/message/object-version.ts";
 import type { PgInfo } from "../state/pg-info.ts";
 
-export type Infos = ReadonlyMap<OsdId, PgInfo>;
+export type PgInfos = ReadonlyMap<OsdId, PgInfo>;
 
-/** Undefined if no copy is known that has everything: the PG is `incomplete`. */
-export function findAuthority(infos: Infos, self: OsdId): OsdId | undefined {
-  const started = Math.max(
+/** Returns the OSD with the authoritative log, or undefined if the PG is incomplete. */
+export function findAuthoritativeOsd(infos: PgInfos, self: OsdId): OsdId | undefined {
+  const latestStarted = Math.max(
     ...Array.from(infos.values(), (info) =>
-      isWhole(info) ? Math.max(info.started, info.history.started) : info.history.started,
+      isComplete(info)
+        ? Math.max(info.lastIntervalStarted, info.history.lastIntervalStarted)
+        : info.history.lastIntervalStarted,
     ),
   );
   let best: readonly [OsdId, PgInfo] | undefined;
   for (const candidate of infos) {
     const [, info] = candidate;
-    if (!isWhole(info) || info.started < started) continue;
+    if (!isComplete(info) || info.lastIntervalStarted < latestStarted) continue;
     if (best === undefined || isBetter(candidate, best, self)) best = candidate;
   }
   return best?.[0];
 }
 
 /**
- * Whose log counts when operators gave up all copies that had everything: the newest that brings a whole copy up to date, else
- * the newest of all, whose copy is then taken for whole. The first time nothing else is lost than what was written last.
+ * Selects the authoritative log after an operator has marked every up-to-date, complete OSD lost.
+ *
+ * Prefers the newest log from which a complete OSD can recover, which loses only the latest writes.
+ * Otherwise returns the newest log of all, whose OSD is then declared complete.
  */
-export function findRemains(infos: Infos, self: OsdId): OsdId {
+export function findBestSurvivor(infos: PgInfos, self: OsdId): OsdId {
   const ranked = [...infos].sort((left, right) => (isBetter(left, right, self) ? -1 : 1));
-  const whole = ranked.filter(([, info]) => isWhole(info));
-  const reaching = ranked.find(([, log]) => whole.some(([, info]) => isUpdatedBy(info, log)));
-  const [remains] = present(reaching ?? ranked[0], "this OSD's own copy");
-  return remains;
+  const complete = ranked.filter(([, info]) => isComplete(info));
+  const overlapping = ranked.find(([, log]) =>
+    complete.some(([, info]) => canRecoverFromLog(info, log)),
+  );
+  const [survivor] = assertDefined(overlapping ?? ranked[0], "the primary's own PG info");
+  return survivor;
 }
 
-/** It has every object that its log speaks of, or knows that it misses it. */
-export function isWhole({ backfilledTo }: PgInfo): boolean {
-  return backfilledTo === undefined;
+/** Whether backfill has finished: the OSD has every object or lists it in its missing set. */
+export function isComplete({ lastBackfill }: PgInfo): boolean {
+  return lastBackfill === undefined;
 }
 
 function isBetter(
@@ -49,83 +58,92 @@ function isBetter(
   [bestOsd, best]: readonly [OsdId, PgInfo],
   self: OsdId,
 ): boolean {
-  const newer = compareVersions(info.lastUpdate, best.lastUpdate);
-  if (newer !== 0) return newer > 0;
-  const further = compareBorders(info.backfilledTo, best.backfilledTo);
-  if (further !== 0) return further > 0;
-  // A longer log brings more of the others up to date without comparing all objects.
-  const longer = compareVersions(best.logTail, info.logTail);
-  if (longer !== 0) return longer > 0;
+  const byHead = compareVersions(info.lastUpdate, best.lastUpdate);
+  if (byHead !== 0) return byHead > 0;
+  const byBackfill = compareLastBackfill(info.lastBackfill, best.lastBackfill);
+  if (byBackfill !== 0) return byBackfill > 0;
+  // A longer log lets more peers recover without backfill.
+  const byTail = compareVersions(best.logTail, info.logTail);
+  if (byTail !== 0) return byTail > 0;
   return osd === self && bestOsd !== self;
 }
 
-/** Undefined is behind every position. */
-function compareBorders(left: Uint8Array | undefined, right: Uint8Array | undefined): number {
+/** Undefined (complete) sorts after every position. */
+function compareLastBackfill(left: Uint8Array | undefined, right: Uint8Array | undefined): number {
   if (left === undefined || right === undefined) {
     return Number(left === undefined) - Number(right === undefined);
   }
   return Buffer.compare(left, right);
 }
 
-function isUpdatedBy({ lastUpdate }: PgInfo, { logTail }: PgInfo): boolean {
+function canRecoverFromLog({ lastUpdate }: PgInfo, { logTail }: PgInfo): boolean {
   return compareVersions(lastUpdate, logTail) >= 0;
 }
 
-export interface Roster {
-  /** Who is to serve, the primary first. */
+export interface ActingChoice {
+  /** The wanted acting set, primary first. */
   readonly acting: readonly OsdId[];
-  /** Who should have the PG and has to be filled object by object first. */
-  readonly targets: readonly OsdId[];
+  /** Members of the up set that need backfill. */
+  readonly backfillTargets: readonly OsdId[];
 }
 
 /**
- * As many as the pool wants of those whose copies the log brings up to date: first of the up set, then of those that serve or
- * served it. The others of the up set are filled meanwhile. The up set's own primary leads if it can, else who leads now.
+ * Chooses up to `size` OSDs that can recover from the log, preferring the up set, then the current
+ * acting set, then strays. Other members of the up set become backfill targets. The primary is the
+ * first usable one of: the up primary, the acting primary, the authoritative OSD, any other OSD.
+ * The last case arises when `findBestSurvivor` chose the log of an incomplete OSD.
  */
-export function chooseRoster(
-  infos: Infos,
-  authority: OsdId,
-  { up, acting, size }: PgSituation,
-): Roster {
-  const isReached = (osd: OsdId, log: PgInfo): boolean => {
+export function chooseActing(
+  infos: PgInfos,
+  authoritativeOsd: OsdId,
+  { up, acting, size }: PgMapping,
+): ActingChoice {
+  const isRecoverable = (osd: OsdId, log: PgInfo): boolean => {
     const info = infos.get(osd);
-    return info !== undefined && isWhole(info) && isUpdatedBy(info, log);
+    return info !== undefined && isComplete(info) && canRecoverFromLog(info, log);
   };
-  const leaders = [up.primary, acting.primary, authority];
-  const counting = infos.get(authority) as PgInfo;
-  const primary = leaders.find((osd) => osd !== undefined && isReached(osd, counting)) as OsdId;
-  // The others get the log from the primary, whose own may begin later than the one that counts.
-  const leading = infos.get(primary) as PgInfo;
-  const isUsable = (osd: OsdId): boolean => isReached(osd, leading);
+  const candidates = [up.primary, acting.primary, authoritativeOsd, ...infos.keys()];
+  const authoritativeInfo = infos.get(authoritativeOsd) as PgInfo;
+  const primary = assertDefined(
+    candidates.find((osd) => osd !== undefined && isRecoverable(osd, authoritativeInfo)),
+    "an OSD that can recover from the authoritative log",
+  );
+  // Replicas fetch the log from the primary, whose tail may be newer than the authoritative log's.
+  const primaryInfo = infos.get(primary) as PgInfo;
+  const isUsable = (osd: OsdId): boolean => isRecoverable(osd, primaryInfo);
   const chosen = new Set<OsdId>([primary]);
-  const targets: OsdId[] = [];
+  const backfillTargets: OsdId[] = [];
   for (const osd of membersOf(up)) {
-    if (!isUsable(osd)) targets.push(osd);
-    // A primary from elsewhere takes a place: who finds none comes in when the others of the up set know what it knows.
+    if (!isUsable(osd)) backfillTargets.push(osd);
+    // A primary from outside the up set occupies one slot in the acting set. The OSD that it
+    // displaces joins when pg_temp is cleared.
     else if (chosen.size < size) chosen.add(osd);
   }
   for (const osd of [...membersOf(acting), ...infos.keys()]) {
     if (chosen.size >= size) break;
     if (isUsable(osd)) chosen.add(osd);
   }
-  return { acting: [...chosen], targets };
+  assert(chosen.size <= size, "the acting set must not exceed the pool size");
+  return { acting: [...chosen], backfillTargets };
 }
 
 /**
- * Whom to ask for as the acting set when every member has everything; undefined if they serve already. None means the up set. One
- * that is smaller than the pool wants is helped out by who serves now, just as the next primary would choose: else the PG went back
- * and forth between the two for ever.
+ * Returns the pg_temp to request once backfill has finished: an empty list for the up set, or
+ * undefined if the acting set is already right.
+ *
+ * An undersized up set is padded with current acting members, as `chooseActing` would do. Otherwise
+ * the PG would alternate between the two sets forever.
  */
-export function settledActing({ up, acting, size }: PgSituation): readonly OsdId[] | undefined {
-  const [wanted, serving] = [membersOf(up), membersOf(acting)];
-  const helpers = serving.filter((osd) => !wanted.includes(osd)).slice(0, size - wanted.length);
-  if (wanted.length >= size || helpers.length === 0) {
-    const isUpSet = serving.every((osd, index) => osd === wanted[index]);
-    const isInPlace = isUpSet && serving.length === wanted.length && up.primary === acting.primary;
-    return isInPlace ? undefined : [];
+export function chooseFinalActing({ up, acting, size }: PgMapping): readonly OsdId[] | undefined {
+  const [wanted, current] = [membersOf(up), membersOf(acting)];
+  const padding = current.filter((osd) => !wanted.includes(osd)).slice(0, size - wanted.length);
+  if (wanted.length >= size || padding.length === 0) {
+    const isUpSet = current.every((osd, index) => osd === wanted[index]);
+    const isCurrent = isUpSet && current.length === wanted.length && up.primary === acting.primary;
+    return isCurrent ? undefined : [];
   }
   const primary = up.primary ?? acting.primary;
-  const all = new Set([...(primary === undefined ? [] : [primary]), ...wanted, ...helpers]);
-  const isInPlace = acting.primary === primary && serving.length === all.size;
-  return isInPlace ? undefined : [...all];
+  const all = new Set([...(primary === undefined ? [] : [primary]), ...wanted, ...padding]);
+  const isCurrent = acting.primary === primary && current.length === all.size;
+  return isCurrent ? undefined : [...all];
 }

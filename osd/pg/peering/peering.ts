@@ -1,10 +1,14 @@
 /**
- * How the primary of a new interval finds out what the PG is: it hears everybody who may know, decides whose log counts and who
- * serves, and takes that log over. A straight line with the interval's end as its only exit: whoever is asked has to answer,
- * or the map says that it is down. What is decided is decided by functions without any I/O (past-intervals.ts, authority.ts,
- * adoption.ts).
+ * Peering, as run by the primary at the start of an interval.
+ *
+ * The primary collects PG infos from the prior set, selects the authoritative log and the acting
+ * set, and merges that log into its own. These are Ceph's GetInfo and GetLog states, written as
+ * sequential code that is cancelled when the interval ends. Requests are retried until the peer
+ * responds or the map shows it down.
+ *
+ * The decisions are pure functions in past-intervals.ts, authoritative-log.ts and merge-log.ts.
  */
-import { assert, present } from "../../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
@@ -13,216 +17,229 @@ import {
   isSameVersion,
   type ObjectVersion,
 } from "../../../cluster/message/object-version.ts";
+import type { LogEntry } from "../../types/log-entry.ts";
 import type { Interval } from "../backend/interval.ts";
 import type { PgHost } from "../backend/pg-host.ts";
-import type { CopyWriter } from "../backend/pg-writer.ts";
+import type { PgWriter } from "../backend/pg-writer.ts";
 import type { Duplicate } from "../state/duplicates.ts";
-import type { PgCopy } from "../state/local-pg.ts";
-import type { LogEntry } from "../state/log-entry.ts";
-import { forfeitOf, type PriorQuestion, priorSet } from "../state/past-intervals.ts";
-import { NEW_PG, newerHistory, type PgInfo } from "../state/pg-info.ts";
+import type { LocalPg } from "../state/local-pg.ts";
+import type { AuthoritativeLog } from "../state/merge-log.ts";
+import { buildPriorSet, findLostOsds, type PriorSetInput } from "../state/past-intervals.ts";
+import { EMPTY_PG_INFO, mergeHistory, type PgInfo } from "../state/pg-info.ts";
 import {
-  chooseRoster,
-  findAuthority,
-  findRemains,
-  isWhole,
-  type Roster,
+  type ActingChoice,
+  chooseActing,
+  findAuthoritativeOsd,
+  findBestSurvivor,
+  isComplete,
 } from "./authoritative-log.ts";
-import type { AdoptedLog } from "./merge-log.ts";
 
-/** Between two looks at what keeps a PG from going on, if no map comes meanwhile. */
-const LOOK_AGAIN_MS = 1_000;
+/** How often blocked peering is retried when no new map arrives. */
+const RETRY_MS = 1_000;
 
-export interface PeeringParts {
+export interface PeeringContext {
   readonly host: PgHost;
-  readonly copy: PgCopy;
-  readonly writer: CopyWriter;
+  readonly local: LocalPg;
+  readonly writer: PgWriter;
   readonly interval: Interval;
-  /** For how long a primary before may still read by what this copy granted it (O2). */
+  /** Time left on the read lease that this OSD granted to an earlier primary (invariant O2). */
   leaseLeftMs(): number;
   /**
-   * Who says by itself that it has a copy. What was created and given away before anything was written in it is in no interval
-   * that anybody needs to remember, and yet only who had it then has a whole copy.
+   * OSDs to query in addition to the prior set, normally those that sent a notify. A PG that was
+   * remapped before its first write has no past intervals, yet only its former OSDs are complete.
    */
-  readonly holders?: ReadonlySet<OsdId>;
+  readonly extraOsds?: ReadonlySet<OsdId>;
 }
 
-export interface Agreement {
-  readonly roster: Roster;
+export interface PeeringResult {
+  readonly choice: ActingChoice;
   readonly infos: ReadonlyMap<OsdId, PgInfo>;
-  /** From then on no earlier primary can read any more. */
+  /** Local time by which the read leases of all earlier primaries have expired. */
   readonly leasesEndMs: number;
 }
 
-export type Trouble =
-  /** Who has to come back first. */
-  | { readonly type: "down"; readonly awaited: ReadonlySet<OsdId> }
-  /** No copy is known that has everything. */
+export type PeeringBlocker =
+  /** Peering needs one of these OSDs to come back or to be marked lost. */
+  | { readonly type: "down"; readonly blockedBy: ReadonlySet<OsdId> }
+  /** No OSD is both complete and up to date. */
   | { readonly type: "incomplete" };
 
-/** Returns when log and roster are agreed; throws IntervalOver. `told` hears what it waits for. */
-export async function agree(
-  parts: PeeringParts,
-  told: (trouble: Trouble | undefined) => void,
-): Promise<Agreement> {
-  const { host, copy, interval } = parts;
+/**
+ * Returns once the primary has the authoritative log and the map has the wanted acting set.
+ * `onBlocked` is called with the reason whenever peering has to wait. Throws IntervalEnded.
+ */
+export async function runPeering(
+  context: PeeringContext,
+  onBlocked: (blocker: PeeringBlocker | undefined) => void,
+): Promise<PeeringResult> {
+  const { host, local, interval } = context;
   for (;;) {
-    let gathered = await gather(parts, told);
-    let authority = findAuthority(gathered.infos, host.self);
-    if (authority === undefined) {
-      const { isGiven, away } = forfeitOf(priorQuestion(parts));
-      if (!isGiven || away.size > 0) {
-        told(isGiven ? { type: "down", awaited: away } : { type: "incomplete" });
-        await anotherMap(parts);
+    let collected = await collectInfos(context, onBlocked);
+    let authoritativeOsd = findAuthoritativeOsd(collected.infos, host.self);
+    if (authoritativeOsd === undefined) {
+      const { hasLost, down } = findLostOsds(priorSetInput(context));
+      if (!hasLost || down.size > 0) {
+        onBlocked(hasLost ? { type: "down", blockedBy: down } : { type: "incomplete" });
+        await waitForMap(context);
         continue;
       }
-      // Somebody who has not been a member for long may have more than those who are.
-      gathered = await gather({ ...parts, holders: new Set(upOsds(host)) }, told);
-      authority = findRemains(gathered.infos, host.self);
-      if (![...gathered.infos.values()].some(isWhole)) {
-        await takeForWhole(parts, authority);
+      // Query every OSD that is up: an old stray may have more data than the current members.
+      collected = await collectInfos({ ...context, extraOsds: new Set(upOsds(host)) }, onBlocked);
+      authoritativeOsd = findBestSurvivor(collected.infos, host.self);
+      if (![...collected.infos.values()].some(isComplete)) {
+        await forceComplete(context, authoritativeOsd);
         continue;
       }
     }
-    told(undefined);
-    const roster = chooseRoster(gathered.infos, authority, interval.situation);
-    if (!isServing(roster, interval)) {
-      host.askPgTemp(copy.pg, roster.acting);
-      await interval.pause(LOOK_AGAIN_MS);
+    onBlocked(undefined);
+    const choice = chooseActing(collected.infos, authoritativeOsd, interval.mapping);
+    if (!isCurrentActing(choice, interval)) {
+      host.requestPgTemp(local.pg, choice.acting);
+      await interval.sleep(RETRY_MS);
       continue;
     }
-    const { lastUpdate } = present(gathered.infos.get(authority), "the info of the authority");
-    if (authority !== host.self && !isSameVersion(lastUpdate, copy.log.head)) {
-      const log = await fetchLog(parts, authority);
+    const ownInfo = assertDefined(collected.infos.get(host.self), "the primary's own PG info");
+    assert(isComplete(ownInfo), "the primary must not need backfill");
+    const { lastUpdate } = assertDefined(
+      collected.infos.get(authoritativeOsd),
+      "the info of the authoritative OSD",
+    );
+    if (authoritativeOsd !== host.self && !isSameVersion(lastUpdate, local.log.head)) {
+      const log = await fetchLog(context, authoritativeOsd);
       if (log === undefined) continue;
-      await takeOver(parts, log);
+      await mergeFetchedLog(context, log);
     }
-    return { roster, ...gathered };
+    return { choice, ...collected };
   }
 }
 
-/** No copy has everything, by an operator's word, so the PG goes on with that one. */
-async function takeForWhole(
-  { host, copy, writer, interval }: PeeringParts,
+/** Continues with a partly backfilled OSD after an operator has marked all complete ones lost. */
+async function forceComplete(
+  { host, local, writer, interval }: PeeringContext,
   osd: OsdId,
 ): Promise<void> {
   if (osd === host.self) {
     host.log.warn(
-      `PG ${copy.name}: no OSD has a whole copy any more, and those that did were given up; it goes on with what is here`,
+      `PG ${local.name}: every OSD with a complete copy is marked lost; continuing with the partial copy on this OSD`,
     );
-    await interval.until(writer.write(copy.takeForWhole()));
+    await interval.waitFor(writer.write(local.forceComplete()));
     return;
   }
-  host.askPgTemp(copy.pg, [osd]);
-  await interval.pause(LOOK_AGAIN_MS);
+  host.requestPgTemp(local.pg, [osd]);
+  await interval.sleep(RETRY_MS);
 }
 
-function priorQuestion({ host: { map }, copy }: PeeringParts): PriorQuestion {
-  return { map, history: copy.info.history, intervals: copy.info.pastIntervals };
+function priorSetInput({ host: { map }, local }: PeeringContext): PriorSetInput {
+  return { map, history: local.info.history, intervals: local.info.pastIntervals };
 }
 
-interface Gathered {
+interface CollectedInfos {
   readonly infos: Map<OsdId, PgInfo>;
   readonly leasesEndMs: number;
 }
 
-/** What everybody has who could have taken part in a write that was acknowledged. */
-async function gather(
-  parts: PeeringParts,
-  told: (trouble: Trouble | undefined) => void,
-): Promise<Gathered> {
-  const { host, copy, writer, interval, leaseLeftMs, holders = new Set() } = parts;
-  await interval.until(writer.settled());
-  /** Undefined: it has no copy. */
+/** Collects the infos of the up set, the acting set and the prior set. */
+async function collectInfos(
+  context: PeeringContext,
+  onBlocked: (blocker: PeeringBlocker | undefined) => void,
+): Promise<CollectedInfos> {
+  const { host, local, writer, interval, leaseLeftMs, extraOsds = new Set() } = context;
+  await interval.waitFor(writer.flush());
+  /** An undefined value means that the OSD does not have the PG. */
   const infos = new Map<OsdId, PgInfo | undefined>();
   let leasesEndMs = host.clock.nowMs() + leaseLeftMs();
   for (;;) {
-    const { history } = copy.info;
-    const prior = priorSet(priorQuestion(parts));
-    const { up, acting } = interval.situation;
-    const asked = new Set([...membersOf(up), ...membersOf(acting), ...prior.asked, ...holders]);
-    asked.delete(host.self);
-    const unheard = [...asked].filter((osd) => !infos.has(osd));
-    const answers = await Promise.all(
-      unheard.map(async (osd) => {
+    const { history } = local.info;
+    const prior = buildPriorSet(priorSetInput(context));
+    const { up, acting } = interval.mapping;
+    const probe = new Set([...membersOf(up), ...membersOf(acting), ...prior.probe, ...extraOsds]);
+    probe.delete(host.self);
+    const pending = [...probe].filter((osd) => !infos.has(osd));
+    const responses = await Promise.all(
+      pending.map(async (osd) => {
         const { sender } = host;
-        const question = { type: "askInfo", sender, pg: copy.pg, since: interval.since } as const;
-        return [osd, await host.ask(interval, osd, question, "info")] as const;
+        const request = { type: "queryInfo", sender, pg: local.pg, since: interval.since } as const;
+        return [osd, await host.call(interval, osd, request, "info")] as const;
       }),
     );
     let merged = history;
-    for (const [osd, answer] of answers) {
-      if (answer === undefined) continue;
-      const { info, leaseLeftMs: left } = answer.message;
-      leasesEndMs = Math.max(leasesEndMs, host.clock.nowMs() + left);
+    for (const [osd, response] of responses) {
+      if (response === undefined) continue;
+      const { info, leaseLeftMs: leftMs } = response.message;
+      leasesEndMs = Math.max(leasesEndMs, host.clock.nowMs() + leftMs);
       infos.set(osd, info);
-      if (info !== undefined) merged = newerHistory(merged, info.history);
+      if (info !== undefined) merged = mergeHistory(merged, info.history);
     }
-    const isNews = merged.started > history.started || merged.clean > history.clean;
-    if (isNews) copy.set({ history: merged });
-    const isWaiting = prior.awaited.size > 0 && !isNews;
-    if (isWaiting) {
-      told({ type: "down", awaited: prior.awaited });
-      await anotherMap({ host, interval });
-      // What was heard may be of processes that are gone by now.
+    const hasNewerHistory =
+      merged.lastIntervalStarted > history.lastIntervalStarted ||
+      merged.lastIntervalClean > history.lastIntervalClean;
+    if (hasNewerHistory) local.updateInfo({ history: merged });
+    const isBlocked = prior.blockedBy.size > 0 && !hasNewerHistory;
+    if (isBlocked) {
+      onBlocked({ type: "down", blockedBy: prior.blockedBy });
+      await waitForMap({ host, interval });
+      // The OSDs that responded may have restarted in the meantime.
       infos.clear();
       continue;
     }
-    const hasAll = [...asked].every((osd) => infos.has(osd) || !isUp(host, osd));
-    if (!hasAll || isNews) continue;
-    // While a PG is being made, who has no copy lacks nothing.
-    const isNew = pgEntry(host.map.creating, copy.pg) !== undefined && copy.log.head.number === 0;
-    const heard = [...infos].flatMap(([osd, info]) => {
+    const hasAll = [...probe].every((osd) => infos.has(osd) || !isUp(host, osd));
+    if (!hasAll || hasNewerHistory) continue;
+    assert(prior.blockedBy.size === 0, "peering must not proceed while a past interval blocks it");
+    // While the PG is being created, an OSD without it counts as complete and empty.
+    const isNew = pgEntry(host.map.creating, local.pg) !== undefined && local.log.head.number === 0;
+    const peerInfos = [...infos].flatMap(([osd, info]) => {
       if (info !== undefined) return [[osd, info] as const];
-      return isNew ? [[osd, NEW_PG] as const] : [];
+      return isNew ? [[osd, EMPTY_PG_INFO] as const] : [];
     });
-    const all = new Map([[host.self, copy.info], ...heard]);
+    const all = new Map([[host.self, local.info], ...peerInfos]);
     return {
       infos: all,
-      leasesEndMs: oldPrimariesAnswered(copy, infos, host.self) ? 0 : leasesEndMs,
+      leasesEndMs: haveOldPrimariesResponded(local, infos, host.self) ? 0 : leasesEndMs,
     };
   }
 }
 
 /**
- * A primary that knows of the new interval reads no more, so nobody needs to wait for its lease (O2). That holds for those before
- * the last active interval as well: it may have ended while it still waited for their leases.
+ * Whether the primaries of all past intervals have responded. If so, they know of the new interval
+ * and have stopped serving reads, so there is no need to wait for their leases to expire (invariant
+ * O2). Checking only the most recent interval is not enough: its primary may itself still have been
+ * waiting for earlier leases.
  */
-function oldPrimariesAnswered(
-  { info: { pastIntervals } }: PgCopy,
-  heard: ReadonlyMap<OsdId, unknown>,
+function haveOldPrimariesResponded(
+  { info: { pastIntervals } }: LocalPg,
+  peerInfos: ReadonlyMap<OsdId, unknown>,
   self: OsdId,
 ): boolean {
-  return pastIntervals.every(({ primary }) => primary === self || heard.has(primary));
+  return pastIntervals.every(({ primary }) => primary === self || peerInfos.has(primary));
 }
 
-export interface FetchedLog extends AdoptedLog {
+export interface FetchedLog extends AuthoritativeLog {
   readonly counts: PgInfo["counts"];
   readonly duplicates: readonly Duplicate[];
 }
 
 /**
- * The peer's log from the last entry on that both have, in pages. Undefined if the peer is gone. Entries that only this copy
- * has stand behind that entry, wherever the logs parted.
+ * Fetches a peer's log, in pages, from the newest entry that both logs share. Local entries after
+ * that one are divergent. Returns undefined if the peer goes down.
  */
 export async function fetchLog(
-  { host, copy, interval }: Pick<PeeringParts, "host" | "copy" | "interval">,
+  { host, local, interval }: Pick<PeeringContext, "host" | "local" | "interval">,
   from: OsdId,
 ): Promise<FetchedLog | undefined> {
-  const about = { sender: host.sender, pg: copy.pg, since: interval.since };
-  let after: ObjectVersion = copy.log.head;
+  const header = { sender: host.sender, pg: local.pg, since: interval.since };
+  let after: ObjectVersion = local.log.head;
   let base: ObjectVersion | undefined;
   const entries: LogEntry[] = [];
   for (;;) {
-    const answer = await host.ask(interval, from, { type: "askLog", ...about, after }, "log");
-    if (answer === undefined) return undefined;
-    const { message } = answer;
-    if (base === undefined && !copy.log.reaches(message.base)) {
-      // The logs parted earlier than versions tell: look for a common entry further back.
-      const earlier = copy.log.newestUpTo(message.base);
+    const response = await host.call(interval, from, { type: "queryLog", ...header, after }, "log");
+    if (response === undefined) return undefined;
+    const { message } = response;
+    if (base === undefined && !local.log.contains(message.base)) {
+      // The peer's base is not in the local log, so the logs diverged earlier. Search further back.
+      const earlier = local.log.latestAtOrBefore(message.base);
       assert(
         earlier !== undefined && compareVersions(earlier, after) < 0,
-        `PG ${copy.name}: the logs of this OSD and osd.${from} have nothing in common`,
+        `PG ${local.name}: the local log must share an entry with the log of osd.${from}`,
       );
       after = earlier;
       continue;
@@ -230,26 +247,25 @@ export async function fetchLog(
     base ??= message.base;
     entries.push(...message.entries);
     if (message.end !== undefined) return { base, entries, ...message.end };
-    after = present(entries.at(-1), "an entry in a page that is not the last").version;
+    after = assertDefined(entries.at(-1), "the last entry of a non-final log page").version;
   }
 }
 
-/** Durable when it resolves. */
-export async function takeOver(
-  { host, copy, writer }: Pick<PeeringParts, "host" | "copy" | "writer">,
+/** Merges a fetched log and resolves when the result is durable. */
+export async function mergeFetchedLog(
+  { host, local, writer }: Pick<PeeringContext, "host" | "local" | "writer">,
   log: FetchedLog,
 ): Promise<void> {
-  const { rows, removed } = copy.adopt(log, host.clock.nowMs());
+  const { rows, removed } = local.mergeLog(log, host.clock.nowMs());
   await writer.remove(removed, rows);
 }
 
-/** Whether those serve who are to. */
-function isServing({ acting }: Roster, { situation }: Interval): boolean {
-  const present = membersOf(situation.acting);
+function isCurrentActing({ acting }: ActingChoice, { mapping }: Interval): boolean {
+  const current = membersOf(mapping.acting);
   return (
-    acting[0] === situation.acting.primary &&
-    acting.length === present.length &&
-    acting.every((osd) => present.includes(osd))
+    acting[0] === mapping.acting.primary &&
+    acting.length === current.length &&
+    acting.every((osd) => current.includes(osd))
   );
 }
 
@@ -261,9 +277,9 @@ function isUp({ map }: PgHost, osd: OsdId): boolean {
   return map.osds.get(osd)?.up === true;
 }
 
-async function anotherMap({
+async function waitForMap({
   host,
   interval,
-}: Pick<PeeringParts, "host" | "interval">): Promise<void> {
-  await interval.until(host.nextMap(LOOK_AGAIN_MS));
+}: Pick<PeeringContext, "host" | "interval">): Promise<void> {
+  await interval.waitFor(host.waitForMap(RETRY_MS));
 }

@@ -1,32 +1,35 @@
 /**
- * An object on its way to another OSD, in pieces: its data first, then its rows. Each piece is a change that
- * whoever gets it applies; the first begins the object anew. Where the other has the version before and knows which rows
- * changed since, one piece with those rows and all attributes is enough (O7).
+ * Splits an object into recovery chunks for a push or pull (Ceph's build_push_op): data first, then
+ * omap. The wire name of a chunk is `piece`, and `rows` are omap entries.
  *
- * The object must not change meanwhile: the primary keeps writers away from it.
+ * Each chunk is an ObjectChange for the receiver to apply, and the first one resets the object. If
+ * the receiver has an older version and the changed omap keys are known, a single partial chunk
+ * carries those keys and all attributes (invariant O7).
+ *
+ * The primary must block writes to the object during the transfer.
  */
 import { EMPTY_BYTES, successorOf } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import type { ObjectChange } from "../../message/object-change.ts";
-import type { Piece, PieceCursor } from "../../message/peer-messages.ts";
+import type { RecoveryChunk, RecoveryCursor } from "../../message/peer-messages.ts";
 import type { ObjectHead, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
+import type { ObjectChange } from "../../types/object-change.ts";
 
-/** Most objects fit into one: each piece is synced by itself. */
-const DATA_PER_PIECE = 4 << 20;
-const ROWS_PER_PIECE = 1_000;
-const ROW_BYTES_PER_PIECE = 1 << 20;
+/** Maximum data per chunk. Each chunk costs a sync, so most objects should fit in one. */
+const MAX_CHUNK_DATA_BYTES = 4 << 20;
+const MAX_CHUNK_OMAP_ENTRIES = 1_000;
+const MAX_CHUNK_OMAP_BYTES = 1 << 20;
 
-export interface SnapshotPiece {
-  readonly piece: Piece;
+export interface RecoveryChunkWithPayload {
+  readonly piece: RecoveryChunk;
   readonly payload: Uint8Array;
 }
 
-export interface KnownVersion {
-  /** Those that differ from the version that the other has. */
+export interface OmapDelta {
+  /** The omap keys that changed since the receiver's version. */
   readonly rows: readonly Uint8Array[];
 }
 
-/** Undefined if what is there is damaged. */
+/** Opens an object, or returns undefined if it is corrupt. */
 export function openReadable(store: ObjectStore, key: ObjectKey): Promise<OpenObject | undefined> {
   return store.open(key).catch((error: unknown) => {
     if (isClusterError(error, "STORE_CORRUPT")) return undefined;
@@ -34,92 +37,98 @@ export function openReadable(store: ObjectStore, key: ObjectKey): Promise<OpenOb
   });
 }
 
-/** "damaged": the object cannot be read here. */
-export async function snapshotPiece(
+/**
+ * Builds the chunk that starts at `from`. Returns "corrupt" if the local object is absent or
+ * corrupt.
+ */
+export async function buildRecoveryChunk(
   store: ObjectStore,
   object: OpenObject,
-  from: PieceCursor | undefined,
-  known: KnownVersion | undefined,
-): Promise<SnapshotPiece | "damaged"> {
+  from: RecoveryCursor | undefined,
+  delta: OmapDelta | undefined,
+): Promise<RecoveryChunkWithPayload | "corrupt"> {
   const { head } = object;
-  if (head === undefined) return "damaged";
+  if (head === undefined) return "corrupt";
   const cursor = from ?? { offset: 0 };
   try {
     const isFirst = from === undefined;
-    const partial = known && isFirst && (await partialPiece(store, object, head, known));
+    const partial = delta && isFirst && (await buildPartialChunk(store, object, head, delta));
     if (partial) return partial;
     return cursor.offset < head.size
-      ? await dataPiece(store, object, head, cursor.offset)
-      : await rowsPiece(store, object, head, cursor.row);
+      ? await buildDataChunk(store, object, head, cursor.offset)
+      : await buildOmapChunk(store, object, head, cursor.row);
   } catch (error) {
-    if (isClusterError(error, "STORE_CORRUPT")) return "damaged";
+    if (isClusterError(error, "STORE_CORRUPT")) return "corrupt";
     throw error;
   }
 }
 
-async function dataPiece(
+async function buildDataChunk(
   store: ObjectStore,
   object: OpenObject,
   head: ObjectHead,
   offset: number,
-): Promise<SnapshotPiece | "damaged"> {
-  const length = Math.min(DATA_PER_PIECE, head.size - offset);
+): Promise<RecoveryChunkWithPayload | "corrupt"> {
+  const length = Math.min(MAX_CHUNK_DATA_BYTES, head.size - offset);
   const data = await store.read(object, offset, length);
-  if (data === "damaged") return "damaged";
+  if (data === "corrupt") return "corrupt";
   const end = offset + length;
   const change: ObjectChange = {
     ...baseChange(head, offset === 0),
-    keeps: offset,
+    keepBytes: offset,
     size: end,
     writes: [{ offset, length }],
   };
-  // Most objects have no rows and end here.
-  if (end < head.size) return made(object, change, { offset: end }, data);
-  const more = await rowsPiece(store, object, head, undefined);
-  if (more === "damaged") return more;
-  const rows = { ...change, rows: more.piece.change.rows };
-  return made(object, rows, more.piece.next, data);
+  // The last data chunk also carries the first omap page, so most objects need no further chunk.
+  if (end < head.size) return toRecoveryChunk(object, change, { offset: end }, data);
+  const omap = await buildOmapChunk(store, object, head, undefined);
+  if (omap === "corrupt") return omap;
+  const rows = { ...change, rows: omap.piece.change.rows };
+  return toRecoveryChunk(object, rows, omap.piece.next, data);
 }
 
-async function rowsPiece(
+async function buildOmapChunk(
   store: ObjectStore,
   object: OpenObject,
   head: ObjectHead,
   from: Uint8Array | undefined,
-): Promise<SnapshotPiece | "damaged"> {
-  const rows = await store.getRange(object, { from: from ?? EMPTY_BYTES, limit: ROWS_PER_PIECE });
+): Promise<RecoveryChunkWithPayload | "corrupt"> {
+  const rows = await store.getRange(object, {
+    from: from ?? EMPTY_BYTES,
+    limit: MAX_CHUNK_OMAP_ENTRIES,
+  });
   let bytes = 0;
   let count = 0;
   for (const { key, value } of rows) {
-    if (count > 0 && bytes + value.byteLength > ROW_BYTES_PER_PIECE) break;
+    if (count > 0 && bytes + value.byteLength > MAX_CHUNK_OMAP_BYTES) break;
     bytes += key.byteLength + value.byteLength;
     count += 1;
   }
-  const isLast = count === rows.length && rows.length < ROWS_PER_PIECE;
+  const isLast = count === rows.length && rows.length < MAX_CHUNK_OMAP_ENTRIES;
   const lastKey = rows[count - 1]?.key;
   const next = isLast || lastKey === undefined ? undefined : successorOf(lastKey);
   const change: ObjectChange = {
     ...baseChange(head, from === undefined && head.size === 0),
-    keeps: head.size,
+    keepBytes: head.size,
     size: head.size,
     rows: rows.slice(0, count),
   };
-  return made(object, change, next && { offset: head.size, row: next }, EMPTY_BYTES);
+  return toRecoveryChunk(object, change, next && { offset: head.size, row: next }, EMPTY_BYTES);
 }
 
-/** Undefined if the rows are too large for one piece. */
-async function partialPiece(
+/** Returns undefined if the changed omap entries do not fit in one chunk. */
+async function buildPartialChunk(
   store: ObjectStore,
   object: OpenObject,
   head: ObjectHead,
-  { rows: keys }: KnownVersion,
-): Promise<SnapshotPiece | undefined> {
+  { rows: keys }: OmapDelta,
+): Promise<RecoveryChunkWithPayload | undefined> {
   const values = await store.getRows(object, keys);
   const bytes = values.reduce((sum, value) => sum + (value?.byteLength ?? 0), 0);
-  if (bytes > ROW_BYTES_PER_PIECE) return undefined;
+  if (bytes > MAX_CHUNK_OMAP_BYTES) return undefined;
   const rows = keys.map((key, index) => ({ key, value: values[index] }));
-  const change = { ...baseChange(head, false), keeps: head.size, size: head.size, rows };
-  const { piece, payload } = made(object, change, undefined, EMPTY_BYTES);
+  const change = { ...baseChange(head, false), keepBytes: head.size, size: head.size, rows };
+  const { piece, payload } = toRecoveryChunk(object, change, undefined, EMPTY_BYTES);
   return { piece: { ...piece, isPartial: true }, payload };
 }
 
@@ -128,7 +137,7 @@ function baseChange(head: ObjectHead, isFresh: boolean): ObjectChange {
     version: head.version,
     exists: true,
     isFresh,
-    keeps: 0,
+    keepBytes: 0,
     size: 0,
     writes: [],
     attributes: Array.from(head.attributes, ([name, value]) => ({ name, value })),
@@ -137,17 +146,17 @@ function baseChange(head: ObjectHead, isFresh: boolean): ObjectChange {
   };
 }
 
-function made(
+function toRecoveryChunk(
   { key }: OpenObject,
   change: ObjectChange,
-  next: PieceCursor | undefined,
+  next: RecoveryCursor | undefined,
   payload: Uint8Array,
-): SnapshotPiece {
+): RecoveryChunkWithPayload {
   const piece = { object: key.name, hash: key.hash, change, next, isPartial: false };
   return { piece, payload };
 }
 
-/** What a partial piece makes of an object that has attributes which are gone in the newer version. */
+/** Extends a partial chunk's change to remove the attributes that the new version no longer has. */
 export function withoutOldAttributes(
   change: ObjectChange,
   head: ObjectHead | undefined,

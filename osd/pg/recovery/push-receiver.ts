@@ -1,126 +1,132 @@
 /**
- * Objects that come from other OSDs in pieces. One that fits into a piece takes the place of what was there at once; a larger
- * one gathers in a temporary object, which takes that place when it is whole. So no reader and no crash finds half of one.
+ * Applies the recovery chunks (`piece` on the wire) of pushed and pulled objects.
+ *
+ * An object that fits in one chunk replaces the old version directly. A larger one is assembled in
+ * a temporary object and then swapped in, so that neither a reader nor a crash can expose half an
+ * object (invariant O7).
  */
 
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { isSameVersion } from "../../../cluster/message/object-version.ts";
 import type { ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
-import { type CopyWriter, REPLACED } from "../backend/pg-writer.ts";
-import type { PgCopy } from "../state/local-pg.ts";
-import { type SnapshotPiece, withoutOldAttributes } from "./push-builder.ts";
+import { IGNORE_CORRUPTION, type PgWriter } from "../backend/pg-writer.ts";
+import type { LocalPg } from "../state/local-pg.ts";
+import { type RecoveryChunkWithPayload, withoutOldAttributes } from "./push-builder.ts";
 
-/** A piece that does not continue what came before: its sender begins again. */
-export type Arrival = "arrived" | "more" | "unexpected";
+/** "unexpected" means that the chunk is out of sequence and the sender must start over. */
+export type PushResult = "complete" | "more" | "unexpected";
 
-interface Gathering {
+interface IncomingObject {
   readonly temporary: OpenObject;
   readonly version: ObjectVersion;
 }
 
-export class Arrivals {
+export class PushReceiver {
   readonly #store: ObjectStore;
-  readonly #copy: PgCopy;
-  readonly #writer: CopyWriter;
-  readonly #gathering = new Map<string, Gathering>();
+  readonly #local: LocalPg;
+  readonly #writer: PgWriter;
+  readonly #incoming = new Map<string, IncomingObject>();
 
-  constructor(store: ObjectStore, copy: PgCopy, writer: CopyWriter) {
+  constructor(store: ObjectStore, local: LocalPg, writer: PgWriter) {
     this.#store = store;
-    this.#copy = copy;
+    this.#local = local;
     this.#writer = writer;
   }
 
   /**
-   * Durable when it resolves. When it has arrived in the version that the log speaks of, the copy does not miss it any more.
-   * Another version has to be asked for: nobody would take it back with the log.
+   * Applies a chunk durably, and clears the missing entry once the needed version is complete.
+   * Versions other than `need` are rejected, because log merging could not roll them back.
    */
-  async take(
-    { piece, payload }: SnapshotPiece,
-    need = this.#copy.missing.get(piece.object)?.need,
-  ): Promise<Arrival> {
+  async receive(
+    { piece, payload }: RecoveryChunkWithPayload,
+    need = this.#local.missing.get(piece.object)?.need,
+  ): Promise<PushResult> {
     const { object: name, hash, change, next, isPartial } = piece;
-    const key: ObjectKey = { pool: this.#copy.pg.pool, hash, name };
+    const key: ObjectKey = { pool: this.#local.pg.pool, hash, name };
     if (need !== undefined && !isSameVersion(need, change.version)) return "unexpected";
-    const known = this.#gathering.get(name);
-    if (known === undefined || change.isFresh || isPartial) {
+    const incoming = this.#incoming.get(name);
+    if (incoming === undefined || change.isFresh || isPartial) {
       this.#drop(name);
-      if (next === undefined) return this.#takeWhole(key, piece, payload);
+      if (next === undefined) return this.#applySingleChunk(key, piece, payload);
       if (!change.isFresh) return "unexpected";
       const temporary = this.#store.openTemporary(key);
-      this.#gathering.set(name, { temporary, version: change.version });
+      this.#incoming.set(name, { temporary, version: change.version });
       await this.#commit({ object: temporary, change, payload });
       return "more";
     }
-    if (!isSameVersion(known.version, change.version)) return "unexpected";
-    // It came before, and would cut off what has come since.
-    if (change.size < (known.temporary.head?.size ?? 0)) return "more";
-    await this.#commit({ object: known.temporary, change, payload });
-    // Meanwhile the interval may have ended, or the sender begun again: this is not what the log speaks of any more.
-    if (this.#gathering.get(name) !== known) return "unexpected";
+    if (!isSameVersion(incoming.version, change.version)) return "unexpected";
+    // Ignore a duplicate of an earlier chunk, which would truncate the data received since.
+    if (change.size < (incoming.temporary.head?.size ?? 0)) return "more";
+    await this.#commit({ object: incoming.temporary, change, payload });
+    // The interval may have ended, or the sender may have started over, during the commit.
+    if (this.#incoming.get(name) !== incoming) return "unexpected";
     if (next !== undefined) return "more";
-    this.#gathering.delete(name);
+    this.#incoming.delete(name);
     await this.#writer.apply(
       [key],
       ([to]) => ({
-        moves: [{ from: known.temporary, to: to as OpenObject }],
-        rows: this.#found(name, change.version),
+        moves: [{ from: incoming.temporary, to: to as OpenObject }],
+        rows: this.#clearMissing(name, change.version),
       }),
-      REPLACED,
+      IGNORE_CORRUPTION,
     );
-    known.temporary.close();
-    return "arrived";
+    incoming.temporary.close();
+    return "complete";
   }
 
-  /** Nobody goes on with what is not whole. */
+  /** Discards all incomplete objects. */
   clear(): void {
-    for (const name of [...this.#gathering.keys()]) this.#drop(name);
+    for (const name of [...this.#incoming.keys()]) this.#drop(name);
   }
 
-  async #takeWhole(
+  async #applySingleChunk(
     key: ObjectKey,
-    { change, isPartial }: SnapshotPiece["piece"],
+    { change, isPartial }: RecoveryChunkWithPayload["piece"],
     payload: Uint8Array,
-  ): Promise<Arrival> {
-    // Only rows, for the version that the log says this copy has; it may have turned out to be damaged since.
-    const fits = isPartial ? this.#copy.missing.get(key.name)?.have !== undefined : change.isFresh;
-    if (!fits) return "unexpected";
-    let isDamaged = false;
+  ): Promise<PushResult> {
+    // A partial chunk needs its base version, which may have been found corrupt since the chunk was
+    // requested.
+    const isApplicable = isPartial
+      ? this.#local.missing.get(key.name)?.have !== undefined
+      : change.isFresh;
+    if (!isApplicable) return "unexpected";
+    let isCorrupt = false;
     await this.#writer.apply(
       [key],
       ([object]) => {
-        if (isDamaged) return {};
+        if (isCorrupt) return {};
         const { head } = object as OpenObject;
-        const whole = isPartial ? withoutOldAttributes(change, head) : change;
+        const finalChange = isPartial ? withoutOldAttributes(change, head) : change;
         return {
-          changes: [{ object: object as OpenObject, change: whole, payload }],
-          rows: this.#found(key.name, change.version),
+          changes: [{ object: object as OpenObject, change: finalChange, payload }],
+          rows: this.#clearMissing(key.name, change.version),
         };
       },
       {
-        ifDamaged: () => {
-          isDamaged = isPartial;
+        onCorrupt: () => {
+          isCorrupt = isPartial;
         },
       },
     );
-    return isDamaged ? "unexpected" : "arrived";
+    return isCorrupt ? "unexpected" : "complete";
   }
 
-  #found(name: string, version: ObjectVersion): Write[] {
-    const missing = this.#copy.missing.get(name);
-    return missing && isSameVersion(missing.need, version) ? this.#copy.found(name) : [];
+  #clearMissing(name: string, version: ObjectVersion): Write[] {
+    const missing = this.#local.missing.get(name);
+    return missing && isSameVersion(missing.need, version) ? this.#local.clearMissing(name) : [];
   }
 
   #commit(change: {
     object: OpenObject;
-    change: SnapshotPiece["piece"]["change"];
+    change: RecoveryChunkWithPayload["piece"]["change"];
     payload: Uint8Array;
   }) {
-    return this.#store.commit({ lane: `${this.#copy.name} arrivals`, changes: [change] });
+    return this.#store.commit({ sequencer: `${this.#local.name} incoming`, changes: [change] });
   }
 
   #drop(name: string): void {
-    this.#gathering.get(name)?.temporary.close();
-    this.#gathering.delete(name);
+    this.#incoming.get(name)?.temporary.close();
+    this.#incoming.delete(name);
   }
 }

@@ -1,8 +1,10 @@
 /**
- * Gives up what cannot be found, by a person's word: objects of which no OSD that is up has what was written last. Either the
- * newest version that can still be read becomes the object again, or there is none. Both are writes like any other, so that every copy
- * agrees, and an OSD that comes back later with what was lost has to follow.
+ * Reverts or deletes unfound objects at an operator's request (Ceph's mark_unfound_lost).
+ *
+ * Reverting restores the newest readable version. Both actions are logged as ordinary writes, so
+ * all members agree, and an OSD that later returns with the lost version discards it.
  */
+import { assert } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, successorOf } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
@@ -10,39 +12,44 @@ import {
   type ObjectVersion,
   VERSION_ZERO,
 } from "../../../cluster/message/object-version.ts";
-import type { ObjectChange } from "../../message/object-change.ts";
-import type { PieceCursor } from "../../message/peer-messages.ts";
+import type { RecoveryCursor } from "../../message/peer-messages.ts";
 import type { OpenObject } from "../../store/object-store.ts";
 import { positionOf } from "../../store/position.ts";
-import { removalAt } from "../backend/pg-writer.ts";
-import type { WriteGate } from "../backend/write-gate.ts";
-import type { NamedObject } from "../peering/merge-log.ts";
+import type { ObjectRef } from "../../types/log-entry.ts";
+import type { ObjectChange } from "../../types/object-change.ts";
+import type { WriteBlocker } from "../backend/chunk.ts";
+import { removalChange } from "../backend/pg-writer.ts";
 import type { MissingObject } from "../state/missing-set.ts";
-import { openReadable, snapshotPiece } from "./push-builder.ts";
-import type { Recovery, RecoveryParts } from "./recovery.ts";
+import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
+import type { Recovery, RecoveryContext } from "./recovery.ts";
 
-export interface UnfoundParts extends RecoveryParts {
+export interface UnfoundContext extends RecoveryContext {
   readonly recovery: Recovery;
-  readonly gate: WriteGate;
+  readonly gate: WriteBlocker;
 }
 
-export interface GivenUp {
+export interface LostCounts {
   readonly reverted: number;
   readonly deleted: number;
 }
 
-export async function giveUpUnfound(parts: UnfoundParts, reverts: boolean): Promise<GivenUp> {
-  const { recovery, locks, copy, gate } = parts;
+export async function markUnfoundLost(
+  context: UnfoundContext,
+  shouldRevert: boolean,
+): Promise<LostCounts> {
+  const { recovery, locks, local, gate } = context;
   const counts = { reverted: 0, deleted: 0 };
   for (const name of [...recovery.unfound]) {
     await locks.acquire(name, true);
     try {
-      const missing = copy.missing.get(name);
+      const missing = local.missing.get(name);
       if (missing === undefined) continue;
-      // Nobody compares copies of it meanwhile, and finds one that could be right.
+      // Keep scrub and backfill from comparing the object in the meantime.
       const from = positionOf({ hash: missing.hash, name });
       const range = { from, until: successorOf(from) };
-      const outcome = await gate.closed(range, () => giveUp(parts, missing, reverts));
+      const outcome = await gate.withWritesBlocked(range, () =>
+        markLost(context, missing, shouldRevert),
+      );
       if (outcome !== undefined) counts[outcome] += 1;
     } finally {
       locks.release(name);
@@ -51,51 +58,62 @@ export async function giveUpUnfound(parts: UnfoundParts, reverts: boolean): Prom
   return counts;
 }
 
-/** Undefined if it is found after all. */
-async function giveUp(
-  parts: UnfoundParts,
+/** Returns undefined if the object could be recovered after all. */
+async function markLost(
+  context: UnfoundContext,
   missing: MissingObject,
-  reverts: boolean,
-): Promise<keyof GivenUp | undefined> {
-  const { recovery } = parts;
+  shouldRevert: boolean,
+): Promise<keyof LostCounts | undefined> {
+  const { recovery, locks, gate } = context;
+  assert(
+    locks.isHeld(missing.object) && gate.isBlocking,
+    "an object must be locked while it is marked lost",
+  );
   if ((await recovery.recover(missing)) === "recovered") return undefined;
-  const isBack = reverts && (await getBack(parts, missing));
-  await rewrite(parts, missing, isBack ? touched : () => removalAt(VERSION_ZERO));
+  const isReverted = shouldRevert && (await restoreOlderVersion(context, missing));
+  await logLostObject(
+    context,
+    missing,
+    isReverted ? unchangedContents : () => removalChange(VERSION_ZERO),
+  );
   recovery.unfound.delete(missing.object);
   await recovery.recover(missing);
-  return isBack ? "reverted" : "deleted";
+  return isReverted ? "reverted" : "deleted";
 }
 
-interface Left {
+interface SurvivingVersion {
   readonly osd: OsdId;
   readonly version: ObjectVersion;
 }
 
-/** This OSD then has the newest version that can be read anywhere. False if there is none. */
-async function getBack(parts: UnfoundParts, missing: MissingObject): Promise<boolean> {
-  const { host, interval, recovery } = parts;
-  for (const left of await versionsLeft(parts, missing)) {
-    const isOwn = left.osd === host.self;
-    const isHere = await (isOwn
-      ? isReadableHere(parts, missing)
-      : recovery.getVersion(missing, left));
-    interval.check();
-    if (isHere) return true;
+/** Puts the newest readable version on the primary. Returns false if there is none. */
+async function restoreOlderVersion(
+  context: UnfoundContext,
+  missing: MissingObject,
+): Promise<boolean> {
+  const { host, interval, recovery } = context;
+  for (const candidate of await findSurvivingVersions(context, missing)) {
+    const isLocal = candidate.osd === host.self;
+    const isRestored = await (isLocal
+      ? isReadableLocally(context, missing)
+      : recovery.pullVersion(missing, candidate));
+    interval.throwIfEnded();
+    if (isRestored) return true;
   }
   return false;
 }
 
-async function isReadableHere(
-  { host: { store }, copy }: UnfoundParts,
-  { object, hash }: NamedObject,
+async function isReadableLocally(
+  { host: { store }, local }: UnfoundContext,
+  { object, hash }: ObjectRef,
 ): Promise<boolean> {
-  const opened = await openReadable(store, { pool: copy.pg.pool, hash, name: object });
+  const opened = await openReadable(store, { pool: local.pg.pool, hash, name: object });
   if (opened === undefined) return false;
   try {
-    let cursor: PieceCursor | undefined;
+    let cursor: RecoveryCursor | undefined;
     do {
-      const next = await snapshotPiece(store, opened, cursor, undefined);
-      if (next === "damaged") return false;
+      const next = await buildRecoveryChunk(store, opened, cursor, undefined);
+      if (next === "corrupt") return false;
       cursor = next.piece.next;
     } while (cursor !== undefined);
     return true;
@@ -104,37 +122,41 @@ async function isReadableHere(
   }
 }
 
-/** What is still there of the object, here or elsewhere, from new to old. */
-async function versionsLeft(parts: UnfoundParts, object: NamedObject): Promise<Left[]> {
-  const { host, copy, recovery, members, others } = parts;
+/** Returns the versions of the object that any OSD still stores, newest first. */
+async function findSurvivingVersions(
+  context: UnfoundContext,
+  object: ObjectRef,
+): Promise<SurvivingVersion[]> {
+  const { host, local, recovery, peers, mightHaveUnfound } = context;
   const from = positionOf({ hash: object.hash, name: object.object });
   const range = { from, until: successorOf(from) };
-  const own = await host.store.list({ pool: copy.pg.pool, ...range, limit: 1 });
-  const found: Left[] = own.map(({ version }) => ({ osd: host.self, version }));
-  for (const osd of new Set([...members.map((member) => member.osd), ...others()])) {
-    const version = await recovery.versionOn(osd, object);
+  const stored = await host.store.list({ pool: local.pg.pool, ...range, limit: 1 });
+  const found: SurvivingVersion[] = stored.map(({ version }) => ({ osd: host.self, version }));
+  for (const osd of new Set([...peers.map((peer) => peer.osd), ...mightHaveUnfound()])) {
+    const version = await recovery.queryVersion(osd, object);
     if (version !== undefined) found.push({ osd, version });
   }
   return found.sort((left, right) => compareVersions(right.version, left.version));
 }
 
-/** A write of this OSD's own, after which the log speaks of what is there. */
-async function rewrite(
-  { host, copy, interval, replication, members }: UnfoundParts,
+/** Logs and replicates the write that reverts or deletes the object. */
+async function logLostObject(
+  { host, local, interval, replication, peers }: UnfoundContext,
   { object: name, hash, need }: MissingObject,
-  changed: (size: number) => ObjectChange,
+  buildChange: (size: number) => ObjectChange,
 ): Promise<void> {
-  const key = { pool: copy.pg.pool, hash, name };
+  const key = { pool: local.pg.pool, hash, name };
   const object: OpenObject =
-    (await openReadable(host.store, key)) ?? (await host.store.openAnew(key));
+    (await openReadable(host.store, key)) ?? (await host.store.openForReplace(key));
   try {
-    interval.check();
+    interval.throwIfEnded();
     const { head } = object;
-    const version = { epoch: host.map.epoch, number: copy.log.head.number + 1 };
-    const change = { ...changed(head?.size ?? 0), version };
+    const version = { epoch: host.map.epoch, number: local.log.head.number + 1 };
+    const change = { ...buildChange(head?.size ?? 0), version };
     const entry = {
       version,
-      // What is given up, not what is here: where nobody follows this write, that is missed again.
+      // Record the lost version as the prior one, not the local version. If this entry becomes
+      // divergent, the lost version must be marked missing again.
       prior: need,
       object: name,
       hash,
@@ -145,9 +167,9 @@ async function rewrite(
       objects: change.exists ? 0 : -1,
       bytes: 0,
     };
-    for (const member of members) {
+    for (const peer of peers) {
       if (change.exists) {
-        member.missing.set({ object: name, hash, need: version, have: undefined, rows: [] });
+        peer.missing.set({ object: name, hash, need: version, have: undefined, rows: [] });
       }
     }
     await replication.submit({ object, entry, change, payload: [EMPTY_BYTES] });
@@ -156,7 +178,7 @@ async function rewrite(
   }
 }
 
-/** The object as it is, in a new version. */
-function touched(size: number): ObjectChange {
-  return { ...removalAt(VERSION_ZERO), exists: true, keeps: size, size };
+/** A change that keeps the object's contents. */
+function unchangedContents(size: number): ObjectChange {
+  return { ...removalChange(VERSION_ZERO), exists: true, keepBytes: size, size };
 }

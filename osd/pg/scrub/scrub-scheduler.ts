@@ -1,97 +1,99 @@
 /**
- * When a PG is scrubbed: by itself when it is time, at another moment than others, or because somebody asks. What the last
- * scrub found is kept until the next one.
+ * Decides when to scrub a PG: periodically, staggered across PGs, or at an operator's request.
+ * Keeps the result of the last scrub.
  */
 
 import type { Interval } from "../backend/interval.ts";
-import type { CopyWriter } from "../backend/pg-writer.ts";
-import { Scrub, type ScrubParts, type ScrubResult } from "./scrub.ts";
+import type { PgWriter } from "../backend/pg-writer.ts";
+import { Scrub, type ScrubContext, type ScrubResult } from "./scrub.ts";
 
-export interface ScrubOrder {
-  /** With the data of the objects. */
+export interface ScrubOptions {
+  /** Also compare object data. */
   readonly isDeep: boolean;
-  /** Where nobody can tell which copy is right, that of the primary counts. */
-  readonly forces: boolean;
+  /** If the correct copy cannot be determined, use the primary's (`kelp pg repair`). */
+  readonly trustPrimary: boolean;
 }
 
-export interface ScrubbingParts extends ScrubParts {
-  readonly writer: CopyWriter;
+export interface ScrubSchedulerContext extends ScrubContext {
+  readonly writer: PgWriter;
   readonly interval: Interval;
 }
 
-export class Scrubbing {
-  running: ScrubOrder | undefined;
+export class ScrubScheduler {
+  running: ScrubOptions | undefined;
   last: ScrubResult | undefined;
-  readonly #parts: ScrubbingParts;
+  readonly #context: ScrubSchedulerContext;
   readonly #scrub: Scrub;
-  #ordered: ScrubOrder | undefined;
+  #requested: ScrubOptions | undefined;
 
-  constructor(parts: ScrubbingParts) {
-    this.#parts = parts;
-    this.#scrub = new Scrub(parts);
+  constructor(context: ScrubSchedulerContext) {
+    this.#context = context;
+    this.#scrub = new Scrub(context);
   }
 
   get errorCount(): number {
     return this.last?.inconsistentCount ?? 0;
   }
 
-  /** It begins when the PG is clean. */
-  order(order: ScrubOrder): void {
-    this.#ordered = order;
+  /** Requests a scrub, which starts once the PG is clean. */
+  request(options: ScrubOptions): void {
+    this.#requested = options;
   }
 
-  /** Does what is due, if anything is. */
+  /** Runs a scrub if one is requested or due. */
   async runDue(): Promise<void> {
-    const { host, copy, interval, members } = this.#parts;
-    if (copy.info.scrubbed.shallowMs === 0) await this.#note({ isDeep: true });
-    const order = this.#ordered ?? this.#due();
-    if (order === undefined) return;
-    const osds = members.map(({ osd }) => osd);
-    const release = await host.reserve(interval, copy.pg, { kind: "scrub", osds });
+    const { host, local, interval, peers } = this.#context;
+    if (local.info.scrubbed.shallowMs === 0) await this.#recordScrubTime({ isDeep: true });
+    const options = this.#requested ?? this.#findDueScrub();
+    if (options === undefined) return;
+    const osds = peers.map(({ osd }) => osd);
+    const release = await host.reserve(interval, local.pg, { kind: "scrub", osds });
     try {
-      this.running = order;
-      const result = await this.#scrub.run(order);
+      this.running = options;
+      const result = await this.#scrub.run(options);
       if (result === undefined) return;
       this.last = result;
-      this.#ordered = undefined;
-      await this.#note(order);
+      this.#requested = undefined;
+      await this.#recordScrubTime(options);
       if (result.inconsistentCount === 0) return;
-      const what = `${result.inconsistentCount} objects differ between OSDs`;
-      host.log.error(`PG ${copy.name}: ${what}; kelp pg inconsistent ${copy.name} lists them`);
+      const summary = `${result.inconsistentCount} inconsistent objects`;
+      host.log.error(
+        `PG ${local.name}: ${summary}; run kelp pg inconsistent ${local.name} to list them`,
+      );
     } finally {
       this.running = undefined;
       release();
     }
   }
 
-  /** That it was done now; a PG that was just made has nothing that could have changed. */
-  async #note({ isDeep }: Pick<ScrubOrder, "isDeep">): Promise<void> {
-    const { host, copy, writer } = this.#parts;
+  /** Records the current time as the last scrub time. A new PG also counts as just scrubbed. */
+  async #recordScrubTime({ isDeep }: Pick<ScrubOptions, "isDeep">): Promise<void> {
+    const { host, local, writer } = this.#context;
     const nowMs = Math.max(1, Math.floor(host.clock.wallMs()));
-    const { deepMs } = copy.info.scrubbed;
+    const { deepMs } = local.info.scrubbed;
     const scrubbed = { shallowMs: nowMs, deepMs: isDeep ? nowMs : deepMs };
-    await writer.set({ scrubbed });
+    await writer.updateInfo({ scrubbed });
   }
 
-  #due(): ScrubOrder | undefined {
-    const { host, copy } = this.#parts;
+  #findDueScrub(): ScrubOptions | undefined {
+    const { host, local } = this.#context;
     const { scrubInterval, deepScrubInterval } = host.settings;
     const { flags } = host.map;
-    const { shallowMs, deepMs } = copy.info.scrubbed;
+    const { shallowMs, deepMs } = local.info.scrubbed;
     const nowMs = host.clock.wallMs();
     if (flags.has("noscrub")) return undefined;
-    // A clock that was ahead once must not put scrubs off until it is right again.
+    // A timestamp in the future, from a clock that was ahead, must not postpone scrubbing.
     const isDue = (lastMs: number, intervalMs: number): boolean =>
-      intervalMs > 0 && (lastMs > nowMs || nowMs - lastMs >= intervalMs * this.#share);
+      intervalMs > 0 && (lastMs > nowMs || nowMs - lastMs >= intervalMs * this.#jitter);
     if (isDue(deepMs, deepScrubInterval) && !flags.has("nodeep-scrub")) {
-      return { isDeep: true, forces: false };
+      return { isDeep: true, trustPrimary: false };
     }
-    return isDue(shallowMs, scrubInterval) ? { isDeep: false, forces: false } : undefined;
+    return isDue(shallowMs, scrubInterval) ? { isDeep: false, trustPrimary: false } : undefined;
   }
 
-  /** Of the interval, so that PGs that were made together are not scrubbed together: 3/4 to 5/4. */
-  get #share(): number {
-    const { seed, pool } = this.#parts.copy.pg;
+  /** A per-PG factor from 0.75 to 1.25, so that PGs created together are not scrubbed together. */
+  get #jitter(): number {
+    const { seed, pool } = this.#context.local.pg;
     return 0.75 + (((seed * 2_654_435_761 + pool * 40_503) >>> 0) % 512) / 1024;
   }
 }

@@ -1,102 +1,113 @@
 /**
- * What was answered to requests that the log has forgotten, for as long as their clients may ask again (O4). Each operation of
- * a client says below which number it has all answers; a client that says nothing for a long time has given up.
+ * Results of requests whose log entries have been trimmed (Ceph's pg_log_dup_t), kept for as long
+ * as the client may retry (invariant O4).
+ *
+ * Each request carries the client's lowest outstanding request number (`unanswered`). A result
+ * expires once all requests up to and including its own have completed, or when the client has been
+ * idle for a long time.
  */
+import { assert } from "../../../cluster/base/assert.ts";
 import { objectVersion } from "../../../cluster/message/object-version.ts";
-import { STEPS_MAX, stepResult } from "../../../cluster/message/osd-op.ts";
+import { MAX_OPERATION_STEPS, stepResult } from "../../../cluster/message/osd-op.ts";
 import { bool, list, record, type TypeOf } from "../../../cluster/wire/codec.ts";
-import { type LogEntry, type RequestId, requestId } from "./log-entry.ts";
+import { type LogEntry, type RequestId, requestId } from "../../types/log-entry.ts";
 
-/** A client stops asking after 2 minutes; this is ample for clocks and pauses. */
-export const CLIENT_SILENCE_MS = 600_000;
-/** Of a PG; beyond it the oldest go. Clients have fewer than that under way. */
-export const DUPLICATES_MAX = 10_000;
+/** Idle time after which a client is forgotten. Clients stop retrying after 2 minutes. */
+export const CLIENT_IDLE_TIMEOUT_MS = 600_000;
+/**
+ * Maximum results kept per PG; the oldest are dropped. No client can have more requests in flight.
+ */
+export const MAX_DUPLICATES = 10_000;
 
 export const duplicate = record({
   request: requestId,
   version: objectVersion,
-  /** Its object was gone after it, so it is answered without a version. */
+  /** The request removed its object, so the response has no version. */
   isRemoval: bool,
-  results: list(stepResult, { max: STEPS_MAX }),
+  results: list(stepResult, { max: MAX_OPERATION_STEPS }),
 });
 export type Duplicate = TypeOf<typeof duplicate>;
 
-interface Client {
-  /** All numbers below have been answered. */
+interface ClientState {
+  /** The client has received the responses to all requests below this number. */
   unanswered: number;
-  heardMs: number;
+  lastSeenMs: number;
 }
 
-export type Answered = Pick<Duplicate, "version" | "isRemoval" | "results">;
+export type RecordedResult = Pick<Duplicate, "version" | "isRemoval" | "results">;
 
-export class Duplicates {
-  readonly #answers = new Map<string, Duplicate>();
-  readonly #clients = new Map<string, Client>();
+export class DuplicateTable {
+  readonly #results = new Map<string, Duplicate>();
+  readonly #clients = new Map<string, ClientState>();
 
-  constructor(answers: Iterable<Duplicate> = [], nowMs = 0) {
-    for (const answer of answers) this.add(answer, nowMs);
+  constructor(results: Iterable<Duplicate> = [], nowMs = 0) {
+    for (const result of results) this.add(result, nowMs);
   }
 
   get size(): number {
-    return this.#answers.size;
+    return this.#results.size;
   }
 
   [Symbol.iterator](): IterableIterator<Duplicate> {
-    return this.#answers.values();
+    return this.#results.values();
   }
 
-  get(request: Pick<RequestId, "client" | "number">): Answered | undefined {
-    return this.#answers.size === 0 ? undefined : this.#answers.get(requestKey(request));
+  get(request: Pick<RequestId, "client" | "number">): RecordedResult | undefined {
+    return this.#results.size === 0 ? undefined : this.#results.get(requestKey(request));
   }
 
-  add(answer: Duplicate, nowMs: number): void {
-    this.#answers.set(requestKey(answer.request), answer);
-    this.heard(answer.request, nowMs);
+  add(result: Duplicate, nowMs: number): void {
+    this.#results.set(requestKey(result.request), result);
+    this.noteRequest(result.request, nowMs);
   }
 
-  /** A client asked for something in this PG. */
-  heard({ client, unanswered }: RequestId, nowMs: number): void {
+  /** Records client activity and advances the client's lowest outstanding request number. */
+  noteRequest({ client, unanswered }: RequestId, nowMs: number): void {
     const known = this.#clients.get(client);
-    if (known === undefined) this.#clients.set(client, { unanswered, heardMs: nowMs });
+    if (known === undefined) this.#clients.set(client, { unanswered, lastSeenMs: nowMs });
     else {
       known.unanswered = Math.max(known.unanswered, unanswered);
-      known.heardMs = nowMs;
+      known.lastSeenMs = nowMs;
     }
   }
 
-  /** The log forgets these entries. Those whose requests may come again are kept here, and returned. */
-  keep(entries: readonly LogEntry[]): Duplicate[] {
+  /** Keeps the results of trimmed log entries whose requests may be retried, and returns them. */
+  retain(entries: readonly LogEntry[]): Duplicate[] {
     const kept: Duplicate[] = [];
     for (const { request, version, isRemoval, results } of entries) {
-      if (request === undefined || this.#isAnswered(request)) continue;
-      const answer = { request, version, isRemoval, results };
-      this.#answers.set(requestKey(request), answer);
-      kept.push(answer);
+      if (request === undefined || this.#isObsolete(request)) continue;
+      const result = { request, version, isRemoval, results };
+      this.#results.set(requestKey(request), result);
+      kept.push(result);
     }
     return kept;
   }
 
-  /** Forgets what nobody will ask for again, and returns it. */
+  /** Removes and returns the results that are no longer needed or exceed the limit. */
   expire(nowMs: number): Duplicate[] {
-    for (const [name, { heardMs }] of this.#clients) {
-      if (nowMs - heardMs >= CLIENT_SILENCE_MS) this.#clients.delete(name);
+    for (const [name, { lastSeenMs }] of this.#clients) {
+      if (nowMs - lastSeenMs >= CLIENT_IDLE_TIMEOUT_MS) this.#clients.delete(name);
     }
     const expired: Duplicate[] = [];
-    for (const [key, answer] of this.#answers) {
-      if (this.#answers.size <= DUPLICATES_MAX && !this.#isAnswered(answer.request)) continue;
-      this.#answers.delete(key);
-      expired.push(answer);
+    for (const [key, result] of this.#results) {
+      if (this.#results.size <= MAX_DUPLICATES && !this.#isObsolete(result.request)) continue;
+      this.#results.delete(key);
+      expired.push(result);
     }
+    assert(this.#results.size <= MAX_DUPLICATES, "the duplicate table must stay within its limit");
     return expired;
   }
 
-  /** Its client has said that it has the answer: what comes now is left over from a connection that is gone. */
-  isOver({ client, number }: Pick<RequestId, "client" | "number">): boolean {
+  /**
+   * Whether the client has already received the response, in which case this request is a delayed
+   * duplicate.
+   */
+  isStaleRetry({ client, number }: Pick<RequestId, "client" | "number">): boolean {
     const known = this.#clients.get(client);
     return known !== undefined && number < known.unanswered;
   }
 
-  #isAnswered({ client, number }: RequestId): boolean {
+  #isObsolete({ client, number }: RequestId): boolean {
     const known = this.#clients.get(client);
     return known === undefined || number < known.unanswered;
   }

@@ -1,6 +1,9 @@
 /**
- * All that an OSD keeps of its copy of a PG besides the objects, in memory and as rows. Every change here comes with the rows
- * that make it last; whoever makes it puts them into the transaction that it belongs to.
+ * The persistent state of a PG on one OSD, apart from its objects: info, log, missing set and dup
+ * entries. Each item is stored as one key-value record ("row") in the object store.
+ *
+ * Each mutator updates memory and returns the writes that persist the change. The caller must
+ * commit them in the same transaction as the related object changes.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { Epoch } from "../../../cluster/base/ids.ts";
@@ -10,67 +13,70 @@ import { compareVersions, type ObjectVersion } from "../../../cluster/message/ob
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { positionOf } from "../../store/position.ts";
-import { type AdoptedLog, adoptLog, type NamedObject } from "../peering/merge-log.ts";
-import { type Duplicate, Duplicates, duplicate } from "./duplicates.ts";
-import { type LogEntry, logEntry } from "./log-entry.ts";
+import type { ObjectRef } from "../../types/log-entry.ts";
+import { type LogEntry, logEntry } from "../../types/log-entry.ts";
+import { type Duplicate, DuplicateTable, duplicate } from "./duplicates.ts";
+import { type AuthoritativeLog, mergeLog } from "./merge-log.ts";
 import { MissingSet, missingObject } from "./missing-set.ts";
-import { NEW_PG, type PgInfo, pgInfo } from "./pg-info.ts";
+import { EMPTY_PG_INFO, type PgInfo, pgInfo } from "./pg-info.ts";
+import { PG_KEY_KINDS, PgKeys, parsePgKey } from "./pg-keys.ts";
 import { PgLog } from "./pg-log.ts";
-import { PG_ROW_KINDS, PgKeys, parsePgKey } from "./pg-rows.ts";
 
 export const infoRow = versioned(1, pgInfo);
 export const entryRow = versioned(1, logEntry);
-const missingRow = versioned(1, missingObject);
-const duplicateRow = versioned(1, duplicate);
+const missingCodec = versioned(1, missingObject);
+const duplicateCodec = versioned(1, duplicate);
 
-/** Entries leave the log so many at a time, with one row that says where it begins. */
+/** Minimum number of entries trimmed at once, because each trim also rewrites the info. */
 const TRIM_STEP = 64;
 
 export interface PgContents {
   readonly info: PgInfo;
   readonly log: PgLog;
   readonly missing: MissingSet;
-  readonly duplicates: Duplicates;
+  readonly duplicates: DuplicateTable;
 }
 
-export class PgCopy {
+export class LocalPg {
   readonly pg: PgId;
-  /** Of its transactions in the store, and its name in logs. */
+  /** The formatted PG ID, used in log messages and to order the PG's store transactions. */
   readonly name: string;
   readonly log: PgLog;
   readonly missing: MissingSet;
-  readonly duplicates: Duplicates;
+  readonly duplicates: DuplicateTable;
   readonly #keys: PgKeys;
-  /** What the log does not say. */
+  /**
+   * The PG info. Its `lastUpdate` and `logTail` are stale; the `info` getter takes them from the
+   * log.
+   */
   #info: PgInfo;
 
   constructor(pg: PgId, contents?: PgContents) {
     this.pg = pg;
     this.name = formatPgId(pg);
     this.#keys = new PgKeys(pg);
-    this.#info = contents?.info ?? NEW_PG;
+    this.#info = contents?.info ?? EMPTY_PG_INFO;
     this.log = contents?.log ?? new PgLog();
     this.missing = contents?.missing ?? new MissingSet();
-    this.duplicates = contents?.duplicates ?? new Duplicates();
+    this.duplicates = contents?.duplicates ?? new DuplicateTable();
   }
 
   get info(): PgInfo {
     return { ...this.#info, lastUpdate: this.log.head, logTail: this.log.tail };
   }
 
-  get since(): Epoch {
-    return this.#info.since;
+  get sameIntervalSince(): Epoch {
+    return this.#info.sameIntervalSince;
   }
 
-  /** Whether the copy is to have that object by now (O6). */
-  readonly holds = ({ object, hash }: NamedObject): boolean => {
-    const { backfilledTo } = this.#info;
-    if (backfilledTo === undefined) return true;
-    return Buffer.compare(positionOf({ hash, name: object }), backfilledTo) < 0;
+  /** Whether backfill has passed the object (invariant O6). */
+  readonly isBackfilled = ({ object, hash }: ObjectRef): boolean => {
+    const { lastBackfill } = this.#info;
+    if (lastBackfill === undefined) return true;
+    return Buffer.compare(positionOf({ hash, name: object }), lastBackfill) < 0;
   };
 
-  /** All but what the log says of itself. */
-  set(changes: Partial<Omit<PgInfo, "lastUpdate" | "logTail">>): Write {
+  updateInfo(changes: Partial<Omit<PgInfo, "lastUpdate" | "logTail">>): Write {
     this.#info = { ...this.#info, ...changes };
     return this.infoRow();
   }
@@ -81,89 +87,99 @@ export class PgCopy {
 
   append(entry: LogEntry, nowMs: number): Write {
     this.log.append(entry);
-    if (entry.request !== undefined) this.duplicates.heard(entry.request, nowMs);
+    if (entry.request !== undefined) this.duplicates.noteRequest(entry.request, nowMs);
     const { objects, bytes } = this.#info.counts;
     const counts = { objects: objects + entry.objects, bytes: bytes + entry.bytes };
     this.#info = { ...this.#info, counts };
-    return this.#entryRow(entry);
+    return this.#putEntry(entry);
   }
 
-  /** Forgets entries up to that number once they are many. */
+  /** Trims the log up to `number`, unless that would remove fewer than TRIM_STEP entries. */
   trimTo(number: number, options: { readonly nowMs: number }): Write[] {
     if (number - this.log.tail.number < TRIM_STEP) return [];
     const trimmed = this.log.trimTo(number);
-    const kept = this.duplicates.keep(trimmed);
-    const rows: Write[] = trimmed.map(({ version }) => this.#deleted(version.number));
-    for (const answer of kept) rows.push(this.#duplicateRow(answer));
+    const kept = this.duplicates.retain(trimmed);
+    const rows: Write[] = trimmed.map(({ version }) => this.#deleteEntry(version.number));
+    for (const result of kept) rows.push(this.#putDuplicate(result));
     for (const { request } of this.duplicates.expire(options.nowMs)) {
       rows.push({ type: "delete", key: this.#keys.duplicate(request) });
     }
     return [...rows, this.infoRow()];
   }
 
-  /** Takes over the log of the primary. The objects that are named must go in the same transaction. */
-  adopt(
-    adopted: AdoptedLog & Pick<PgInfo, "counts"> & { readonly duplicates: readonly Duplicate[] },
+  /** Merges the authoritative log. The caller must delete `removed` in the same transaction. */
+  mergeLog(
+    authoritative: AuthoritativeLog &
+      Pick<PgInfo, "counts"> & { readonly duplicates: readonly Duplicate[] },
     nowMs: number,
-  ): { readonly rows: Write[]; readonly removed: readonly NamedObject[] } {
-    const { undone, removed, touched } = adoptLog(this, adopted, this.holds);
-    const rows: Write[] = undone.map(({ version }) => this.#deleted(version.number));
-    for (const entry of adopted.entries) rows.push(this.#entryRow(entry));
-    for (const object of touched) rows.push(this.#missingRow(object));
-    for (const { request } of adopted.entries) {
-      if (request !== undefined) this.duplicates.heard(request, nowMs);
+  ): { readonly rows: Write[]; readonly removed: readonly ObjectRef[] } {
+    const { divergent, removed, touched } = mergeLog(this, authoritative, this.isBackfilled);
+    const rows: Write[] = divergent.map(({ version }) => this.#deleteEntry(version.number));
+    for (const entry of authoritative.entries) rows.push(this.#putEntry(entry));
+    for (const object of touched) rows.push(this.#writeMissing(object));
+    for (const { request } of authoritative.entries) {
+      if (request !== undefined) this.duplicates.noteRequest(request, nowMs);
     }
-    // Besides its own: of the entries that it has trimmed, the primary's log may have some, and then not their answers.
-    for (const answer of adopted.duplicates) {
-      this.duplicates.add(answer, nowMs);
-      rows.push(this.#duplicateRow(answer));
+    // Merge the dup entries instead of replacing them: the peer has none for log entries that only
+    // this OSD has trimmed.
+    for (const result of authoritative.duplicates) {
+      this.duplicates.add(result, nowMs);
+      rows.push(this.#putDuplicate(result));
     }
-    rows.push(this.set({ counts: adopted.counts }));
+    rows.push(this.updateInfo({ counts: authoritative.counts }));
     return { rows, removed };
   }
 
-  /** Begins anew at that version: nothing that it has counts until it was compared (O6). */
+  /**
+   * Empties the log and the missing set. Stored objects are untrusted until backfilled
+   * (invariant O6).
+   */
   reset(from: {
     readonly version: ObjectVersion;
-    readonly backfilledTo: Uint8Array | undefined;
+    readonly lastBackfill: Uint8Array | undefined;
     readonly counts: PgInfo["counts"];
   }): Write[] {
     const rows: Write[] = this.log
       .after(this.log.tail)
-      .map((entry) => this.#deleted(entry.version.number));
-    for (const { object } of [...this.missing]) rows.push(...this.found(object));
-    this.log.restart(from.version);
-    rows.push(this.set({ backfilledTo: from.backfilledTo, counts: from.counts }));
+      .map((entry) => this.#deleteEntry(entry.version.number));
+    for (const { object } of [...this.missing]) rows.push(...this.clearMissing(object));
+    this.log.reset(from.version);
+    rows.push(this.updateInfo({ lastBackfill: from.lastBackfill, counts: from.counts }));
     return rows;
   }
 
-  /** Nobody has more of the PG: what its log speaks of and was not filled counts as missing. */
-  takeForWhole(): Write[] {
-    const behind = this.log.after(this.log.tail).filter((entry) => !this.holds(entry));
-    const rows = behind.flatMap((entry) =>
-      entry.isRemoval ? this.found(entry.object) : [this.missed(entry)],
+  /**
+   * Declares a partly backfilled PG complete. Logged objects beyond `lastBackfill` become missing.
+   */
+  forceComplete(): Write[] {
+    assert(this.#info.lastBackfill !== undefined, "only an incomplete PG may be forced complete");
+    const notBackfilled = this.log
+      .after(this.log.tail)
+      .filter((entry) => !this.isBackfilled(entry));
+    const rows = notBackfilled.flatMap((entry) =>
+      entry.isRemoval ? this.clearMissing(entry.object) : [this.addMissing(entry)],
     );
-    return [...rows, this.set({ backfilledTo: undefined })];
+    return [...rows, this.updateInfo({ lastBackfill: undefined })];
   }
 
-  /** The object is what the log says, or no longer of interest. */
-  found(object: string): Write[] {
-    return this.missing.delete(object) ? [this.#missingRow(object)] : [];
+  /** Call when the object has been recovered or removed. */
+  clearMissing(object: string): Write[] {
+    return this.missing.delete(object) ? [this.#writeMissing(object)] : [];
   }
 
-  /** The log has the entry, and the object comes later. */
-  missed(entry: LogEntry): Write {
-    this.missing.missed(entry);
-    return this.#missingRow(entry.object);
+  /** Records that `entry` was logged without being applied to its object. */
+  addMissing(entry: LogEntry): Write {
+    this.missing.addEntry(entry);
+    return this.#writeMissing(entry.object);
   }
 
-  /** It turned out not to be what the log says. */
-  lost(object: NamedObject, need: ObjectVersion): Write {
+  /** Marks an object as needing a full copy of version `need`. */
+  markMissing(object: ObjectRef, need: ObjectVersion): Write {
     this.missing.set({ ...object, need, have: undefined, rows: [] });
-    return this.#missingRow(object.object);
+    return this.#writeMissing(object.object);
   }
 
-  #entryRow(entry: LogEntry): Write {
+  #putEntry(entry: LogEntry): Write {
     return {
       type: "put",
       key: this.#keys.entry(entry.version.number),
@@ -171,79 +187,83 @@ export class PgCopy {
     };
   }
 
-  #deleted(number: number): Write {
+  #deleteEntry(number: number): Write {
     return { type: "delete", key: this.#keys.entry(number) };
   }
 
-  #duplicateRow(answer: Duplicate): Write {
-    const key = this.#keys.duplicate(answer.request);
-    return { type: "put", key, value: encode(duplicateRow, answer) };
+  #putDuplicate(result: Duplicate): Write {
+    const key = this.#keys.duplicate(result.request);
+    return { type: "put", key, value: encode(duplicateCodec, result) };
   }
 
-  #missingRow(object: string): Write {
+  #writeMissing(object: string): Write {
     const key = this.#keys.missing(object);
     const missing = this.missing.get(object);
     if (missing === undefined) return { type: "delete", key };
-    return { type: "put", key, value: encode(missingRow, missing) };
+    return { type: "put", key, value: encode(missingCodec, missing) };
   }
 }
 
-/** Every copy that the rows speak of, which come in the order of their keys. */
-export async function loadCopies(rows: AsyncIterable<KeyValue>, nowMs: number): Promise<PgCopy[]> {
-  const copies: PgCopy[] = [];
-  let loading: Loading | undefined;
+/** Loads all PGs from their metadata, which must be in key order. */
+export async function loadLocalPgs(
+  rows: AsyncIterable<KeyValue>,
+  nowMs: number,
+): Promise<LocalPg[]> {
+  const pgs: LocalPg[] = [];
+  let loader: PgLoader | undefined;
   for await (const [key, value] of rows) {
     const { pg, kind } = parsePgKey(key);
-    if (loading === undefined || loading.pg.pool !== pg.pool || loading.pg.seed !== pg.seed) {
-      if (loading !== undefined) copies.push(loading.finish(nowMs));
-      loading = new Loading(pg);
+    if (loader === undefined || loader.pg.pool !== pg.pool || loader.pg.seed !== pg.seed) {
+      if (loader !== undefined) pgs.push(loader.finish(nowMs));
+      loader = new PgLoader(pg);
     }
-    loading.add(kind, value);
+    loader.add(kind, value);
   }
-  if (loading !== undefined) copies.push(loading.finish(nowMs));
-  return copies;
+  if (loader !== undefined) pgs.push(loader.finish(nowMs));
+  return pgs;
 }
 
-class Loading {
+class PgLoader {
   readonly pg: PgId;
   #info: PgInfo | undefined;
   readonly #entries: LogEntry[] = [];
   readonly #missing = new MissingSet();
-  readonly #answers: Duplicate[] = [];
+  readonly #duplicates: Duplicate[] = [];
 
   constructor(pg: PgId) {
     this.pg = pg;
   }
 
   add(kind: number, value: Uint8Array): void {
-    // What a scan gives may be a view of more; entries are kept for long.
+    // Copy the value: it may be a view of a larger buffer, and log entries are long-lived.
     const bytes = Uint8Array.from(value);
-    if (kind === PG_ROW_KINDS.info) this.#info = decode(infoRow, bytes);
-    else if (kind === PG_ROW_KINDS.entry) this.#entries.push(decode(entryRow, bytes));
-    else if (kind === PG_ROW_KINDS.missing) this.#missing.set(decode(missingRow, bytes));
-    else if (kind === PG_ROW_KINDS.duplicate) this.#answers.push(decode(duplicateRow, bytes));
+    if (kind === PG_KEY_KINDS.info) this.#info = decode(infoRow, bytes);
+    else if (kind === PG_KEY_KINDS.entry) this.#entries.push(decode(entryRow, bytes));
+    else if (kind === PG_KEY_KINDS.missing) this.#missing.set(decode(missingCodec, bytes));
+    else if (kind === PG_KEY_KINDS.duplicate) this.#duplicates.push(decode(duplicateCodec, bytes));
   }
 
-  finish(nowMs: number): PgCopy {
+  finish(nowMs: number): LocalPg {
     const info = this.#info;
-    assert(info !== undefined, `PG ${formatPgId(this.pg)} has an info row`);
+    assert(info !== undefined, `PG ${formatPgId(this.pg)} must have a stored info`);
     const log = new PgLog(info.logTail, this.#entries);
     for (const missing of [...this.#missing]) {
       const { need, object } = missing;
-      // Found damaged, it was to get what the newest write made of it, which a crash may have taken out of the log.
-      if (need.number <= log.tail.number || log.reaches(need)) continue;
-      this.#missing.set({ ...missing, need: log.newestOf(object) ?? need });
+      // A corrupt object is marked as needing its newest write. If a crash has lost that write,
+      // fall back to the newest version still in the log.
+      if (need.number <= log.tail.number || log.contains(need)) continue;
+      this.#missing.set({ ...missing, need: log.latestVersionOf(object) ?? need });
     }
-    const duplicates = new Duplicates(this.#answers, nowMs);
+    const duplicates = new DuplicateTable(this.#duplicates, nowMs);
     let { objects, bytes } = info.counts;
     for (const entry of this.#entries) {
-      if (entry.request !== undefined) duplicates.heard(entry.request, nowMs);
-      // The info row is older than the newest entries.
+      if (entry.request !== undefined) duplicates.noteRequest(entry.request, nowMs);
+      // The info is not rewritten on every append, so add the deltas of newer entries.
       if (compareVersions(entry.version, info.lastUpdate) <= 0) continue;
       objects += entry.objects;
       bytes += entry.bytes;
     }
     const counted = { ...info, counts: { objects, bytes } };
-    return new PgCopy(this.pg, { info: counted, log, missing: this.#missing, duplicates });
+    return new LocalPg(this.pg, { info: counted, log, missing: this.#missing, duplicates });
   }
 }

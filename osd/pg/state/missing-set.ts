@@ -1,6 +1,7 @@
 /**
- * Objects of which a copy of a PG has not what its log says. Where only rows and attributes changed since the version that it
- * has, it knows which, and gets no more than those (O7).
+ * Objects whose stored version does not match the PG log (Ceph's pg_missing_t). If only omap
+ * entries and attributes have changed, the keys are tracked so that recovery copies only those
+ * (invariant O7).
  */
 import { compareBytes } from "../../../cluster/base/bytes.ts";
 import { objectVersion } from "../../../cluster/message/object-version.ts";
@@ -14,16 +15,19 @@ import {
   u32,
 } from "../../../cluster/wire/codec.ts";
 import { isWithin, type PositionRange, positionOf } from "../../store/position.ts";
-import { type LogEntry, NAMED_ROWS_MAX } from "./log-entry.ts";
+import { type LogEntry, MAX_LOGGED_OMAP_KEYS } from "../../types/log-entry.ts";
 
 export const missingObject = record({
   object: str,
   hash: u32,
-  /** The version that it must get. */
+  /** The version to recover. */
   need: objectVersion,
-  /** The version that it has, and the rows that differ from it; undefined: whatever it has, it gets the whole object. */
+  /**
+   * The locally stored version, which differs from `need` only in attributes and in the omap keys
+   * listed in `rows`. Undefined if a full copy is needed.
+   */
   have: optional(objectVersion),
-  rows: list(bytes, { max: NAMED_ROWS_MAX }),
+  rows: list(bytes, { max: MAX_LOGGED_OMAP_KEYS }),
 });
 export type MissingObject = TypeOf<typeof missingObject>;
 
@@ -64,11 +68,11 @@ export class MissingSet {
     return this.#objects.delete(object);
   }
 
-  /** The log has an entry that was not carried out here. */
-  missed({ object, hash, version, prior, rows }: LogEntry): void {
+  /** Records a log entry that was not applied to its object. */
+  addEntry({ object, hash, version, prior, rows }: LogEntry): void {
     const known = this.#objects.get(object);
     const have = known === undefined ? prior : known.have;
-    const changed = known === undefined ? rows : together(known.rows, rows);
+    const changed = known === undefined ? rows : mergeKeys(known.rows, rows);
     const isPartial = have !== undefined && have.number > 0 && changed !== undefined;
     this.#objects.set(object, {
       object,
@@ -80,16 +84,16 @@ export class MissingSet {
   }
 }
 
-/** Undefined if they are not known, or too many. */
-function together(
+/** Returns the union of two key lists, or undefined if one is unknown or the union is too large. */
+function mergeKeys(
   left: readonly Uint8Array[],
   right: readonly Uint8Array[] | undefined,
 ): readonly Uint8Array[] | undefined {
   if (right === undefined) return undefined;
   const all = [...left, ...right].sort(compareBytes);
-  const once = all.filter((key, index) => {
+  const unique = all.filter((key, index) => {
     const before = all[index - 1];
     return before === undefined || compareBytes(before, key) !== 0;
   });
-  return once.length <= NAMED_ROWS_MAX ? once : undefined;
+  return unique.length <= MAX_LOGGED_OMAP_KEYS ? unique : undefined;
 }

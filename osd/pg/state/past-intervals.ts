@@ -1,22 +1,25 @@
 /**
- * What of a PG's past could still matter: the intervals in which writes may have been acknowledged. Each needs a survivor that
- * is asked before the PG goes on, because every member of an interval has what was acknowledged in it.
+ * Past intervals and the prior set, as in Ceph.
+ *
+ * Every member of an interval has all writes acknowledged in it. Peering must therefore query at
+ * least one survivor of each interval that may have accepted writes (invariants C6 and C7).
  */
+import { assert } from "../../../cluster/base/assert.ts";
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { membersOf, type PgSituation } from "../../../cluster/map/pg-interval.ts";
-import { PAST_INTERVALS_MAX, type PastInterval, type PgHistory } from "./pg-info.ts";
+import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
+import { MAX_PAST_INTERVALS, type PastInterval, type PgHistory } from "./pg-info.ts";
 
-/** Beyond it, those that decide nothing any more go. */
-const KEPT_MAX = 256;
+/** Beyond this many intervals, those older than `lastIntervalStarted` are dropped. */
+const PRUNE_THRESHOLD = 256;
 
 /**
- * An interval that is over, as its last map shows it; undefined if nothing can have been written in it. A primary takes writes
- * only once the map says that it was alive in that interval (`upThru`), so the map knows who never did.
+ * Describes an interval that has ended, or returns undefined if it cannot have accepted writes
+ * (Ceph's maybe_went_rw). A primary accepts writes only after the map records its up_thru.
  */
-export function writtenInterval(
+export function toPastInterval(
   lastMap: OsdMap,
-  { acting, minSize }: PgSituation,
+  { acting, minSize }: PgMapping,
   since: Epoch,
 ): PastInterval | undefined {
   const { primary } = acting;
@@ -28,36 +31,44 @@ export function writtenInterval(
 }
 
 /**
- * With one more; those before the PG was clean matter to nobody. Intervals of the same members are one: who survived the first
- * of them survived the last, so a PG that goes back and forth for days between the same few keeps a short list. Intervals of
- * different members must stay apart, for an operator may give up one member and not the other; and so must those between which
- * a member got a new store, which is no survivor of the first.
+ * Appends an interval and drops those that ended before the PG was last clean.
+ *
+ * Intervals with the same acting set are merged, which keeps the list short for a flapping PG.
+ * Intervals with different members stay separate, because an operator may mark only one of those
+ * members lost. They also stay separate if a member's store was replaced between them (`born` is
+ * the epoch in which a store was created), because the new store has no data from the earlier
+ * interval.
  */
-export function withInterval(
+export function addPastInterval(
   intervals: readonly PastInterval[],
-  { clean, started }: PgHistory,
+  { lastIntervalClean, lastIntervalStarted }: PgHistory,
   added: PastInterval,
   { osds }: Pick<OsdMap, "osds">,
 ): readonly PastInterval[] {
-  const known = intervals.filter(({ last }) => last >= clean);
-  const isOlder = (osd: OsdId, { first }: PastInterval): boolean =>
+  const relevant = intervals.filter(({ last }) => last >= lastIntervalClean);
+  const hasSameStore = (osd: OsdId, { first }: PastInterval): boolean =>
     (osds.get(osd)?.born ?? 0) <= first;
-  const same = known.find(
-    (other) => isSameCast(other, added) && other.acting.every((osd) => isOlder(osd, other)),
+  const same = relevant.find(
+    (other) =>
+      isSameActingSet(other, added) && other.acting.every((osd) => hasSameStore(osd, other)),
   );
-  const kept = known.filter((other) => other !== same);
+  const kept = relevant.filter((other) => other !== same);
   kept.push({ ...added, first: same?.first ?? added.first });
-  // What was before the last active interval only says where an object may still be found.
-  const excess = kept.length - KEPT_MAX;
-  return drawnTogether(kept.filter(({ last }, index) => index >= excess || last >= started));
+  // Intervals before the last started one only help to locate unfound objects.
+  const excess = kept.length - PRUNE_THRESHOLD;
+  return enforceLimit(
+    kept.filter(({ last }, index) => index >= excess || last >= lastIntervalStarted),
+  );
 }
 
 /**
- * With more than there is room for, two neighbours become one of the members that were in both: any of them answers for both.
- * Newer ones first, for the oldest is the last that was active, and took writes for certain.
+ * Enforces the size limit by merging two adjacent intervals into one that lists only their common
+ * members, each of which has the writes of both. Newer intervals are merged first, because the
+ * oldest is the last one known to have been active.
  */
-function drawnTogether(intervals: readonly PastInterval[]): readonly PastInterval[] {
-  if (intervals.length <= PAST_INTERVALS_MAX) return intervals;
+function enforceLimit(intervals: readonly PastInterval[]): readonly PastInterval[] {
+  if (intervals.length <= MAX_PAST_INTERVALS) return intervals;
+  assert(intervals.length === MAX_PAST_INTERVALS + 1, "past intervals must be added one at a time");
   for (let index = intervals.length - 1; index > 0; index--) {
     const [earlier, later] = intervals.slice(index - 1) as [PastInterval, PastInterval];
     const acting = later.acting.filter((osd) => earlier.acting.includes(osd));
@@ -67,7 +78,7 @@ function drawnTogether(intervals: readonly PastInterval[]): readonly PastInterva
   return intervals.slice(1);
 }
 
-function isSameCast(left: PastInterval, right: PastInterval): boolean {
+function isSameActingSet(left: PastInterval, right: PastInterval): boolean {
   return (
     left.primary === right.primary &&
     left.acting.length === right.acting.length &&
@@ -76,70 +87,74 @@ function isSameCast(left: PastInterval, right: PastInterval): boolean {
 }
 
 export interface PriorSet {
-  /** Who is asked what it has: members of those intervals that are up. */
-  readonly asked: ReadonlySet<OsdId>;
-  /** Who has to come back, or be given up by an operator, before anything can be decided; empty if all is there. */
-  readonly awaited: ReadonlySet<OsdId>;
+  /** The surviving members that are up, which the primary must query. */
+  readonly probe: ReadonlySet<OsdId>;
+  /**
+   * Members of intervals without a survivor. Peering waits until they return or are marked lost.
+   */
+  readonly blockedBy: ReadonlySet<OsdId>;
 }
 
-export interface PriorQuestion {
+export interface PriorSetInput {
   readonly map: OsdMap;
   readonly history: PgHistory;
   readonly intervals: readonly PastInterval[];
 }
 
-/** Whom a primary has to hear before it can know what was written. */
-export function priorSet({ map, history, intervals }: PriorQuestion): PriorSet {
-  const asked = new Set<OsdId>();
-  const awaited = new Set<OsdId>();
+/** Returns the OSDs that the primary must query to find all acknowledged writes. */
+export function buildPriorSet({ map, history, intervals }: PriorSetInput): PriorSet {
+  const probe = new Set<OsdId>();
+  const blockedBy = new Set<OsdId>();
   for (const interval of intervals) {
-    // Whatever was acknowledged before the last interval that was active is in the log that it began with.
-    if (interval.last < history.started) continue;
-    const missing: OsdId[] = [];
+    // Writes from before `lastIntervalStarted` are already in the log with which the PG last went
+    // active.
+    if (interval.last < history.lastIntervalStarted) continue;
+    const downMembers: OsdId[] = [];
     let hasSurvivor = false;
     for (const osd of interval.acting) {
-      const fate = fateOf(map, osd, interval);
-      if (fate === "away") missing.push(osd);
-      if (fate !== "up") continue;
-      asked.add(osd);
+      const state = classifyMember(map, osd, interval);
+      if (state === "down") downMembers.push(osd);
+      if (state !== "up") continue;
+      probe.add(osd);
       hasSurvivor = true;
     }
-    if (!hasSurvivor) for (const osd of missing) awaited.add(osd);
+    if (!hasSurvivor) for (const osd of downMembers) blockedBy.add(osd);
   }
-  return { asked, awaited };
+  return { probe, blockedBy };
 }
 
-export interface Forfeit {
-  /** Whether an operator gave up any member of those intervals. */
-  readonly isGiven: boolean;
-  /** Other members that are away, and may have more of the PG than who is here. */
-  readonly away: ReadonlySet<OsdId>;
+export interface LostOsds {
+  /** Whether an operator has marked any member of the past intervals lost. */
+  readonly hasLost: boolean;
+  /** Members that are down but not lost. They may have more data than the OSDs that are up. */
+  readonly down: ReadonlySet<OsdId>;
 }
 
-/** What is given up of a PG of which nobody who is here has everything. */
-export function forfeitOf({ map, intervals }: PriorQuestion): Forfeit {
-  const away = new Set<OsdId>();
-  let isGiven = false;
+/** Used to decide whether an incomplete PG may continue with the data that is left. */
+export function findLostOsds({ map, intervals }: PriorSetInput): LostOsds {
+  const down = new Set<OsdId>();
+  let hasLost = false;
   for (const interval of intervals) {
     for (const osd of interval.acting) {
-      const fate = fateOf(map, osd, interval);
-      if (fate === "away") away.add(osd);
-      isGiven ||= fate === "given up";
+      const state = classifyMember(map, osd, interval);
+      if (state === "down") down.add(osd);
+      hasLost ||= state === "lost";
     }
   }
-  return { isGiven, away };
+  return { hasLost, down };
 }
 
 /**
- * `given up`: nobody waits for what it had, by an operator's word; what others had of the interval still counts. An OSD whose
- * store is younger than the interval has nothing of it, though it is up (C6).
+ * Classifies a member of a past interval. Peering does not wait for a lost OSD. An OSD whose store
+ * was created (epoch `born`) after the interval began has none of its data and counts as down
+ * (invariant C6).
  */
-function fateOf(
+function classifyMember(
   map: OsdMap,
   osd: OsdId,
   { first, last }: PastInterval,
-): "up" | "away" | "given up" {
+): "up" | "down" | "lost" {
   const info = map.osds.get(osd);
   if (info?.up === true && info.born <= first) return "up";
-  return info === undefined || info.lostAt > last ? "given up" : "away";
+  return info === undefined || info.lostAt > last ? "lost" : "down";
 }

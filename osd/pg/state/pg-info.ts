@@ -1,7 +1,4 @@
-/**
- * What an OSD knows of its copy of a PG: how far it goes, and what happened to the PG that decides whose copy counts. It
- * travels with every answer in peering.
- */
+/** Summary of a PG's state on one OSD, exchanged during peering (Ceph's pg_info_t). */
 import { epoch } from "../../../cluster/base/ids.ts";
 import { epochCodec, osdIdCodec } from "../../../cluster/map/osd-info.ts";
 import { objectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
@@ -16,76 +13,77 @@ import {
   u53,
 } from "../../../cluster/wire/codec.ts";
 
-const ACTING_MAX = 64;
-export const PAST_INTERVALS_MAX = 1_024;
+const MAX_ACTING = 64;
+export const MAX_PAST_INTERVALS = 1_024;
 
-/** An interval that may have taken writes: others leave nothing that anybody could miss. */
-export const pastInterval = record({
+/** A past interval that may have accepted writes. Other intervals are not recorded. */
+const pastInterval = record({
   first: epochCodec,
   last: epochCodec,
-  acting: list(osdIdCodec, { max: ACTING_MAX }),
+  acting: list(osdIdCodec, { max: MAX_ACTING }),
   primary: osdIdCodec,
 });
 export type PastInterval = TypeOf<typeof pastInterval>;
 
-/** What is true of the PG, whichever copy says it: the larger numbers are the newer ones. */
+/** Facts about the PG as a whole (Ceph's pg_history_t). Histories merge by taking the maximum. */
 export const pgHistory = record({
-  /** The first epoch of the last interval that was active: every member had the log that it began with. */
-  started: epochCodec,
-  /** The first epoch of the last interval in which every copy was whole and where it belongs. */
-  clean: epochCodec,
+  /** First epoch of the last interval in which the PG went active. */
+  lastIntervalStarted: epochCodec,
+  /** First epoch of the last interval in which the PG was clean. */
+  lastIntervalClean: epochCodec,
 });
 export type PgHistory = TypeOf<typeof pgHistory>;
 
 export const pgCounts = record({ objects: f64, bytes: f64 });
-export type PgCounts = TypeOf<typeof pgCounts>;
 
 export const pgInfo = record({
-  /** The newest write that its log has. */
+  /** Version of the newest log entry. */
   lastUpdate: objectVersion,
-  /** Its log has everything after it. */
+  /** The log contains every entry after this version. */
   logTail: objectVersion,
   /**
-   * It has the objects before this position as the log says, and of the others none that counts; undefined: it has all (O6).
+   * Objects before this position are consistent with the log; later ones are untrusted. Undefined
+   * means that the PG is complete (invariant O6).
    */
-  backfilledTo: optional(bytes),
-  /** The first epoch of the last interval with which this copy agreed about the log. */
-  started: epochCodec,
+  lastBackfill: optional(bytes),
+  /**
+   * First epoch of the last interval in which this OSD activated with at least min_size members.
+   */
+  lastIntervalStarted: epochCodec,
   history: pgHistory,
-  /** The first epoch of the present interval. */
-  since: epochCodec,
-  /** Since the PG was clean, from old to new (C7). */
-  pastIntervals: list(pastInterval, { max: PAST_INTERVALS_MAX }),
-  /** Of the whole PG at `lastUpdate`, whatever of it this copy misses. */
+  /** First epoch of the current interval. */
+  sameIntervalSince: epochCodec,
+  /** Intervals since the PG was last clean, oldest first (invariant C7). */
+  pastIntervals: list(pastInterval, { max: MAX_PAST_INTERVALS }),
+  /** Totals of the PG at `lastUpdate`, including objects that this OSD is missing. */
   counts: pgCounts,
-  /** When it was last scrubbed, by the primary's wall clock; 0 if never. */
+  /** Times of the last scrubs by the primary's wall clock; 0 for never. */
   scrubbed: record({ shallowMs: u53, deepMs: u53 }),
-  /** Of its pool when that was last seen: by it a copy knows its objects from those of other PGs when the pool is gone. */
+  /** The pool's last known pg_num, needed to find the PG's objects after the pool is deleted. */
   pgNum: u32,
 });
 export type PgInfo = TypeOf<typeof pgInfo>;
 
-/** Before every position. */
+/** The minimum `lastBackfill`, which sorts before every position. */
 export const NOTHING_BACKFILLED = new Uint8Array(0);
 const NEVER = epoch(0);
 
-/** Of a PG that was never written to. */
-export const NEW_PG: PgInfo = {
+export const EMPTY_PG_INFO: PgInfo = {
   lastUpdate: VERSION_ZERO,
   logTail: VERSION_ZERO,
-  backfilledTo: undefined,
-  started: NEVER,
-  history: { started: NEVER, clean: NEVER },
-  since: NEVER,
+  lastBackfill: undefined,
+  lastIntervalStarted: NEVER,
+  history: { lastIntervalStarted: NEVER, lastIntervalClean: NEVER },
+  sameIntervalSince: NEVER,
   pastIntervals: [],
   counts: { objects: 0, bytes: 0 },
   scrubbed: { shallowMs: 0, deepMs: 0 },
   pgNum: 0,
 };
 
-export function newerHistory(left: PgHistory, right: PgHistory): PgHistory {
+export function mergeHistory(left: PgHistory, right: PgHistory): PgHistory {
   return {
-    started: epoch(Math.max(left.started, right.started)),
-    clean: epoch(Math.max(left.clean, right.clean)),
+    lastIntervalStarted: epoch(Math.max(left.lastIntervalStarted, right.lastIntervalStarted)),
+    lastIntervalClean: epoch(Math.max(left.lastIntervalClean, right.lastIntervalClean)),
   };
 }

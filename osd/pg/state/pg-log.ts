@@ -1,6 +1,8 @@
 /**
- * The last writes of a PG, in order. Their numbers follow each other without a gap, from the one after `tail` to `head`; two
- * logs that have the same entry have the same entries before it, as far back as both go.
+ * The in-memory PG log: the most recent writes of a PG, in order.
+ *
+ * Entry numbers are consecutive from `tail` (exclusive) to `head`. Two logs that share an entry
+ * agree on all earlier entries that both still have.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import {
@@ -9,12 +11,12 @@ import {
   type ObjectVersion,
   VERSION_ZERO,
 } from "../../../cluster/message/object-version.ts";
-import type { LogEntry, RequestId } from "./log-entry.ts";
+import type { LogEntry, RequestId } from "../../types/log-entry.ts";
 
 export class PgLog {
   #tail: ObjectVersion;
   #entries: LogEntry[];
-  /** By client and number. */
+  /** Entries indexed by client name and request number. */
   readonly #byRequest = new Map<string, Map<number, LogEntry>>();
 
   constructor(tail: ObjectVersion = VERSION_ZERO, entries: readonly LogEntry[] = []) {
@@ -38,8 +40,11 @@ export class PgLog {
 
   append(entry: LogEntry): void {
     const { head } = this;
-    assert(entry.version.number === head.number + 1, "a log has no gap");
-    assert(entry.version.epoch >= head.epoch, "a log does not go back to an earlier epoch");
+    assert(entry.version.number === head.number + 1, "a PG log must have no gaps");
+    assert(
+      entry.version.epoch >= head.epoch,
+      "a log entry must not be from an earlier epoch than its predecessor",
+    );
     this.#entries.push(entry);
     if (entry.request === undefined) return;
     const { client, number } = entry.request;
@@ -48,13 +53,12 @@ export class PgLog {
     else known.set(number, entry);
   }
 
-  /** The entry that a request led to, if it is still there. */
-  ofRequest({ client, number }: Pick<RequestId, "client" | "number">): LogEntry | undefined {
+  findByRequest({ client, number }: Pick<RequestId, "client" | "number">): LogEntry | undefined {
     return this.#byRequest.get(client)?.get(number);
   }
 
-  /** Of an object; undefined if the log says nothing of it, or that it is gone. */
-  newestOf(object: string): ObjectVersion | undefined {
+  /** Returns the object's newest logged version, or undefined if it has no entry or was removed. */
+  latestVersionOf(object: string): ObjectVersion | undefined {
     for (let index = this.#entries.length - 1; index >= 0; index--) {
       const entry = this.#entries[index] as LogEntry;
       if (entry.object === object) return entry.isRemoval ? undefined : entry.version;
@@ -66,13 +70,13 @@ export class PgLog {
     return this.#entries[number - this.#tail.number - 1];
   }
 
-  /** Whether it has that entry, or begins right after it. */
-  reaches(version: ObjectVersion): boolean {
+  /** Whether `version` is an entry of the log or its tail. */
+  contains(version: ObjectVersion): boolean {
     return isSameVersion(version, this.#tail) || this.#has(version);
   }
 
-  /** The newest version that is not after the given one; undefined if the log begins later. */
-  newestUpTo(version: ObjectVersion): ObjectVersion | undefined {
+  /** Returns the newest version that is not after `version`, or undefined if the tail is newer. */
+  latestAtOrBefore(version: ObjectVersion): ObjectVersion | undefined {
     if (compareVersions(version, this.#tail) < 0) return undefined;
     let low = 0;
     let high = this.#entries.length;
@@ -85,44 +89,45 @@ export class PgLog {
     return low === 0 ? this.#tail : (this.#entries[low - 1] as LogEntry).version;
   }
 
-  /** From old to new. */
+  /** Returns the entries after `number`, oldest first. */
   after({ number }: Pick<ObjectVersion, "number">): LogEntry[] {
     return this.#entries.slice(Math.max(0, number - this.#tail.number));
   }
 
-  /** Whether a write of the object came after that number; also if it may have, and is forgotten. */
-  mayHaveSince(number: number, object: string): boolean {
+  /**
+   * Whether the object was written after `number`. Also true if the log is trimmed too far to tell.
+   */
+  mayHaveChangedSince(number: number, object: string): boolean {
     return (
       this.#tail.number > number || this.after({ number }).some((entry) => entry.object === object)
     );
   }
 
-  /** Takes back what came after that version, and returns it. */
+  /** Removes and returns the entries after `version`. */
   rewindTo(version: ObjectVersion): LogEntry[] {
-    assert(this.reaches(version), "a log is taken back to a version that it has");
+    assert(this.contains(version), "a log must contain the version that it is rewound to");
     const removed = this.after(version);
     this.#entries.length -= removed.length;
-    this.#forget(removed);
+    this.#unindex(removed);
     return removed;
   }
 
-  /** Forgets everything, and goes on from that version. */
-  restart(tail: ObjectVersion): void {
+  reset(tail: ObjectVersion): void {
     this.#tail = tail;
     this.#entries = [];
     this.#byRequest.clear();
   }
 
-  /** Forgets the entries up to that number, and returns them. */
+  /** Removes and returns the entries up to and including `number`. */
   trimTo(number: number): LogEntry[] {
     const removed = this.#entries.splice(0, Math.max(0, number - this.#tail.number));
     this.#tail = removed.at(-1)?.version ?? this.#tail;
-    this.#forget(removed);
+    this.#unindex(removed);
     return removed;
   }
 
-  /** An older entry of the same request is gone by then, or stands in the log that takes the place of this one. */
-  #forget(entries: readonly LogEntry[]): void {
+  /** Removes entries from the request index, which holds only the newest entry of each request. */
+  #unindex(entries: readonly LogEntry[]): void {
     for (const entry of entries) {
       if (entry.request === undefined) continue;
       const { client, number } = entry.request;

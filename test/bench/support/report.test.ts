@@ -1,10 +1,12 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { type PeerSection, peersDocument } from "../../../bench/cluster/peers-document.ts";
 import type { Measurement } from "../../../bench/support/bench.ts";
+import { compareRounds, toRatioMeasurement } from "../../../bench/support/comparison.ts";
 import {
   combine,
-  figure,
-  listing,
+  formatBenchList,
+  formatFigure,
   machineLine,
   table,
   verdict,
@@ -25,15 +27,15 @@ describe("figures", () => {
     [1.5e9, "1.50G"],
     [1.5e13, "15000G"],
     [-12_345, "-12.3k"],
-  ])("%d is shown as %s", (value, text) => {
-    expect(figure(value)).toBe(text);
+  ])("formats %d as %s", (value, text) => {
+    expect(formatFigure(value)).toBe(text);
   });
 
-  test("are right to three digits", () => {
+  test("are accurate to three significant digits", () => {
     const factors = { k: 1e3, M: 1e6, G: 1e9, "": 1 };
     fc.assert(
       fc.property(fc.double({ min: 1e-3, max: 1e12, noNaN: true }), (value) => {
-        const [, digits = "", suffix = ""] = /^([\d.]+)([kMG]?)$/.exec(figure(value)) ?? [];
+        const [, digits = "", suffix = ""] = /^([\d.]+)([kMG]?)$/.exec(formatFigure(value)) ?? [];
         const shown = Number(digits) * factors[suffix as keyof typeof factors];
         expect(Math.abs(shown / value - 1)).toBeLessThanOrEqual(0.00501);
       }),
@@ -49,7 +51,7 @@ describe("verdicts", () => {
     [9.9, "ok"],
     [10.1, "short"],
     [undefined, ""],
-  ])("10 where at least %s is wanted: %j", (atLeast, expected) => {
+  ])("10 against a minimum of %s is %j", (atLeast, expected) => {
     expect(verdict(atLeast === undefined ? measured : { ...measured, atLeast })).toBe(expected);
   });
 });
@@ -57,14 +59,14 @@ describe("verdicts", () => {
 test.each([
   [10, "ok"],
   [9.9, "short"],
-])("10 where at most %d is wanted is %s", (atMost, expected) => {
+])("10 against a maximum of %d is %s", (atMost, expected) => {
   const measured = { what: "x", value: 10, unit: "ms", atMost };
   expect(verdict(measured)).toBe(expected);
   expect(table([measured])).toContain(`≤ ${atMost === 10 ? "10.0" : "9.90"}`);
 });
 
 describe("the table", () => {
-  test("aligns its columns and wraps what is measured", () => {
+  test("aligns columns and wraps descriptions", () => {
     const measurements: Measurement[] = [
       { what: "encode", value: 1.234, unit: "GB/s", atLeast: 1, spread: [1.1, 1.3] },
       {
@@ -85,7 +87,7 @@ echo, one to the other           0.700  x
 `);
   });
 
-  test("without measurements is its header", () => {
+  test("prints only the header without measurements", () => {
     expect(table([])).toBe("what  measured    spread  target  verdict");
   });
 
@@ -107,7 +109,7 @@ echo, one to the other           0.700  x
         expect(lines.filter((line) => line.length > 80)).toEqual([]);
         const words = table(measurements).split(/\s+/);
         for (const { what, value } of measurements) {
-          expect(words).toEqual(expect.arrayContaining([...what.split(" "), figure(value)]));
+          expect(words).toEqual(expect.arrayContaining([...what.split(" "), formatFigure(value)]));
         }
       }),
     );
@@ -115,12 +117,12 @@ echo, one to the other           0.700  x
 });
 
 describe("repeated runs", () => {
-  test("one run stays as it is", () => {
+  test("a single run is unchanged", () => {
     const run: Measurement[] = [{ what: "a", value: 1, unit: "x", spread: [0, 2] }];
     expect(combine([run])).toEqual(run);
   });
 
-  test("give the median and the widest spread, measurement by measurement", () => {
+  test("combine into the median and the widest spread of each measurement", () => {
     const run = (value: number, spread?: readonly [number, number]): Measurement[] => [
       { what: "a", value, unit: "x", atLeast: 2, ...(spread && { spread }) },
       { what: "b", value: value * 10, unit: "y" },
@@ -131,16 +133,16 @@ describe("repeated runs", () => {
     ]);
   });
 
-  test("that measured different things are a mistake", () => {
+  test("must contain the same measurements", () => {
     const one: Measurement[] = [{ what: "a", value: 1, unit: "x" }];
     expect(() => combine([one, []])).toThrow('"a" of every run is missing');
   });
 });
 
-test("the list of benches wraps what they are about", () => {
+test("the benchmark list wraps long descriptions", () => {
   const run = (): Promise<Measurement[]> => Promise.resolve([]);
   const about = Array.from({ length: 20 }, () => "words").join(" ");
-  const text = listing([
+  const text = formatBenchList([
     { name: "kv", about: "the store", run },
     { name: "wire", about, run },
   ]);
@@ -150,7 +152,7 @@ test("the list of benches wraps what they are about", () => {
   expect(third).toMatch(/^ {8}words/);
 });
 
-test("the machine line has no date and squeezes the model's name", () => {
+test("the machine line omits the date and collapses spaces in the CPU model", () => {
   const machine = {
     cpu: " Some(R)  CPU   @ 2.00GHz",
     cores: 2,
@@ -162,4 +164,94 @@ test("the machine line has no date and squeezes the model's name", () => {
     "Some(R) CPU @ 2.00GHz, 2 cores, 8 GiB, linux x64, Node 20.19.0",
   );
   expect(machineLine({ ...machine, cpu: "", cores: 1 })).toMatch(/^unknown processor, 1 core, /);
+});
+
+describe("compareRounds", () => {
+  const rounds = [
+    [10, 5],
+    [40, 10],
+    [30, 10],
+  ] as const;
+
+  test.each([
+    ["/s", 3, [2, 4]],
+    ["ms", 1 / 3, [1 / 4, 1 / 2]],
+  ] as const)("for unit %s, Kelp's advantage is %d", (unit, median, spread) => {
+    const compared = compareRounds({ what: "work", unit, rounds });
+    expect(compared).toEqual({
+      what: "work",
+      unit,
+      kelp: { median: 30, spread: [10, 40] },
+      peer: { median: 10, spread: [5, 10] },
+      times: { median, spread },
+    });
+  });
+
+  test("reports the ratio as a measurement", () => {
+    const compared = compareRounds({ what: "work", unit: "/s", rounds, atLeast: 2 });
+    expect(toRatioMeasurement(compared, "Ceph")).toEqual({
+      what: "vs Ceph: work",
+      value: 3,
+      unit: "x as good",
+      spread: [2, 4],
+      atLeast: 2,
+    });
+  });
+});
+
+describe("the peers document", () => {
+  const GIB = 2 ** 30;
+  const measured: PeerSection = {
+    peer: "Ceph RGW",
+    packages: ["radosgw", "ceph-osd"],
+    version: "16.2.15",
+    setUp: "A gateway before three OSDs.",
+    comparisons: [
+      compareRounds({ what: "PUT 4 KiB", unit: "/s", rounds: [[1_000, 250]] }),
+      compareRounds({ what: "PUT 4 KiB, CPU per request", unit: "ms", rounds: [[2, 1]] }),
+    ],
+  };
+  const skipped: PeerSection = {
+    peer: "Apache ZooKeeper",
+    packages: ["zookeeper"],
+    version: undefined,
+    setUp: "Three servers.",
+    comparisons: [],
+  };
+  const text = peersDocument({
+    date: "2026-12-24",
+    version: "1.2.3",
+    machine: {
+      cpu: "AMD EPYC",
+      cores: 2,
+      memoryBytes: 24 * GIB,
+      node: "20.20.2",
+      platform: "linux",
+    },
+    sections: [measured, skipped],
+  });
+
+  test("contains a table of ratios for each peer", () => {
+    expect(text).toContain(`## Ceph RGW
+
+A gateway before three OSDs.
+
+| | Kelp | Ceph RGW | ratio |
+|---|--:|--:|--:|
+| PUT 4 KiB | 1,000/s | 250/s | **4.00** (4.00–4.00) |
+| PUT 4 KiB, CPU per request | 2.00 ms | 1.00 ms | **0.500** (0.500–0.500) |
+`);
+  });
+
+  test("notes peers that were not installed", () => {
+    expect(text).toContain("## Apache ZooKeeper\n\nNot measured: it was not installed.");
+    expect(text).not.toContain("Three servers.");
+  });
+
+  test("records the packages, machine and date", () => {
+    expect(text).toContain("apt-get install --no-install-recommends radosgw ceph-osd zookeeper\n");
+    expect(text).toContain("| date | 2026-12-24 |");
+    expect(text).toContain("| machine | AMD EPYC, 2 cores, 24 GiB, linux, Node 20.20.2 |");
+    expect(text).toContain("| Ceph RGW | Debian's radosgw 16.2.15 |");
+  });
 });

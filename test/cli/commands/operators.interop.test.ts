@@ -1,21 +1,18 @@
-/** What an operator types, as processes, in a cluster of processes: on Kelp's monitors and on Apache ZooKeeper. */
+/** Runs operator commands as processes, against Kelp's monitors and against Apache ZooKeeper. */
+
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { eachServer } from "../../interop/zookeeper/each-server.ts";
-import { Daemon } from "../../monitor/cluster/daemon.ts";
+import { Daemon } from "../../support/cluster/daemon.ts";
+import { STUB_OSD_SCRIPT } from "../../support/cluster/test-cluster.ts";
 import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { type Ended, runKelp } from "../../support/run-kelp.ts";
+import { type RunResult, runKelp } from "../../support/run-kelp.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
-const STUB = fileURLToPath(
-  new URL("../../../dist/test/support/osd-stub-process.js", import.meta.url),
-);
 const SESSION = ["--session-timeout", "4s"];
 const TEST_MS = 300_000;
 const FOLLOW_MS = 30_000;
@@ -24,23 +21,22 @@ eachServer({ name: "operators", size: 1, tools: [] }, (ensemble) => {
   let directory = "";
   const daemons = new Map<string, Daemon>();
   beforeEach(() => {
-    directory = mkdtempSync(join(tmpdir(), "kelp-operators-"));
+    directory = temporaryDirectory();
   });
   afterEach(async () => {
-    await Promise.all([...daemons.values()].map((daemon) => daemon.end("SIGKILL")));
+    await Promise.all([...daemons.values()].map((daemon) => daemon.kill("SIGKILL")));
     daemons.clear();
-    rmSync(directory, { recursive: true });
   });
 
-  const place = (): Readonly<Record<string, string>> => ({
-    KELP_COORDINATOR: ensemble().addresses,
+  const location = (): Readonly<Record<string, string>> => ({
+    KELP_COORDINATOR: ensemble().connectString,
     KELP_KEY_FILE: join(directory, "key"),
   });
 
-  const kelp = (...words: readonly string[]): Ended => runKelp(words, { env: place() });
+  const kelp = (...args: readonly string[]): RunResult => runKelp(args, { env: location() });
 
-  function json<T>(...words: readonly string[]): T {
-    const { out, err } = kelp(...words, "--json");
+  function json<T>(...args: readonly string[]): T {
+    const { out, err } = kelp(...args, "--json");
     expect(err).toBe("");
     return JSON.parse(out);
   }
@@ -48,20 +44,23 @@ eachServer({ name: "operators", size: 1, tools: [] }, (ensemble) => {
   async function startDaemon(
     name: string,
     script: string,
-    words: readonly string[],
+    args: readonly string[],
   ): Promise<Daemon> {
-    const daemon = new Daemon(script, words, { ...place(), STUB_SESSION_TIMEOUT_MS: "4000" });
+    const daemon = new Daemon([process.execPath, script, ...args], { env: location() });
     daemons.set(name, daemon);
-    await daemon.line(/asked at| up$/);
+    await daemon.waitForLine(/listening on| up$/);
     return daemon;
   }
 
-  test("a cluster is looked at and changed, also while its controllers go", {
+  test("inspects and changes a cluster across a controller failover", {
     timeout: TEST_MS,
   }, async () => {
     expect(kelp("cluster", "init")).toMatchObject({ status: 0 });
-    const nobody = kelp("status", "--timeout", "500ms");
-    expect(nobody).toMatchObject({ status: 75, out: expect.stringContaining("none answers") });
+    const noController = kelp("status", "--timeout", "500ms");
+    expect(noController).toMatchObject({
+      status: 75,
+      out: expect.stringContaining("not responding"),
+    });
     for (const name of ["a", "b"]) {
       await startDaemon(`controller.${name}`, KELP_SCRIPT, [
         "controller",
@@ -70,9 +69,9 @@ eachServer({ name: "operators", size: 1, tools: [] }, (ensemble) => {
         ...SESSION,
       ]);
     }
-    const { KELP_COORDINATOR: servers = "", KELP_KEY_FILE: key = "" } = place();
+    const { KELP_COORDINATOR: servers = "", KELP_KEY_FILE: key = "" } = location();
     for (const host of ["h0", "h1", "h2"]) {
-      await startDaemon(host, STUB, [servers, key, randomUUID(), host]);
+      await startDaemon(host, STUB_OSD_SCRIPT, [servers, key, randomUUID(), host]);
     }
     expect(kelp("status").out).toMatch(/osds {6}3: 3 up/);
     expect(kelp("osd", "tree").out.match(/ osd\.\d +up /g)).toHaveLength(3);
@@ -88,7 +87,7 @@ eachServer({ name: "operators", size: 1, tools: [] }, (ensemble) => {
     expect(kelp("config", "set", "controller", "pool-delete-allowed", "true").status).toBe(0);
 
     const { controller } = json<{ controller: { name: string } }>("status");
-    await present(daemons.get(controller.name), controller.name).end("SIGKILL");
+    await assertDefined(daemons.get(controller.name), controller.name).kill("SIGKILL");
     expect(kelp("osd", "out", "2", "--timeout", "60s")).toMatchObject({ status: 0, err: "" });
     const epochs = json<{ causes: { what: string }[]; controller: string }[]>(
       "epochs",
@@ -96,24 +95,24 @@ eachServer({ name: "operators", size: 1, tools: [] }, (ensemble) => {
       "100",
     );
     const outs = epochs.filter(({ causes }) =>
-      causes.some(({ what }) => what === "mark osd.2 out"),
+      causes.some(({ what }) => what === "osd.2 marked out"),
     );
     expect(outs.map((epoch) => epoch.controller)).not.toEqual([controller.name]);
     expect(outs).toHaveLength(1);
 
     const follower = spawn(process.execPath, [KELP_SCRIPT, "log", "--follow"], {
-      env: { ...process.env, ...place() },
+      env: { ...process.env, ...location() },
       stdio: ["ignore", "pipe", "inherit"],
       timeout: FOLLOW_MS,
     });
-    let told = "";
+    let output = "";
     let isFlagSet = false;
     for await (const chunk of follower.stdout) {
-      told += chunk;
-      // What it prints first is what was there before; it follows from then on.
+      output += chunk;
+      // The first output is the existing log; after that the command is following.
       if (!isFlagSet) expect(kelp("flag", "set", "noout").status).toBe(0);
       isFlagSet = true;
-      if (/ {2}info {3}set noout, by /.test(told)) follower.kill("SIGINT");
+      if (/ {2}info {3}set noout, by /.test(output)) follower.kill("SIGINT");
     }
     expect(follower.exitCode ?? (await once(follower, "exit"))[0]).toBe(130);
   });

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, test } from "vitest";
-import { EXIT_CODE } from "../../../cli/args/exit-code.ts";
+import { EXIT_CODE } from "../../../cli/args/errors.ts";
 import { withController } from "../../../cli/connect/controller.ts";
-import { placeOf } from "../../../cli/connect/coordinator.ts";
+import { resolveCluster } from "../../../cli/connect/coordinator.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { readHistory } from "../../../cluster/coordination/map-reader.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
@@ -9,17 +9,17 @@ import { KelpCluster } from "../kelp-cluster.ts";
 let cluster: KelpCluster;
 afterEach(() => cluster.stop());
 
-describe("a command that asks the controller", () => {
-  test("is carried out, told with its epoch, and kept under who gave it", async () => {
+describe("a controller command", () => {
+  test("prints its epoch and records its author and request ID", async () => {
     cluster = await KelpCluster.start();
-    // A first command may share its epoch with what a new cluster does by itself.
+    // The first command may share an epoch with the cluster's initial changes.
     await cluster.out("flag", "set", "noin");
-    const told = await cluster.out("flag", "set", "noout");
-    expect(told).toMatch(/^epoch \d+: set noout\n$/);
-    const of = epoch(Number.parseInt(told.slice("epoch ".length), 10));
+    const output = await cluster.out("flag", "set", "noout");
+    expect(output).toMatch(/^epoch \d+: set noout\n$/);
+    const of = epoch(Number.parseInt(output.slice("epoch ".length), 10));
     expect(await cluster.json("flag", "set", "noout")).toEqual({
       epoch: of,
-      text: "noout is set already",
+      text: "noout is already set",
     });
     const range = { from: of, to: of };
     for await (const { causes, requests } of readHistory(cluster.client, range)) {
@@ -28,31 +28,38 @@ describe("a command that asks the controller", () => {
     }
   });
 
-  test("ends with 3 and the reason where the cluster refuses, and says what was meant", async () => {
+  test("exits with 3, the reason and a suggestion if it is rejected", async () => {
     cluster = await KelpCluster.start();
     const refused = await cluster.run("osd", "out", "7");
     expect(refused).toMatchObject({ out: "", exitCode: EXIT_CODE.refused });
-    expect(refused.err).toMatch(/^kelp: there is no osd\.7/);
+    expect(refused.err).toMatch(/^kelp: osd\.7 does not exist/);
     await cluster.out("crush", "add-bucket", "row1", "row");
-    const meant = await cluster.run("crush", "rename", "row11", "row2");
-    expect(meant.err).toContain("\n  Did you mean row1?\n");
+    const misspelled = await cluster.run("crush", "rename", "row11", "row2");
+    expect(misspelled.err).toContain("\n  Did you mean row1?\n");
   });
 
-  test("ends with 75 and what to look at where nobody answers", async () => {
+  test("exits with 75 and advice if no controller responds", async () => {
     cluster = await KelpCluster.start({ withController: false });
-    const order = await cluster.run("osd", "out", "7", "--timeout", "300ms");
-    expect(order).toMatchObject({ out: "", exitCode: EXIT_CODE.noAnswer });
-    expect(order.err).toContain("no controller stands for election");
-    expect(order.err).toContain("look at kelp epochs before you repeat it");
-    const question = await cluster.run("osd", "df", "--timeout", "300ms");
-    expect(question.exitCode).toBe(EXIT_CODE.noAnswer);
-    expect(question.err).not.toContain("repeat");
+    const command = await cluster.run("osd", "out", "7", "--timeout", "300ms");
+    expect(command).toMatchObject({ out: "", exitCode: EXIT_CODE.noResponse });
+    expect(command.err).toContain("no controller is registered");
+    expect(command.err).toContain("check kelp epochs before you repeat it");
+    const query = await cluster.run("osd", "df", "--timeout", "300ms");
+    expect(query.exitCode).toBe(EXIT_CODE.noResponse);
+    expect(query.err).not.toContain("repeat");
   });
 
-  test("says so when the answer is none to its question", async () => {
+  test("reports an unexpected response type", async () => {
     cluster = await KelpCluster.start();
-    const place = placeOf({ coordinator: cluster.kelp.address, keyFile: cluster.keyFile });
-    const asked = withController(place, (asking) => asking.ask({ type: "askHealth" }, "status"));
-    await expect(asked).rejects.toThrow(/answers askHealth with health: it is of another version/);
+    const location = resolveCluster({
+      coordinator: cluster.kelp.address,
+      keyFile: cluster.keyFile,
+    });
+    const result = withController(location, (pending) =>
+      pending.request({ type: "queryHealth" }, "status"),
+    );
+    await expect(result).rejects.toThrow(
+      /unexpected response health to queryHealth; .* different Kelp version/,
+    );
   });
 });

@@ -1,32 +1,32 @@
 import { existsSync } from "node:fs";
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { readLayout } from "../../../cli/data-directory/data-directory.ts";
+import { newLayout } from "../../../cli/data-directory/layout.ts";
 import { Agent } from "../../../cli/local-cluster/agent.ts";
-import { askAgent, orderAgent } from "../../../cli/local-cluster/agent-client.ts";
-import { readLayout } from "../../../cli/local-cluster/data-directory.ts";
-import { newLayout } from "../../../cli/local-cluster/layout.ts";
+import { requestAgent, runAgentCommand } from "../../../cli/local-cluster/agent-client.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 const key = new Uint8Array(32).fill(7);
 const DEADLINE_MS = 10_000;
 
 let directory: string;
 let agent: Agent;
-let place: { key: Uint8Array; uuid: string; address: string };
-/** As "run osd.1". */
-let done: string[];
-/** Those that do not end before they are killed. */
+let endpoint: { key: Uint8Array; uuid: string; address: string };
+/** Supervisor calls, e.g. "run osd.1". */
+let calls: string[];
+/** Daemons whose stop hangs until they are killed. */
 let hanging: Map<string, { readonly promise: Promise<void>; readonly resolve: () => void }>;
-/** Those that do not simply come up. */
+/** Startup failures to simulate, by daemon name. */
 let failures: Map<string, Promise<string>>;
 beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), "kelp-agent-"));
+  directory = temporaryDirectory();
   const [port = 0] = await freePorts(1);
   const layout = newLayout("one", { osds: 2 });
-  done = [];
+  calls = [];
   failures = new Map();
   hanging = new Map();
   agent = new Agent({
@@ -34,31 +34,30 @@ beforeEach(async () => {
     layout: { ...layout, ports: { ...layout.ports, agent: port } },
     key,
     supervisor: {
-      run: ({ name }) => done.push(`run ${name}`),
+      run: ({ name }) => calls.push(`run ${name}`),
       isRunning: (name) => hanging.has(name),
       stop: async (name) => {
-        done.push(`stop ${name}`);
+        calls.push(`stop ${name}`);
         await hanging.get(name)?.promise;
       },
       kill: async (name) => {
-        done.push(`kill ${name}`);
+        calls.push(`kill ${name}`);
         hanging.get(name)?.resolve();
         hanging.delete(name);
       },
-      failure: (name) => failures.get(name) ?? Promise.resolve(undefined),
+      waitForStartup: (name) => failures.get(name) ?? Promise.resolve(undefined),
     },
-    tell: () => {},
-    end: () => done.push("end"),
+    notify: () => {},
+    shutdown: () => calls.push("end"),
     fail: (error) => {
       throw error;
     },
   });
   await agent.listen();
-  place = { key, uuid: "one", address: `127.0.0.1:${port}` };
+  endpoint = { key, uuid: "one", address: `127.0.0.1:${port}` };
 });
 afterEach(async () => {
   await agent.close();
-  await rm(directory, { recursive: true });
 });
 
 const killedOsds = () =>
@@ -66,109 +65,111 @@ const killedOsds = () =>
     ?.osds.filter(({ isKilled }) => isKilled)
     .map(({ id }) => id);
 
-test("an OSD that is killed stays so in the next life, too, until it is started", async () => {
+test("a killed OSD is recorded in the layout until it is started", async () => {
   const osd = osdId(1);
-  const answer = await orderAgent(place, { type: "killOsd", osd }, DEADLINE_MS);
-  expect(answer.text).toMatch(/stays down until kelp osd start 1/);
+  const response = await runAgentCommand(endpoint, { type: "killOsd", osd }, DEADLINE_MS);
+  expect(response.text).toMatch(/restart it with kelp osd start 1/);
   expect(killedOsds()).toEqual([1]);
-  await orderAgent(place, { type: "killOsd", osd }, DEADLINE_MS);
-  await orderAgent(place, { type: "startOsd", osd }, DEADLINE_MS);
-  await orderAgent(place, { type: "startOsd", osd }, DEADLINE_MS);
+  await runAgentCommand(endpoint, { type: "killOsd", osd }, DEADLINE_MS);
+  await runAgentCommand(endpoint, { type: "startOsd", osd }, DEADLINE_MS);
+  await runAgentCommand(endpoint, { type: "startOsd", osd }, DEADLINE_MS);
   expect(killedOsds()).toEqual([]);
-  expect(done).toEqual(["kill osd.1", "run osd.1"]);
+  expect(calls).toEqual(["kill osd.1", "run osd.1"]);
 });
 
-test("an OSD that is stopped may close, and stays down in the same way", async () => {
+test("a stopped OSD shuts down gracefully and is recorded in the layout", async () => {
   const osd = osdId(1);
-  const answer = await orderAgent(place, { type: "stopOsd", osd }, DEADLINE_MS);
-  expect(answer.text).toBe("osd.1 has stopped, and stays down until kelp osd start 1");
+  const response = await runAgentCommand(endpoint, { type: "stopOsd", osd }, DEADLINE_MS);
+  expect(response.text).toBe("osd.1 stopped; restart it with kelp osd start 1");
   expect(killedOsds()).toEqual([1]);
-  await orderAgent(place, { type: "startOsd", osd }, DEADLINE_MS);
+  await runAgentCommand(endpoint, { type: "startOsd", osd }, DEADLINE_MS);
   expect(killedOsds()).toEqual([]);
-  expect(done).toEqual(["stop osd.1", "run osd.1"]);
+  expect(calls).toEqual(["stop osd.1", "run osd.1"]);
 });
 
-test("an OSD that hangs while it stops can be killed at once", async () => {
+test("kill interrupts a hung stop", async () => {
   const osd = osdId(1);
   let resolve = (): void => {};
   const promise = new Promise<void>((end) => (resolve = end));
   hanging.set("osd.1", { promise, resolve });
-  const stopping = orderAgent(place, { type: "stopOsd", osd }, DEADLINE_MS);
-  while (done.length === 0) await new Promise(setImmediate);
-  const killed = await orderAgent(place, { type: "killOsd", osd }, DEADLINE_MS);
-  expect(killed.text).toBe("osd.1 is down already");
-  expect((await stopping).text).toMatch(/^osd.1 has stopped/);
-  expect(done).toEqual(["stop osd.1", "kill osd.1"]);
+  const stopping = runAgentCommand(endpoint, { type: "stopOsd", osd }, DEADLINE_MS);
+  while (calls.length === 0) await new Promise(setImmediate);
+  const killed = await runAgentCommand(endpoint, { type: "killOsd", osd }, DEADLINE_MS);
+  expect(killed.text).toBe("osd.1 is already stopped");
+  expect((await stopping).text).toMatch(/^osd.1 stopped/);
+  expect(calls).toEqual(["stop osd.1", "kill osd.1"]);
 });
 
-test("OSDs that are added at once are several, on the host that was named or the emptiest", async () => {
+test("concurrent OSD additions get distinct IDs, on the given host or the one with the fewest OSDs", async () => {
   const hosts = ["h7", undefined, undefined];
-  const answers = await Promise.all(
-    hosts.map((host) => orderAgent(place, { type: "addOsd", host }, DEADLINE_MS)),
+  const responses = await Promise.all(
+    hosts.map((host) => runAgentCommand(endpoint, { type: "addOsd", host }, DEADLINE_MS)),
   );
-  expect(answers.map(({ text }) => text)).toEqual([
-    "osd.2 is added on h7",
-    "osd.3 is added on h0",
-    "osd.4 is added on h1",
+  expect(responses.map(({ text }) => text)).toEqual([
+    "osd.2 added on h7",
+    "osd.3 added on h0",
+    "osd.4 added on h1",
   ]);
 });
 
-test("an OSD that does not come up is told with the reason, and holds up no other order", async () => {
+test("a failed start reports its reason and does not block other requests", async () => {
   const osd = osdId(1);
   let end: (how: string) => void = () => {};
   failures.set("osd.1", new Promise((resolve) => (end = resolve)));
-  await orderAgent(place, { type: "killOsd", osd }, DEADLINE_MS);
-  const starts = orderAgent(place, { type: "startOsd", osd }, DEADLINE_MS);
-  await expect.poll(() => done).toContain("run osd.1");
-  await orderAgent(place, { type: "killOsd", osd }, DEADLINE_MS);
+  await runAgentCommand(endpoint, { type: "killOsd", osd }, DEADLINE_MS);
+  const starts = runAgentCommand(endpoint, { type: "startOsd", osd }, DEADLINE_MS);
+  await expect.poll(() => calls).toContain("run osd.1");
+  await runAgentCommand(endpoint, { type: "killOsd", osd }, DEADLINE_MS);
   end("exit code 1 (log/osd.1.log)");
   await expect(starts).rejects.toThrow(
-    /osd\.1 does not come up: .*exit code 1 \(log.*, and stays down/,
+    /osd\.1 failed to start: .*exit code 1 \(log.* and will not be restarted/,
   );
 });
 
-test("an OSD is removed with its directory once it was killed", async () => {
+test("removes an OSD and its directory only after it was killed", async () => {
   const osd = osdId(1);
   const own = join(directory, "osd.1");
   await mkdir(own);
   const remove = { type: "removeOsd", osd } as const;
-  await expect(orderAgent(place, remove, DEADLINE_MS)).rejects.toThrow(/osd\.1 runs/);
+  await expect(runAgentCommand(endpoint, remove, DEADLINE_MS)).rejects.toThrow(/osd\.1 is running/);
   expect(existsSync(own)).toBe(true);
-  await orderAgent(place, { type: "killOsd", osd }, DEADLINE_MS);
-  await orderAgent(place, remove, DEADLINE_MS);
+  await runAgentCommand(endpoint, { type: "killOsd", osd }, DEADLINE_MS);
+  await runAgentCommand(endpoint, remove, DEADLINE_MS);
   expect(existsSync(own)).toBe(false);
   expect(readLayout(directory)?.osds.map(({ id }) => id)).toEqual([0]);
-  await expect(orderAgent(place, remove, DEADLINE_MS)).rejects.toThrow(/not started by this/);
+  await expect(runAgentCommand(endpoint, remove, DEADLINE_MS)).rejects.toThrow(
+    /not managed by this/,
+  );
 });
 
-describe("it refuses", () => {
-  test("what its directory has no room for, and says so", async () => {
+describe("the agent rejects", () => {
+  test("a change that it cannot write to the data directory", async () => {
     await writeFile(join(directory, "mon.1"), "in the way");
-    const kill = orderAgent(place, { type: "killOsd", osd: osdId(1) }, DEADLINE_MS);
+    const kill = runAgentCommand(endpoint, { type: "killOsd", osd: osdId(1) }, DEADLINE_MS);
     await expect(kill).rejects.toThrow(/cannot use/);
-    expect(done).toEqual([]);
+    expect(calls).toEqual([]);
   });
 
-  test("an OSD that is not its own, and a host that can be none", async () => {
-    const foreign = orderAgent(place, { type: "killOsd", osd: osdId(9) }, DEADLINE_MS);
-    await expect(foreign).rejects.toThrow(/osd\.9 was not started by this agent/);
-    const nowhere = orderAgent(place, { type: "addOsd", host: "a b" }, DEADLINE_MS);
+  test("an unknown OSD and an invalid host name", async () => {
+    const foreign = runAgentCommand(endpoint, { type: "killOsd", osd: osdId(9) }, DEADLINE_MS);
+    await expect(foreign).rejects.toThrow(/osd\.9 is not managed by this agent/);
+    const nowhere = runAgentCommand(endpoint, { type: "addOsd", host: "a b" }, DEADLINE_MS);
     await expect(nowhere).rejects.toMatchObject({ exitCode: 3 });
-    expect(done).toEqual([]);
+    expect(calls).toEqual([]);
   });
 
-  test("whoever has another key", async () => {
-    const stranger = { ...place, key: new Uint8Array(32) };
-    expect(await askAgent(stranger, { type: "endAll" }, 500)).toBeUndefined();
-    expect(done).toEqual([]);
+  test("a client with the wrong key", async () => {
+    const wrongKeyEndpoint = { ...endpoint, key: new Uint8Array(32) };
+    expect(await requestAgent(wrongKeyEndpoint, { type: "endAll" }, 500)).toBeUndefined();
+    expect(calls).toEqual([]);
   });
 });
 
-test("it ends its process when it is told to, and says which that is", async () => {
-  expect(await askAgent(place, { type: "askAgent" }, DEADLINE_MS)).toEqual({
+test("reports its PID and shuts down on request", async () => {
+  expect(await requestAgent(endpoint, { type: "queryAgent" }, DEADLINE_MS)).toEqual({
     type: "agent",
     pid: process.pid,
   });
-  await orderAgent(place, { type: "endAll" }, DEADLINE_MS);
-  expect(done).toEqual(["end"]);
+  await runAgentCommand(endpoint, { type: "endAll" }, DEADLINE_MS);
+  expect(calls).toEqual(["end"]);
 });

@@ -1,39 +1,36 @@
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { startDetached } from "../../../cli/local-cluster/detached.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 let directory: string;
-let told: string[];
-beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), "kelp-detached-"));
-  told = [];
-});
-afterEach(async () => {
-  await rm(directory, { recursive: true });
+let output: string[];
+beforeEach(() => {
+  directory = temporaryDirectory();
+  output = [];
 });
 
 function start(script: string) {
   const log = join(directory, "new", "up.log");
-  const tell = (text: string) => told.push(text);
-  return startDetached({ command: [process.execPath, "-e", script], log, tell });
+  const notify = (text: string) => output.push(text);
+  return startDetached({ command: [process.execPath, "-e", script], log, notify });
 }
 
-test("what the process says is told until it is ready, and then it goes on alone", async () => {
+test("relays messages until the child is ready, then leaves it running", async () => {
   const script = `
-    process.send({ type: "told", text: "starts" });
+    process.send({ type: "notice", text: "starts" });
     process.send({ type: "ready", ready: { dir: process.pid } });
     process.on("disconnect", () => setTimeout(() => {}, 60_000));`;
   const pid = Number((await start(script)).dir);
-  expect(told).toEqual(["starts"]);
+  expect(output).toEqual(["starts"]);
   expect(process.kill(pid, 0)).toBe(true);
   process.kill(pid, "SIGKILL");
 });
 
-test("where the process ends instead, it fails as that did, and says what was not told yet", async () => {
+test("fails with the child's exit code and any output not yet relayed", async () => {
   const script = `
-    process.send({ type: "told", text: "starts" });
+    process.send({ type: "notice", text: "starts" });
     console.error("kelp: starts\\nkelp: no room\\n  make some");
     process.disconnect();
     process.exitCode = 3;`;
@@ -44,18 +41,18 @@ test("where the process ends instead, it fails as that did, and says what was no
   });
 });
 
-test("one that somebody ends in order before it is ready has failed, too", async () => {
-  const ended = { exitCode: 1, message: "it ended before it was ready" };
+test("a clean exit before readiness is a failure", async () => {
+  const ended = { exitCode: 1, message: "the cluster exited before it was ready" };
   await expect(start("process.disconnect()")).rejects.toMatchObject(ended);
 });
 
-test("a directory that cannot be made is told as what it is", async () => {
+test("reports a directory that cannot be created", async () => {
   const file = join(directory, "thesis.txt");
   await writeFile(file, "all of it");
   const options = {
     command: [process.execPath],
     log: join(file, "up.log"),
-    tell: () => {},
+    notify: () => {},
   } as const;
   await expect(startDetached(options)).rejects.toMatchObject({ exitCode: 1 });
 });

@@ -1,41 +1,41 @@
 import { createServer } from "node:net";
 import { expect, test } from "vitest";
-import { freePorts } from "../../../cli/local-cluster/free-ports.ts";
+import { assignPorts } from "../../../cli/local-cluster/free-ports.ts";
 import { freePorts as somePorts } from "../../support/free-ports.ts";
 
-const among = (taken: readonly number[]) => async (port: number) => !taken.includes(port);
+const isFreeExcept = (taken: readonly number[]) => async (port: number) => !taken.includes(port);
 
-test("what is free is taken, and what is not gives way to the next that nobody wants", async () => {
+test("keeps free ports and replaces a busy one with the next unreserved port", async () => {
   const wanted = { a: 100, b: 101, c: 300 };
-  const { ports, moved } = await freePorts(wanted, among([100, 102]));
+  const { ports, moved } = await assignPorts(wanted, isFreeExcept([100, 102]));
   expect(ports).toEqual({ a: 103, b: 101, c: 300 });
-  expect(moved).toEqual([{ what: "a", from: 100, to: 103 }]);
+  expect(moved).toEqual([{ listener: "a", from: 100, to: 103 }]);
 });
 
-test("of two that want the same port the first has it", async () => {
-  const { ports, moved } = await freePorts({ s3: 2181, monitor: 2181 }, among([]));
+test("if two listeners request the same port, the first gets it", async () => {
+  const { ports, moved } = await assignPorts({ s3: 2181, monitor: 2181 }, isFreeExcept([]));
   expect(ports).toEqual({ s3: 2181, monitor: 2182 });
-  expect(moved).toEqual([{ what: "monitor", from: 2181, to: 2182 }]);
+  expect(moved).toEqual([{ listener: "monitor", from: 2181, to: 2182 }]);
 });
 
-test("any port is one that no outgoing connection gets, and of each its own", async () => {
+test("port 0 picks distinct ports below the ephemeral range", async () => {
   const wanted = Object.fromEntries(Array.from({ length: 50 }, (_, index) => [`${index}`, 0]));
-  const { ports, moved } = await freePorts(wanted, among([]));
+  const { ports, moved } = await assignPorts(wanted, isFreeExcept([]));
   const chosen = Object.values(ports);
   expect(new Set(chosen).size).toBe(50);
   expect(chosen.every((port) => port >= 20_000 && port < 32_868)).toBe(true);
   expect(moved).toEqual([]);
 });
 
-test("where nothing is free it says so", async () => {
-  await expect(freePorts({ a: 1 }, async () => false)).rejects.toThrow(/no port is free/);
+test("fails if no port is free", async () => {
+  await expect(assignPorts({ a: 1 }, async () => false)).rejects.toThrow(/no free port/);
 });
 
-test("a port is taken when a process listens there", async () => {
+test("detects a port that is in use", async () => {
   const [port = 0] = await somePorts(1);
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(port, "127.0.0.1", resolve));
-  const { moved } = await freePorts({ a: port });
+  const { moved } = await assignPorts({ a: port });
   await new Promise((resolve) => server.close(resolve));
-  expect(moved).toMatchObject([{ what: "a", from: port }]);
+  expect(moved).toMatchObject([{ listener: "a", from: port }]);
 });

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { newLayout } from "../../../cli/local-cluster/layout.ts";
-import { LocalCluster } from "../../../cli/local-cluster/local-cluster.ts";
+import { newLayout } from "../../../cli/data-directory/layout.ts";
+import { LocalCluster, whyNotReady } from "../../../cli/local-cluster/local-cluster.ts";
+import { type PgStateName, pgState } from "../../../cluster/map/pg-state.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
 
 let kelp: KelpCluster;
@@ -11,7 +12,7 @@ afterEach(async () => {
   await kelp.stop();
 });
 
-test("it is ready when all daemons serve and all PGs are clean, and its user has a key", async () => {
+test("start resolves with the default user's key once all PGs are clean", async () => {
   await kelp.bootOsds(3);
   await kelp.out("pool", "create", "data", "8");
   const layout = newLayout("x", { monitors: 1, osds: 3 });
@@ -21,9 +22,9 @@ test("it is ready when all daemons serve and all PGs are clean, and its user has
     directory: "/d",
     layout: { ...layout, ports: { ...layout.ports, "mon.1": port } },
     key: kelp.key,
-    supervisor: { run: ({ name }) => started.push(name), serving: async () => "serves" },
+    supervisor: { run: ({ name }) => started.push(name), waitUntilReady: async () => "serves" },
     agent: { register: (tree) => expect(tree.status).toBe("connected") },
-    tell: (text) => expect.unreachable(text),
+    notify: (text) => expect.unreachable(text),
   });
   let isReady = false;
   const starting = cluster.start().finally(() => {
@@ -32,10 +33,38 @@ test("it is ready when all daemons serve and all PGs are clean, and its user has
   expect(started).toEqual(["mon.1", "osd.0", "osd.1", "osd.2", "gateway.1"]);
   await expect.poll(() => kelp.json("user", "ls")).toEqual(["default"]);
   expect(isReady).toBe(false);
-  await kelp.report();
+  await kelp.reportStats();
   const { s3, zookeeper } = await starting;
   expect([s3.endpoint, zookeeper]).toEqual(["http://127.0.0.1:9000", kelp.kelp.address]);
   const { keys } = await kelp.json("user", "info", "default", "--secrets");
   expect(keys).toMatchObject([{ accessKey: s3.accessKey, secretKey: s3.secretKey }]);
   await cluster.close();
+});
+
+function notReadyReason(
+  states: readonly (readonly [number, ...PgStateName[]])[],
+  up = 4,
+  expectsAllOsds = true,
+) {
+  const osds = { count: 4, up, in: 4 };
+  const pgStates = states.map(([count, ...names]) => ({ count, state: pgState(...names) }));
+  const pgCount = states.reduce((sum, [count]) => sum + count, 0);
+  return whyNotReady(
+    { osds, pgCount, pgStates },
+    { osds: expectsAllOsds ? 4 : 3, requireClean: expectsAllOsds },
+  );
+}
+
+test("a cluster is ready when all OSDs are up and all PGs clean", () => {
+  expect(notReadyReason([[64, "active", "clean"]])).toBeUndefined();
+  expect(notReadyReason([[64, "active", "clean"]], 3)).toBe("3 of 4 OSDs are up");
+  expect(notReadyReason([])).toBe("no PGs exist yet");
+  expect(notReadyReason([[60, "active", "clean"], [3, "peering"], [1]])).toBe(
+    "3 PGs are peering, 1 PGs are unknown",
+  );
+});
+
+test("PGs need not be clean if an OSD was deliberately stopped", () => {
+  expect(notReadyReason([[64, "active", "undersized"]], 3, false)).toBeUndefined();
+  expect(notReadyReason([[64, "peering"]], 3, false)).toBe("64 PGs are peering");
 });

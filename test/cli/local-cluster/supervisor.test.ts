@@ -1,55 +1,54 @@
 import { existsSync } from "node:fs";
-import { mkdtemp, readFile, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { Supervisor } from "../../../cli/local-cluster/supervisor.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
-/** Says its process id, and ends as daemons do. */
+/** A stub daemon that prints its PID and exits on SIGTERM or disconnect. */
 const PROGRAM = `
   process.on("disconnect", () => process.exit());
   process.on("SIGTERM", () => { console.error("closes"); process.exit(); });
   console.log(process.argv[1] + " " + process.pid);`;
 
 let directory: string;
-let told: string[];
+let output: string[];
 let supervisor: Supervisor;
-beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), "kelp-supervisor-"));
-  told = [];
+beforeEach(() => {
+  directory = temporaryDirectory();
+  output = [];
   supervisor = new Supervisor({
     program: [process.execPath, "-e", PROGRAM],
     logDirectory: join(directory, "log"),
     clock: realClock,
-    tell: (text) => told.push(text),
+    notify: (text) => output.push(text),
   });
 });
 afterEach(async () => {
   await supervisor.close();
-  await rm(directory, { recursive: true });
 });
 
-const DAEMON = { name: "osd.0", layer: 1, words: ["hello"] };
+const DAEMON = { name: "osd.0", layer: 1, args: ["hello"] };
 
 async function pidOf(name: string): Promise<number> {
-  return Number((await supervisor.serving(name)).split(" ")[1]);
+  return Number((await supervisor.waitUntilReady(name)).split(" ")[1]);
 }
 
 const logText = (): Promise<string> => readFile(join(directory, "log", "osd.0.log"), "utf8");
 
-/** What its log says of them. */
-async function endings(): Promise<unknown[]> {
+/** Returns the exit records in the daemon's log. */
+async function exitRecords(): Promise<unknown[]> {
   const lines = (await logText()).split("\n").filter((line) => line.startsWith("{"));
   return lines.map((line) => JSON.parse(line));
 }
 
-test("a daemon that somebody ends starts again; one that was killed stays down", async () => {
+test("restarts a crashed daemon but not one killed through the supervisor", async () => {
   supervisor.run(DAEMON);
   const first = await pidOf("osd.0");
   expect(supervisor.pidOf("osd.0")).toBe(first);
   process.kill(first, "SIGKILL");
-  await expect.poll(() => told).toEqual(["osd.0 ended by SIGKILL and starts again"]);
+  await expect.poll(() => output).toEqual(["osd.0 exited with SIGKILL; restarting"]);
   const second = await pidOf("osd.0");
   expect(second).not.toBe(first);
   await supervisor.kill("osd.0");
@@ -57,35 +56,35 @@ test("a daemon that somebody ends starts again; one that was killed stays down",
   expect(supervisor.isRunning("osd.0")).toBe(false);
   expect(supervisor.pidOf("osd.0")).toBeUndefined();
   supervisor.run(DAEMON);
-  expect(await supervisor.serving("osd.0")).toMatch(/^hello \d+$/);
-  expect(told).toHaveLength(1);
-  const ending = { name: "osd.0", time: expect.any(String), msg: "ended by SIGKILL" };
-  expect(await endings()).toMatchObject([
-    { ...ending, pid: first },
-    { ...ending, pid: second },
+  expect(await supervisor.waitUntilReady("osd.0")).toMatch(/^hello \d+$/);
+  expect(output).toHaveLength(1);
+  const exit = { name: "osd.0", time: expect.any(String), msg: "exited with SIGKILL" };
+  expect(await exitRecords()).toMatchObject([
+    { ...exit, pid: first },
+    { ...exit, pid: second },
   ]);
 });
 
-test("it starts again also where somebody has deleted the logs", async () => {
+test("restarts a daemon after the log directory was deleted", async () => {
   supervisor.run(DAEMON);
   const first = await pidOf("osd.0");
   await rm(join(directory, "log"), { recursive: true });
   process.kill(first, "SIGKILL");
-  await expect.poll(() => told).toHaveLength(1);
+  await expect.poll(() => output).toHaveLength(1);
   process.kill(await pidOf("osd.0"), "SIGTERM");
   await expect.poll(logText).toMatch(/^closes\n/);
 });
 
-test("one that is stopped may close, and stays down", async () => {
+test("stop shuts a daemon down gracefully and does not restart it", async () => {
   supervisor.run(DAEMON);
   await pidOf("osd.0");
   await supervisor.stop("osd.0");
   expect(supervisor.isRunning("osd.0")).toBe(false);
-  expect(await logText()).toMatch(/^closes\n.*"ended by exit code 0"/);
-  expect(told).toEqual([]);
+  expect(await logText()).toMatch(/^closes\n.*"exited with exit code 0"/);
+  expect(output).toEqual([]);
 });
 
-test("all close at the end, and what they say of it is in their logs", async () => {
+test("close stops all daemons and captures their final log output", async () => {
   supervisor.run(DAEMON);
   const pid = await pidOf("osd.0");
   await supervisor.close();
@@ -94,16 +93,16 @@ test("all close at the end, and what they say of it is in their logs", async () 
   expect(existsSync(join(directory, "log", "osd.0.log.1"))).toBe(false);
 });
 
-test("whoever waits for a daemon hears how it ended, if it did so before it served", async () => {
+test("reports the exit reason of a daemon that fails before it is ready", async () => {
   supervisor.run(DAEMON);
-  expect(await supervisor.failure("osd.0")).toBeUndefined();
+  expect(await supervisor.waitForStartup("osd.0")).toBeUndefined();
   const broken = new Supervisor({
     program: [process.execPath, "-e", "process.exit(7)"],
     logDirectory: join(directory, "log"),
     clock: realClock,
-    tell: () => {},
+    notify: () => {},
   });
   broken.run(DAEMON);
-  expect(await broken.failure("osd.0")).toMatch(/^exit code 7 \(.*osd\.0\.log\)$/);
+  expect(await broken.waitForStartup("osd.0")).toMatch(/^exit code 7 \(.*osd\.0\.log\)$/);
   await broken.close();
 });

@@ -1,5 +1,18 @@
-import { afterEach, expect, test, vi } from "vitest";
-import { jsonText, print, printJson, screen } from "../../../cli/output/output.ts";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { PassThrough, Writable } from "node:stream";
+import { buffer } from "node:stream/consumers";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import {
+  formatJsonLine,
+  pageOut,
+  print,
+  printJson,
+  terminalOptions,
+  writeOut,
+  writeOutAsync,
+} from "../../../cli/output/output.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 let out = "";
 function listen(): void {
@@ -11,8 +24,8 @@ function listen(): void {
 }
 afterEach(() => vi.restoreAllMocks());
 
-test("JSON is one line, with 64-bit numbers as texts", async () => {
-  expect(jsonText({ a: 2n ** 60n, b: undefined, c: ["x\n"] })).toBe(
+test("JSON is one line, with bigints as strings", async () => {
+  expect(formatJsonLine({ a: 2n ** 60n, b: undefined, c: ["x\n"] })).toBe(
     '{"a":"1152921504606846976","c":["x\\n"]}\n',
   );
   listen();
@@ -20,25 +33,174 @@ test("JSON is one line, with 64-bit numbers as texts", async () => {
   expect(out).toBe("[1]\n");
 });
 
-test("either JSON or lines are made, and never both", async () => {
+test("evaluates only the selected output format", async () => {
   listen();
   const never = (): never => {
-    throw new Error("nobody wants it");
+    throw new Error("must not be called");
   };
   await print({ json: true }, { value: () => 1, lines: never });
   await print({}, { value: never, lines: () => ["a\n", "b\n"] });
   expect(out).toBe("1\na\nb\n");
 });
 
-test("a long output comes in order", async () => {
+test("preserves the order of long output", async () => {
   listen();
   const lines = Array.from({ length: 1_234 }, (_, at) => `${at}\n`);
   await print({}, { value: () => 0, lines: () => lines });
   expect(out).toBe(lines.join(""));
 });
 
-test("a pipe has no colours and no width", () => {
-  const { widthMax, paint } = screen();
+test("a pipe has no color and no width limit", () => {
+  const { maxWidth: widthMax, paint } = terminalOptions();
   expect(widthMax).toBeUndefined();
   expect(paint("bad", "x")).toBe("x");
+});
+
+class Collected extends Writable {
+  text = "";
+
+  override _write(chunk: Buffer, _encoding: string, done: () => void): void {
+    this.text += chunk.toString();
+    done();
+  }
+}
+
+async function* asyncLines(count: number): AsyncGenerator<string> {
+  for (let index = 0; index < count; index++) yield `line ${index}\n`;
+}
+
+let folder = "";
+beforeEach(() => {
+  folder = temporaryDirectory();
+});
+
+describe("pageOut", () => {
+  test.each([
+    [false, { PAGER: "false" }],
+    [true, { PAGER: "" }],
+    [true, { PAGER: "cat" }],
+  ])("bypasses the pager with isTerminal=%s and %j", async (isTerminal, env) => {
+    const output = new Collected();
+    await pageOut(asyncLines(3), { isTerminal, env, output });
+    expect(output.text).toBe("line 0\nline 1\nline 2\n");
+  });
+
+  test("runs $PAGER on a terminal and waits for it", async () => {
+    const output = new Collected();
+    const file = join(folder, "paged");
+    const env = { ...process.env, PAGER: `cat > '${file}'` };
+    await pageOut(asyncLines(3), { isTerminal: true, env, output });
+    expect(readFileSync(file, "utf8")).toBe("line 0\nline 1\nline 2\n");
+    expect(output.text).toBe("");
+  });
+
+  test("writes directly if no pager is installed", async () => {
+    const output = new Collected();
+    await pageOut(asyncLines(1), { isTerminal: true, env: { PATH: folder }, output });
+    expect(output.text).toBe("line 0\n");
+  });
+
+  test("stops when the user quits the pager", async () => {
+    const env = { ...process.env, PAGER: "head -1 >/dev/null" };
+    await pageOut(asyncLines(10_000_000), { isTerminal: true, env, output: new Collected() });
+  });
+});
+
+function* lines(count: number): Generator<string> {
+  for (let index = 0; index < count; index += 1) yield `line ${index}\n`;
+}
+
+describe("writeOut", () => {
+  test("batches writes and respects backpressure", async () => {
+    let writes = 0;
+    let size = 0;
+    const output = new Writable({
+      highWaterMark: 1,
+      write(chunk: Buffer, _, done) {
+        writes += 1;
+        size += chunk.length;
+        setImmediate(done);
+      },
+    });
+    await writeOut(output, lines(100_000));
+    expect(size).toBe([...lines(100_000)].join("").length);
+    expect(writes).toBeLessThan(30);
+  });
+
+  test("flushes short output", async () => {
+    const output = new PassThrough();
+    await writeOut(output, ["a", "b"]);
+    output.end();
+    expect((await buffer(output)).toString()).toBe("ab");
+  });
+
+  test("stops on EPIPE", async () => {
+    let taken = 0;
+    function* endless(): Generator<string> {
+      for (; taken < 1e7; taken += 1) yield "x".repeat(1000);
+    }
+    const output = new Writable({
+      highWaterMark: 1,
+      write(_chunk, _encoding, done) {
+        done(Object.assign(new Error("write EPIPE"), { code: "EPIPE" }));
+      },
+    });
+    output.on("error", () => {});
+    await writeOut(output, endless());
+    expect(taken).toBeLessThan(1000);
+  });
+
+  test("stops when the stream closes without an error", async () => {
+    const output = new Writable({
+      highWaterMark: 1,
+      write: () => setImmediate(() => output.destroy()),
+    });
+    await writeOut(output, lines(100_000));
+    expect(output.destroyed).toBe(true);
+  });
+
+  test("rejects on other write errors", async () => {
+    const output = new Writable({
+      highWaterMark: 1,
+      write(_chunk, _encoding, done) {
+        done(new Error("no space"));
+      },
+    });
+    await expect(writeOut(output, lines(100_000))).rejects.toThrow("no space");
+  });
+});
+
+describe("writeOutAsync", () => {
+  test("writes each chunk before requesting the next", async () => {
+    const seen: string[] = [];
+    const output = new Writable({
+      write(chunk: Buffer, _, done) {
+        seen.push(chunk.toString());
+        done();
+      },
+    });
+    async function* pieces(): AsyncGenerator<string> {
+      yield "a";
+      expect(seen).toEqual(["a"]);
+      yield "b";
+    }
+    await writeOutAsync(output, pieces());
+    expect(seen).toEqual(["a", "b"]);
+  });
+
+  test("stops pulling chunks on EPIPE", async () => {
+    let producedCount = 0;
+    async function* endless(): AsyncGenerator<string> {
+      for (; producedCount < 1e6; producedCount += 1) yield "x".repeat(1000);
+    }
+    const output = new Writable({
+      highWaterMark: 1,
+      write(_chunk, _encoding, done) {
+        done(Object.assign(new Error("write EPIPE"), { code: "EPIPE" }));
+      },
+    });
+    output.on("error", () => {});
+    await writeOutAsync(output, endless());
+    expect(producedCount).toBeLessThan(1000);
+  });
 });

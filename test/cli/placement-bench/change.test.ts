@@ -1,11 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { type Change, changesOf } from "../../../cli/placement-bench/change.ts";
-import { type Cluster, clusterOf, WHOLE } from "../../../cli/placement-bench/cluster.ts";
+import { type Change, generateChanges } from "../../../cli/placement-bench/change.ts";
+import { type Cluster, createCluster, FULL_WEIGHT } from "../../../cli/placement-bench/cluster.ts";
 import { buildMap, RULE_ID, type Topology } from "../../../cli/placement-bench/topology.ts";
-import { setDeviceClass } from "../../../crush/map/builder.ts";
-import { addRule } from "../../../crush/map/rule-builder.ts";
+import { addRule, setDeviceClass } from "../../../crush/map/builder.ts";
 import { bucketOf } from "../../../crush/map/types.ts";
-import { problemOf } from "../../../crush/map/validate.ts";
+import { findProblem } from "../../../crush/map/validate.ts";
 
 const TOPOLOGY: Topology = {
   racks: 2,
@@ -17,25 +16,25 @@ const TOPOLOGY: Topology = {
 };
 
 function cluster(topology: Partial<Topology> = {}): Cluster {
-  return clusterOf(buildMap({ ...TOPOLOGY, ...topology }), { ruleId: RULE_ID, replicas: 2 });
+  return createCluster(buildMap({ ...TOPOLOGY, ...topology }), { ruleId: RULE_ID, replicas: 2 });
 }
 
 function change(changes: readonly Change[], name: string): Change {
   const found = changes.find((each) => each.name === name);
-  if (found === undefined) throw new Error(`no change is called ${name}`);
+  if (found === undefined) throw new Error(`no change named ${name}`);
   return found;
 }
 
-/** "id:weight", of devices that take data. */
-function taking({ devices }: Cluster): string[] {
+/** Returns "id:weight" for each device with nonzero weight. */
+function weightedDevices({ devices }: Cluster): string[] {
   return devices.filter(({ weight }) => weight > 0).map(({ id, weight }) => `${id}:${weight}`);
 }
 
 describe("changes", () => {
   const before = cluster();
-  const changes = changesOf(before, 1);
+  const changes = generateChanges(before, 1);
 
-  test("happen at every level of the tree, from devices up", () => {
+  test("cover every level of the hierarchy, from devices up", () => {
     expect(changes.map(({ name }) => name)).toEqual(
       ["osd", "host", "rack"].flatMap((level) =>
         ["added", "removed", "marked out", "reweighted"].map((kind) => `${level} ${kind}`),
@@ -43,15 +42,15 @@ describe("changes", () => {
     );
   });
 
-  test("do not happen to what is the only one of its level", () => {
-    const levels = changesOf(cluster({ racks: 1, hosts: 2 }), 1).map(({ name }) => name);
+  test("skip levels with a single item", () => {
+    const levels = generateChanges(cluster({ racks: 1, hosts: 2 }), 1).map(({ name }) => name);
     expect(levels.some((name) => name.startsWith("rack"))).toBe(false);
     expect(levels.some((name) => name.startsWith("host"))).toBe(true);
   });
 
-  test("are decided by the seed", () => {
+  test("depend on the seed", () => {
     const removed = (seed: number): string =>
-      taking(change(changesOf(before, seed), "osd removed").apply(before)).join();
+      weightedDevices(change(generateChanges(before, seed), "osd removed").apply(before)).join();
     expect(removed(4)).toBe(removed(4));
     expect(new Set([1, 2, 3, 4, 5].map(removed)).size).toBeGreaterThan(1);
   });
@@ -60,38 +59,38 @@ describe("changes", () => {
     ["osd", 1],
     ["host", 4],
     ["rack", 12],
-  ])("of one %s change %d devices", (level, count) => {
+  ])("to one %s affect %d devices", (level, count) => {
     const apply = (kind: string): Cluster => change(changes, `${level} ${kind}`).apply(before);
-    const old = taking(before);
-    const kept = taking(apply("removed"));
-    const gone = old.filter((device) => !kept.includes(device));
-    expect(gone).toHaveLength(count);
-    expect(taking(apply("marked out"))).toEqual(kept);
+    const old = weightedDevices(before);
+    const kept = weightedDevices(apply("removed"));
+    const removedDevices = old.filter((device) => !kept.includes(device));
+    expect(removedDevices).toHaveLength(count);
+    expect(weightedDevices(apply("marked out"))).toEqual(kept);
 
-    const more = taking(apply("added"));
+    const more = weightedDevices(apply("added"));
     expect(more.slice(0, old.length)).toEqual(old);
-    expect(more.slice(old.length).map(weightOf)).toEqual(gone.map(weightOf));
+    expect(more.slice(old.length).map(weightOf)).toEqual(removedDevices.map(weightOf));
 
-    const halved = taking(apply("reweighted"));
+    const halved = weightedDevices(apply("reweighted"));
     expect(halved.filter((device) => old.includes(device))).toEqual(kept);
-    for (const device of gone) {
+    for (const device of removedDevices) {
       expect(halved).toContain(`${device.split(":")[0]}:${weightOf(device) / 2}`);
     }
   });
 
-  test("leave a valid map whose buckets weigh what they hold", () => {
+  test("leave a valid map with consistent bucket weights", () => {
     for (const each of changes) {
       const { map, devices, deviceWeights } = each.apply(before);
-      expect(problemOf(map), each.name).toBeUndefined();
+      expect(findProblem(map), each.name).toBeUndefined();
       if (each.kind === "marked out") continue;
       const held = devices.reduce((sum, { weight }) => sum + weight, 0);
       expect(bucketOf(map, idOfRoot(map.itemNames))?.weight, each.name).toBe(held);
       expect(deviceWeights.length).toBe(map.maxDevices);
-      expect(deviceWeights.every((weight) => weight === WHOLE)).toBe(true);
+      expect(deviceWeights.every((weight) => weight === FULL_WEIGHT)).toBe(true);
     }
   });
 
-  test("happen to the devices of the rule's class", () => {
+  test("affect only devices of the rule's class", () => {
     let { map } = before;
     for (let id = 0; id < 24; id++) {
       const deviceClass = id % 2 === 0 ? "ssd" : "hdd";
@@ -99,10 +98,10 @@ describe("changes", () => {
     }
     const names = { name: "fast", root: "default", failureDomain: "host" } as const;
     map = addRule(map, { ...names, deviceClass: "ssd", type: "replicated" });
-    const fast = clusterOf(map, { ruleId: 1, replicas: 2 });
+    const fast = createCluster(map, { ruleId: 1, replicas: 2 });
     const count = (name: string): number =>
-      taking(change(changesOf(fast, 1), name).apply(fast)).length;
-    expect(taking(fast)).toHaveLength(12);
+      weightedDevices(change(generateChanges(fast, 1), name).apply(fast)).length;
+    expect(weightedDevices(fast)).toHaveLength(12);
     expect(count("osd removed")).toBe(11);
     expect(count("host added")).toBe(14);
     expect(count("rack marked out")).toBe(6);

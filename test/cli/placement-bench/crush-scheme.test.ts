@@ -1,11 +1,22 @@
 import { describe, expect, test } from "vitest";
-import { clusterOf } from "../../../cli/placement-bench/cluster.ts";
-import { crushSchemes, withAll } from "../../../cli/placement-bench/crush-scheme.ts";
+import { createCluster } from "../../../cli/placement-bench/cluster.ts";
+import {
+  balancePool,
+  crushSchemes,
+  withAlgorithm,
+} from "../../../cli/placement-bench/crush-scheme.ts";
+import {
+  countMoved,
+  countReplicas,
+  emptyMapping,
+  mapRange,
+  pgInputs,
+} from "../../../cli/placement-bench/mapping.ts";
 import { buildMap, RULE_ID, type Topology } from "../../../cli/placement-bench/topology.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { ALGORITHM, type Algorithm, type CrushMap } from "../../../crush/map/types.ts";
-import { problemOf } from "../../../crush/map/validate.ts";
+import { findProblem } from "../../../crush/map/validate.ts";
 import { doRule } from "../../../crush/mapper/rule.ts";
 
 const TOPOLOGY: Topology = {
@@ -28,38 +39,80 @@ function weightsOf({ buckets }: CrushMap): unknown[] {
 }
 
 describe.each(ALGORITHMS)("a map of %s buckets", (alg) => {
-  test("has the same tree", () => {
-    const map = withAll(MAP, alg);
-    expect(problemOf(map)).toBeUndefined();
+  test("keeps the hierarchy", () => {
+    const map = withAlgorithm(MAP, alg);
+    expect(findProblem(map)).toBeUndefined();
     expect(itemsOf(map)).toEqual(itemsOf(MAP));
     expect(map.buckets.every((bucket) => bucket === undefined || bucket.alg === alg)).toBe(true);
     if (alg !== "uniform") expect(weightsOf(map)).toEqual(weightsOf(MAP));
   });
 
-  test("is what the scheme maps with", () => {
-    const cluster = clusterOf(MAP, { ruleId: RULE_ID, replicas: 3 });
+  test("maps like the scheme of that name", () => {
+    const cluster = createCluster(MAP, { ruleId: RULE_ID, replicas: 3 });
     const scheme = crushSchemes(MAP).find(({ name }) => name === alg);
-    const map = scheme?.formOf?.(MAP) ?? MAP;
-    const placement = scheme?.place({ ...cluster, map });
+    const map = scheme?.convertMap?.(MAP) ?? MAP;
+    const placement = scheme?.createPlacement({ ...cluster, map });
     const { deviceWeights } = cluster;
     const row = new Int32Array(3);
     for (let x = 0; x < 50; x++) {
       const found = [...row.subarray(0, placement?.mapInto(x, row, 0))];
-      expect(found).toEqual(doRule(withAll(MAP, alg), RULE_ID, x, 3, deviceWeights));
+      expect(found).toEqual(doRule(withAlgorithm(MAP, alg), RULE_ID, x, 3, deviceWeights));
     }
   });
 });
 
-test("a map that is all straw2 is measured once with it, another one also as it is", () => {
+test("adds the unmodified map as a scheme unless it is plain straw2", () => {
   const names = (map: CrushMap): string[] => crushSchemes(map).map(({ name }) => name);
   expect(names(MAP)).toEqual(["straw2", "straw", "tree", "list", "uniform"]);
-  expect(names(withAll(MAP, "list"))).toEqual(["map", ...names(MAP)]);
+  expect(names(withAlgorithm(MAP, "list"))).toEqual(["map", ...names(MAP)]);
   const chooseArgs = new Map([[-1, new Map([[-1, { weightSets: [], ids: [] }]])]]);
   expect(names({ ...MAP, chooseArgs })).toEqual(["map", ...names(MAP)]);
 });
 
-test("a tree cannot hold more than 64 items", () => {
+test("a tree bucket cannot hold more than 64 items", () => {
   const wide = buildMap({ ...TOPOLOGY, hosts: 65 });
   const tree = crushSchemes(wide).find(({ name }) => name === "tree");
-  expect(() => tree?.formOf?.(wide)).toThrow(CrushError);
+  expect(() => tree?.convertMap?.(wide)).toThrow(CrushError);
+});
+
+const EQUAL_MAP = buildMap({
+  racks: 2,
+  hosts: 3,
+  osds: 2,
+  weights: "equal",
+  domain: "host",
+  seed: 1,
+});
+const CLUSTER = createCluster(EQUAL_MAP, { ruleId: RULE_ID, replicas: 3 });
+const POOL = { id: 7, pgCount: 400 };
+
+describe("the balancer", () => {
+  test("starts from the scheme's mapping and reports the replicas it moves", () => {
+    const [straw2] = crushSchemes(EQUAL_MAP);
+    const before = emptyMapping(POOL.pgCount, 3);
+    const placement = straw2?.createPlacement(CLUSTER);
+    expect(placement).toBeDefined();
+    if (placement !== undefined) mapRange(placement, pgInputs(POOL.pgCount, POOL.id), before);
+    const after = balancePool(CLUSTER, POOL);
+    expect(after?.movedCount).toBeGreaterThan(0);
+    expect(after && countMoved(before, after.mapping, { isPositional: false })).toBe(
+      after?.movedCount,
+    );
+  });
+
+  test("evens out the distribution and respects the failure domain", () => {
+    const devices = balancePool(CLUSTER, POOL)?.mapping.devices ?? new Int32Array();
+    const counts = [...countReplicas({ devices, replicas: 3 }).values()];
+    expect(counts).toEqual(Array(12).fill(100));
+    const hostOf = new Map(CLUSTER.devices.map(({ id, domain }) => [id, domain]));
+    for (let pg = 0; pg < POOL.pgCount; pg++) {
+      const hosts = [...devices.subarray(3 * pg, 3 * pg + 3)].map((id) => hostOf.get(id));
+      expect(new Set(hosts).size).toBe(3);
+    }
+  });
+
+  test("skips a rule that the pool would not select", () => {
+    expect(balancePool({ ...CLUSTER, replicas: 11 }, POOL)).toBeUndefined();
+    expect(balancePool({ ...CLUSTER, ruleId: 5 }, POOL)).toBeUndefined();
+  });
 });

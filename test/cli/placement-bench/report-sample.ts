@@ -1,23 +1,23 @@
-import { clusterOf } from "../../../cli/placement-bench/cluster.ts";
+import { createCluster } from "../../../cli/placement-bench/cluster.ts";
 import { measurePlacement } from "../../../cli/placement-bench/measure.ts";
-import { peerFigures } from "../../../cli/placement-bench/peer.ts";
-import type { PlacementReport, SchemeFigures } from "../../../cli/placement-bench/report.ts";
+import type { PlacementReport, SchemeResult } from "../../../cli/placement-bench/report.ts";
+import { summarizeRounds } from "../../../cli/placement-bench/report.ts";
 import { buildMap, RULE_ID } from "../../../cli/placement-bench/topology.ts";
 
-/** A report of a small cluster with all that a report can have, and a clock that is none. */
+/** Builds a small report with every optional section, using a fake clock. */
 export function sampleReport(): PlacementReport {
   const map = buildMap({ racks: 2, hosts: 3, osds: 2, weights: "uneven", domain: "host", seed: 1 });
-  const cluster = clusterOf(map, { ruleId: RULE_ID, replicas: 2 });
+  const cluster = createCluster(map, { ruleId: RULE_ID, replicas: 2 });
   let nowMs = 0;
-  const surroundings = { nowMs: () => nowMs++, progress: () => undefined };
-  const figures = measurePlacement({ cluster, pgCount: 600, seed: 1 }, surroundings);
+  const hooks = { nowMs: () => nowMs++, progress: () => undefined };
+  const figures = measurePlacement({ cluster, pgCount: 600, seed: 1 }, hooks);
   return {
     ...figures,
     cluster: "2 racks x 3 hosts x 2 osds, uneven weights",
     domain: "host",
     seed: 1,
-    schemes: [...figures.schemes.map(completed), IMPOSSIBLE],
-    peer: peerFigures("crushtool", [
+    schemes: [...figures.schemes.map(withAllFields), IMPOSSIBLE],
+    peer: summarizeRounds("crushtool", [
       { peerNs: 3200, scalarNs: 1600, simdNs: 800 },
       { peerNs: 3300, scalarNs: 1500, simdNs: 800 },
       { peerNs: 3100, scalarNs: 1700, simdNs: 800 },
@@ -25,7 +25,7 @@ export function sampleReport(): PlacementReport {
   };
 }
 
-function completed(scheme: SchemeFigures): SchemeFigures {
+function withAllFields(scheme: SchemeResult): SchemeResult {
   if (scheme.balance === undefined || scheme.name !== "straw2") return scheme;
   const balance = { ...scheme.balance, stddev: 0, min: 1, max: 1 };
   return {
@@ -36,7 +36,7 @@ function completed(scheme: SchemeFigures): SchemeFigures {
   };
 }
 
-const IMPOSSIBLE: SchemeFigures = {
+const IMPOSSIBLE: SchemeResult = {
   name: "none",
   about: "A scheme that can hold no cluster.",
   failure: "the cluster is too large for it",

@@ -1,13 +1,20 @@
-/** The balancer beside the one of Ceph's own osdmaptool, on the same maps. */
+/** Compares the balancer with Ceph's osdmaptool on the same maps. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
+import type { PlacementMap } from "../../../cluster/map/placement.ts";
 import { Placement } from "../../../cluster/map/placement.ts";
-import type { PlacementMap } from "../../../cluster/map/placement-map.ts";
 import { interopTool } from "../../support/interop.ts";
-import { itemsOfCommands, Osdmaptool } from "../../support/osdmaptool.ts";
-import { countsOf, osdCountOf, pool, RULES, type Tree, world } from "../map/world.ts";
+import { Osdmaptool, parseUpmapCommands } from "../../support/osdmaptool.ts";
+import {
+  buildPlacementMap,
+  countsOf,
+  osdCountOf,
+  pool,
+  RULES,
+  type Tree,
+} from "../map/placement-fixture.ts";
 
 const POOL = poolId(1);
 const PGS_PER_OSD = 16;
@@ -20,15 +27,15 @@ afterAll(() => {
   tool.close();
 });
 
-function make(tree: Tree, steps: readonly string[], out: number | undefined): PlacementMap {
-  return world(tree, {
+function buildMap(tree: Tree, steps: readonly string[], out: number | undefined): PlacementMap {
+  return buildPlacementMap(tree, {
     steps,
     pools: [pool({ pgNum: osdCountOf(tree) * PGS_PER_OSD })],
     osd: (id) => (id === out ? { weight: 0 } : {}),
   });
 }
 
-/** By OSD, how many PGs it has beyond what the weights say. */
+/** Per OSD: PG count minus the count proportional to its weight. */
 function deviationsOf(map: PlacementMap, { weightOf = () => 1 }: Tree): number[] {
   const counts = countsOf(map, POOL);
   const weights = map.osds.map(({ weight }, osd) => weight * weightOf(osd));
@@ -46,34 +53,34 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmapt
     ["hosts", { racks: 1, hosts: 8, osds: 5 }, RULES.host, undefined],
     ["hosts, one OSD out", { racks: 1, hosts: 8, osds: 5 }, RULES.host, 7],
     [
-      "hosts of unlike weight",
+      "hosts of unequal weight",
       { racks: 2, hosts: 4, osds: 4, weightOf: (o) => 1 + (o % 3) },
       RULES.host,
       undefined,
     ],
     ["racks", { racks: 4, hosts: 3, osds: 3 }, RULES.rack, undefined],
-    ["as many racks as twice the replicas", { racks: 6, hosts: 2, osds: 4 }, RULES.rack, undefined],
+    ["twice as many racks as replicas", { racks: 6, hosts: 2, osds: 4 }, RULES.rack, undefined],
     ["two hosts in each of two racks", { racks: 4, hosts: 3, osds: 3 }, RULES.twoByTwo, 5],
   ])(
-    "over %s every OSD is in range, and with no more items if osdmaptool's are too",
+    "over %s, all OSDs end in range with no more items than osdmaptool needs",
     (_, tree, steps, out) => {
-      const map = make(tree, steps, out);
-      tool.givePlacement(map);
-      const theirs = { ...map, pgUpmapItems: itemsOfCommands(tool.balance().commands) };
+      const map = buildMap(tree, steps, out);
+      tool.setPlacementMap(map);
+      const theirs = { ...map, pgUpmapItems: parseUpmapCommands(tool.balance().commands) };
       const { changes, movedCount } = balanceUpmaps(map);
       const ours = deviationsOf(withUpmapChanges(map, changes), tree);
       expect(isInRange(ours)).toBe(true);
       const peers = deviationsOf(theirs, tree);
       const items = [...(theirs.pgUpmapItems.get(POOL)?.values() ?? [])].flat();
-      // It draws lots, and sometimes leaves an OSD out of range: then it moved too few.
+      // osdmaptool is randomized and sometimes stops early, with too few moves to compare.
       if (isInRange(peers)) expect(movedCount).toBeLessThanOrEqual(items.length);
     },
   );
 
   test("osdmaptool places PGs with our upmap items as we do, and finds nothing to clean", () => {
-    const start = make({ racks: 2, hosts: 4, osds: 4 }, RULES.host, 3);
+    const start = buildMap({ racks: 2, hosts: 4, osds: 4 }, RULES.host, 3);
     const map = withUpmapChanges(start, balanceUpmaps(start).changes);
-    tool.givePlacement(map);
+    tool.setPlacementMap(map);
     const placement = new Placement(map);
     const { pgNum = 0 } = map.pools.get(POOL) ?? {};
     const ours = Array.from(

@@ -1,14 +1,15 @@
-/** What must be true of every plan, on random clusters that have some of everything. */
+/** Properties of balancer plans on random clusters. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { balanceUpmaps, type UpmapPlan } from "../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import { pgTable } from "../../../cluster/map/pg-table.ts";
+import type { PlacementMap } from "../../../cluster/map/placement.ts";
 import { Placement } from "../../../cluster/map/placement.ts";
-import type { PlacementMap } from "../../../cluster/map/placement-map.ts";
 import { NONE } from "../../../crush/map/types.ts";
 import {
+  buildPlacementMap,
   countsOf,
   hostOf,
   NARROW_RULES,
@@ -17,10 +18,9 @@ import {
   RULES,
   rackOf,
   type Tree,
-  world,
-} from "../map/world.ts";
+} from "../map/placement-fixture.ts";
 
-const WHOLE = 0x10000;
+const WEIGHT_1 = 0x10000;
 const ALL_RULES = { ...RULES, ...NARROW_RULES };
 type RuleName = keyof typeof ALL_RULES;
 
@@ -40,15 +40,18 @@ function classOf(osd: number): string {
   return osd % 3 === 1 ? "hdd" : "ssd";
 }
 
-const scenarios: fc.Arbitrary<Scenario> = trees.chain((shape) => {
-  const count = osdCountOf(shape);
+const scenarios: fc.Arbitrary<Scenario> = trees.chain((topology) => {
+  const count = osdCountOf(topology);
   const perOsd = <T>(value: fc.Arbitrary<T>) =>
     fc.array(value, { minLength: count, maxLength: count });
   return fc
     .record({
       rule: fc.constantFrom(...(Object.keys(ALL_RULES) as RuleName[])),
       weights: fc.oneof(fc.constant([]), perOsd(fc.constantFrom(0, 1, 1, 1, 2, 5))),
-      reweights: fc.oneof(fc.constant([]), perOsd(fc.constantFrom(WHOLE, WHOLE, WHOLE / 2, 0))),
+      reweights: fc.oneof(
+        fc.constant([]),
+        perOsd(fc.constantFrom(WEIGHT_1, WEIGHT_1, WEIGHT_1 / 2, 0)),
+      ),
       isDown: fc.oneof(fc.constant([]), perOsd(fc.constantFrom(false, false, false, true))),
       size: fc.integer({ min: 1, max: 4 }),
       pgNum: fc.integer({ min: 1, max: 40 }),
@@ -57,12 +60,12 @@ const scenarios: fc.Arbitrary<Scenario> = trees.chain((shape) => {
     })
     .map(({ rule, weights, reweights, isDown, size, pgNum, type, items }) => {
       const tree = {
-        ...shape,
-        racks: rule === "twoTakes" ? Math.max(shape.racks, 2) : shape.racks,
+        ...topology,
+        racks: rule === "twoTakes" ? Math.max(topology.racks, 2) : topology.racks,
         weightOf: (osd: number) => weights[osd] ?? 1,
         classOf,
       };
-      const osd = (id: number) => ({ weight: reweights[id] ?? WHOLE, up: !isDown[id] });
+      const osd = (id: number) => ({ weight: reweights[id] ?? WEIGHT_1, up: !isDown[id] });
       const pools = [pool({ pgNum, size, type })];
       const pgUpmapItems = pgTable(
         items.map(([seed, from, to]) => [
@@ -70,7 +73,10 @@ const scenarios: fc.Arbitrary<Scenario> = trees.chain((shape) => {
           [{ from: osdId(from), to: osdId(to) }],
         ]),
       );
-      const map = { ...world(tree, { steps: ALL_RULES[rule], pools, osd }), pgUpmapItems };
+      const map = {
+        ...buildPlacementMap(tree, { steps: ALL_RULES[rule], pools, osd }),
+        pgUpmapItems,
+      };
       return { tree, rule, map };
     });
 });
@@ -85,21 +91,21 @@ function check(body: (scenario: Scenario, plan: UpmapPlan, after: PlacementMap) 
   );
 }
 
-function rows(map: PlacementMap, stage: "raw" | "upmap"): number[][] {
+function listMappings(map: PlacementMap, stage: "raw" | "upmap"): number[][] {
   const { osds, size } = new Placement(map).mapPool(poolId(1), stage);
   return Array.from({ length: osds.length / size }, (_, seed) => [
     ...osds.subarray(seed * size, (seed + 1) * size),
   ]);
 }
 
-/** The same map with the upmaps that its cleaning leaves. */
+/** The map after only the upmap cleanup. */
 function cleaned(map: PlacementMap): PlacementMap {
-  return withUpmapChanges(map, balanceUpmaps(map, { changesMax: 0 }).changes);
+  return withUpmapChanges(map, balanceUpmaps(map, { maxChanges: 0 }).changes);
 }
 
-/** Whether the rule could give such a row, said anew for each rule. */
-function isAllowed({ tree, rule }: Scenario, row: readonly number[]): boolean {
-  const osds = row.filter((osd) => osd !== NONE);
+/** An independent check of each rule's failure domains. */
+function isAllowed({ tree, rule }: Scenario, mapping: readonly number[]): boolean {
+  const osds = mapping.filter((osd) => osd !== NONE);
   const hosts = osds.map((osd) => hostOf(tree, osd));
   const racks = osds.map((osd) => rackOf(tree, osd));
   const isDistinct = (list: readonly number[]): boolean => new Set(list).size === list.length;
@@ -121,17 +127,17 @@ function isAllowed({ tree, rule }: Scenario, row: readonly number[]): boolean {
 }
 
 describe("every plan", () => {
-  test("leaves each PG where its rule could have put it", () => {
+  test("keeps every PG within its CRUSH rule", () => {
     check((scenario, _, after) => {
-      for (const row of rows(after, "upmap"))
-        expect([row, isAllowed(scenario, row)]).toEqual([row, true]);
+      for (const mapping of listMappings(after, "upmap"))
+        expect([mapping, isAllowed(scenario, mapping)]).toEqual([mapping, true]);
     });
   });
 
-  test("moves only to OSDs that are up, in, and of some weight", () => {
+  test("moves only to OSDs that are up, in and have weight", () => {
     check(({ tree, map }, { changes }, after) => {
-      const before = rows(cleaned(map), "upmap");
-      const now = rows(after, "upmap");
+      const before = listMappings(cleaned(map), "upmap");
+      const now = listMappings(after, "upmap");
       for (const [{ seed }] of changes.set) {
         const arrived = (now[seed] ?? []).filter((osd) => !before[seed]?.includes(osd));
         for (const osd of arrived) {
@@ -142,12 +148,12 @@ describe("every plan", () => {
     });
   });
 
-  test("moves as many replicas as it says, each at its position, and fills no hole", () => {
+  test("reports its moves exactly, keeps positions and fills no holes", () => {
     check(({ map }, { movedCount }, after) => {
-      const before = rows(cleaned(map), "upmap");
+      const before = listMappings(cleaned(map), "upmap");
       let moved = 0;
-      for (const [seed, row] of rows(after, "upmap").entries()) {
-        for (const [position, osd] of row.entries()) {
+      for (const [seed, mapping] of listMappings(after, "upmap").entries()) {
+        for (const [position, osd] of mapping.entries()) {
           const was = before[seed]?.[position];
           if (was !== osd) moved++;
           expect([was === NONE, osd === NONE]).toEqual([osd === NONE, osd === NONE]);
@@ -159,7 +165,7 @@ describe("every plan", () => {
 
   test("makes the cluster more even, if it moves anything", () => {
     check(({ map, tree }, { movedCount }, after) => {
-      fc.pre(map.osds.every(({ up, weight }) => up && weight === WHOLE));
+      fc.pre(map.osds.every(({ up, weight }) => up && weight === WEIGHT_1));
       fc.pre(map.osds.every((_, osd) => tree.weightOf?.(osd) === 1));
       const squares = (given: PlacementMap): number =>
         countsOf(given, 1).reduce((sum, count) => sum + count * count, 0);
@@ -169,33 +175,33 @@ describe("every plan", () => {
     });
   });
 
-  test("leaves nothing for another one to do", () => {
+  test("leaves no moves for a second run", () => {
     check((_scenario, _plan, after) => {
-      const nothing = { changes: { set: [], remove: [], removeWhole: [] }, movedCount: 0 };
+      const nothing = { changes: { set: [], remove: [], removeFull: [] }, movedCount: 0 };
       expect(balanceUpmaps(after)).toEqual(nothing);
     });
   });
 
-  test("comes out the same again", () => {
+  test("is deterministic", () => {
     check(({ map }, plan) => {
       expect(balanceUpmaps(map)).toEqual(plan);
     });
   });
 
-  test("keeps within its limits", () => {
+  test("respects the configured limits", () => {
     fc.assert(
       fc.property(
         scenarios,
         fc.nat(6),
         fc.double({ min: 0, max: 0.2, noNaN: true }),
-        ({ map }, changesMax, ratio) => {
+        ({ map }, maxChanges, ratio) => {
           const start = cleaned(map);
           const { changes, movedCount } = balanceUpmaps(start, {
-            changesMax,
-            misplacedRatioMax: ratio,
+            maxChanges,
+            maxMisplacedRatio: ratio,
           });
-          expect(changes.set.length + changes.remove.length).toBeLessThanOrEqual(changesMax);
-          const replicas = rows(start, "raw").flat().length;
+          expect(changes.set.length + changes.remove.length).toBeLessThanOrEqual(maxChanges);
+          const replicas = listMappings(start, "raw").flat().length;
           expect(movedCount).toBeLessThanOrEqual(ratio * replicas);
         },
       ),

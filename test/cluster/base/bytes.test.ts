@@ -1,29 +1,33 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import {
   compareBytes,
   concatBytes,
+  decodeUtf8,
+  decodeUtf8Lossy,
   EMPTY_BYTES,
   equalBytes,
   fromHex,
-  lossyTextOf,
   prefixEnd,
-  textOf,
   toHex,
+  toWellFormed,
+  trimTrailing,
   utf8,
   utf8Size,
-  wellFormed,
 } from "../../../cluster/base/bytes.ts";
 
 const bytes = (...values: number[]): Uint8Array => Uint8Array.from(values);
-/** Few values, so that prefixes and equal strings are common; 0x7f and 0x80 differ in sign. */
+/**
+ * Uses few byte values, so that prefixes and equal strings are common. 0x7f and 0x80 differ in
+ * sign.
+ */
 const anyBytes = fc
   .array(fc.constantFrom(0, 1, 0x7f, 0x80, 0xfe, 0xff), { maxLength: 5 })
   .map((values) => Uint8Array.from(values));
 
-/** Order by definition: the first byte that differs decides, else the shorter is first. */
-function compareTwin(left: Uint8Array, right: Uint8Array): number {
+/** Reference implementation of lexicographic order. */
+function referenceCompare(left: Uint8Array, right: Uint8Array): number {
   for (const [index, byte] of left.entries()) {
     const other = right[index];
     if (other === undefined) return 1;
@@ -32,7 +36,7 @@ function compareTwin(left: Uint8Array, right: Uint8Array): number {
   return left.length === right.length ? 0 : -1;
 }
 
-describe("order", () => {
+describe("compareBytes", () => {
   test.each([
     ["", "", 0],
     ["", "00", -1],
@@ -46,16 +50,16 @@ describe("order", () => {
     expect(Math.sign(ordered)).toBe(expected);
   });
 
-  test("is unsigned and bytewise, and equality agrees with it", () => {
+  test("is unsigned and lexicographic, and agrees with equalBytes", () => {
     fc.assert(
       fc.property(anyBytes, anyBytes, (left, right) => {
-        expect(Math.sign(compareBytes(left, right))).toBe(compareTwin(left, right));
-        expect(equalBytes(left, right)).toBe(compareTwin(left, right) === 0);
+        expect(Math.sign(compareBytes(left, right))).toBe(referenceCompare(left, right));
+        expect(equalBytes(left, right)).toBe(referenceCompare(left, right) === 0);
       }),
     );
   });
 
-  test("looks at a view only, not at the buffer behind it", () => {
+  test("respects the bounds of a view", () => {
     const buffer = bytes(9, 1, 2, 9);
     expect(equalBytes(buffer.subarray(1, 3), bytes(1, 2))).toBe(true);
     expect(compareBytes(buffer.subarray(1, 3), bytes(1, 3))).toBeLessThan(0);
@@ -72,7 +76,7 @@ describe("concatBytes", () => {
   });
 });
 
-describe("text", () => {
+describe("UTF-8", () => {
   test.each([
     "",
     "osd.3",
@@ -81,45 +85,45 @@ describe("text", () => {
     "\u{1f980}",
     "\ufeffstarts with a mark",
     "\0",
-  ])("%j survives the way there and back", (text) => {
-    expect(textOf(utf8(text))).toBe(text);
+  ])("%j round-trips", (text) => {
+    expect(decodeUtf8(utf8(text))).toBe(text);
     expect(utf8Size(text)).toBe(utf8(text).byteLength);
   });
 
-  test("that may be lossy is the same where it is UTF-8, and has replacements elsewhere", () => {
-    expect(lossyTextOf(utf8("\ufeffna\u00efve"))).toBe("\ufeffna\u00efve");
-    expect(lossyTextOf(bytes(0x61, 0xff, 0x62))).toBe("a\ufffdb");
+  test("lossy decoding replaces only invalid sequences", () => {
+    expect(decodeUtf8Lossy(utf8("\ufeffna\u00efve"))).toBe("\ufeffna\u00efve");
+    expect(decodeUtf8Lossy(bytes(0x61, 0xff, 0x62))).toBe("a\ufffdb");
   });
 
   test.each([
     ["a lone continuation byte", "80"],
-    ["a sequence that is cut off", "e6bc"],
-    ["a slash in two bytes", "c0af"],
+    ["a truncated sequence", "e6bc"],
+    ["an overlong encoding", "c0af"],
     ["half of a surrogate pair", "eda080"],
-  ])("%s is refused", (_, damaged) => {
-    expect(() => textOf(hex(damaged))).toThrow(TypeError);
+  ])("rejects %s", (_, invalid) => {
+    expect(() => decodeUtf8(hex(invalid))).toThrow(TypeError);
   });
 });
 
 describe("hexadecimal", () => {
-  test("bytes survive the way there and back, as two lower-case digits each", () => {
+  test("round-trips as two lower-case digits per byte", () => {
     fc.assert(
       fc.property(fc.uint8Array(), (value) => {
         expect(toHex(value)).toMatch(/^([0-9a-f]{2})*$/);
-        expect(equalBytes(present(fromHex(toHex(value)), "bytes"), value)).toBe(true);
+        expect(equalBytes(assertDefined(fromHex(toHex(value)), "bytes"), value)).toBe(true);
       }),
     );
   });
 
-  test("of a view shows the view only", () => {
+  test("respects the bounds of a view", () => {
     expect(toHex(bytes(9, 0xab, 9).subarray(1, 2))).toBe("ab");
   });
 
-  test("upper-case digits are read", () => {
+  test("accepts upper-case digits", () => {
     expect(toHex(hex("AbCD"))).toBe("abcd");
   });
 
-  test.each(["a", "abc", "0g", "0x12", " 12", "12\n", "\u0661\u0662"])("%j is none", (text) => {
+  test.each(["a", "abc", "0g", "0x12", " 12", "12\n", "\u0661\u0662"])("rejects %j", (text) => {
     expect(fromHex(text)).toBeUndefined();
   });
 });
@@ -140,7 +144,7 @@ describe("prefixEnd", () => {
     expect(end === undefined ? undefined : toHex(end)).toBe(expected);
   });
 
-  test("divides what begins with the prefix from what comes after", () => {
+  test("bounds exactly the keys that start with the prefix", () => {
     fc.assert(
       fc.property(anyBytes, anyBytes, (prefix, key) => {
         const end = prefixEnd(prefix);
@@ -152,13 +156,13 @@ describe("prefixEnd", () => {
     );
   });
 
-  test("leaves the prefix as it was", () => {
+  test("does not modify its argument", () => {
     const prefix = bytes(0x61, 0x62);
     prefixEnd(prefix);
     expect(prefix).toEqual(bytes(0x61, 0x62));
   });
 
-  test("leaves a prefix as it was that is a Buffer, whose slices share its memory", () => {
+  test("does not modify a Buffer argument, whose slices share memory", () => {
     const prefix = hex("6162");
     prefixEnd(prefix);
     expect(toHex(prefix)).toBe("6162");
@@ -170,7 +174,7 @@ test("the empty byte string is empty", () => {
 });
 
 function hex(text: string): Uint8Array {
-  return present(fromHex(text), `bytes of ${text}`);
+  return assertDefined(fromHex(text), `bytes of ${text}`);
 }
 
 test.each([
@@ -179,7 +183,16 @@ test.each([
   ["\udca5 cut", "\ufffd cut"],
   ["\udca5\ud83d", "\ufffd\ufffd"],
   ["", ""],
-])("%j is well formed as %j", (text, expected) => {
-  expect(wellFormed(text)).toBe(expected);
-  expect(textOf(utf8(wellFormed(text)))).toBe(expected);
+])("toWellFormed(%j) is %j", (text, expected) => {
+  expect(toWellFormed(text)).toBe(expected);
+  expect(decodeUtf8(utf8(toWellFormed(text)))).toBe(expected);
+});
+
+test.each([
+  ["", ""],
+  ["/ /", ""],
+  ["/a/b/ /", "/a/b"],
+  ["a\u00a0", "a\u00a0"],
+])("trimTrailing trims %j to %j", (text, trimmed) => {
+  expect(trimTrailing(text, "/ ")).toBe(trimmed);
 });

@@ -20,8 +20,8 @@ import {
 const times = <T>(count: number, draw: (index: number) => T): T[] =>
   Array.from({ length: count }, (_, index) => draw(index));
 
-/** xoshiro128** on unbounded integers, cut to 32 bits after every operation. */
-function* xoshiroTwin(seed: readonly bigint[]): Generator<bigint> {
+/** Reference xoshiro128** on bigints, truncated to 32 bits after every operation. */
+function* referenceXoshiro(seed: readonly bigint[]): Generator<bigint> {
   const cut = (value: bigint) => value & 0xffffffffn;
   const rotate = (value: bigint, bits: bigint) => cut(value << bits) | (value >> (32n - bits));
   let [s0 = 0n, s1 = 0n, s2 = 0n, s3 = 0n] = seed;
@@ -38,19 +38,19 @@ function* xoshiroTwin(seed: readonly bigint[]): Generator<bigint> {
 }
 
 describe("the generator", () => {
-  test("begins as published for the state 1, 2, 3, 4", () => {
+  test("matches the published output for state 1, 2, 3, 4", () => {
     const prng: Prng = { a: 1, b: 2, c: 3, d: 4 };
     expect(times(2, () => randomU32(prng))).toEqual([11520, 0]);
   });
 
-  test("is xoshiro128** from any state", () => {
+  test("matches the reference implementation from any state", () => {
     const word = fc.integer({ min: 0, max: 2 ** 32 - 1 });
     fc.assert(
       fc.property(fc.tuple(word, word, word, word), ([a, b, c, d]) => {
         const prng: Prng = { a, b, c, d };
-        const twin = xoshiroTwin([a, b, c, d].map(BigInt));
+        const model = referenceXoshiro([a, b, c, d].map(BigInt));
         for (let draw = 0; draw < 50; draw++) {
-          expect(BigInt(randomU32(prng))).toBe(twin.next().value);
+          expect(BigInt(randomU32(prng))).toBe(model.next().value);
         }
       }),
     );
@@ -65,7 +65,7 @@ describe("the generator", () => {
     [7, 7n],
     [-1, 2n ** 64n - 1n],
     [2n ** 64n + 5n, 5],
-  ])("takes seeds as 64 bits: %d is %d", (seed, same) => {
+  ])("truncates seeds to 64 bits: %d equals %d", (seed, same) => {
     expect(createPrng(seed)).toEqual(createPrng(same));
   });
 
@@ -74,7 +74,7 @@ describe("the generator", () => {
     expect(new Set(firsts).size).toBe(1000);
   });
 
-  test("goes on alike in a clone, however it is copied", () => {
+  test("continues identically after structuredClone or a JSON round trip", () => {
     const prng = createPrng(3);
     times(10, () => randomU32(prng));
     const clones = [structuredClone(prng), JSON.parse(JSON.stringify(prng)) as Prng];
@@ -83,7 +83,7 @@ describe("the generator", () => {
   });
 });
 
-/** Pearson's statistic: near the number of cells minus one for an even spread. */
+/** Pearson's chi-squared statistic: about the number of cells minus one for uniform counts. */
 function chiSquared(counts: readonly number[]): number {
   const expected = counts.reduce((sum, count) => sum + count, 0) / counts.length;
   return counts.reduce((sum, count) => sum + (count - expected) ** 2 / expected, 0);
@@ -99,22 +99,22 @@ function countOf(cells: number, draws: number, draw: () => number): number[] {
 }
 
 describe("randomInt", () => {
-  // For n cells the statistic exceeds n - 1 + 4 sqrt(2n) in few runs of a thousand; the seeds stay.
-  test.each([2, 3, 10, 100, 1000])("spreads evenly over %d", (bound) => {
+  // For n cells, the statistic rarely exceeds n - 1 + 4 sqrt(2n). The seeds are fixed.
+  test.each([2, 3, 10, 100, 1000])("is uniform over %d values", (bound) => {
     const prng = createPrng(bound);
     const counts = countOf(bound, 100 * bound, () => randomInt(prng, bound));
     expect(counts).toHaveLength(bound);
     expect(chiSquared(counts)).toBeLessThan(bound - 1 + 4 * Math.sqrt(2 * bound));
   });
 
-  test("spreads evenly where a plain remainder would make small numbers twice as likely", () => {
+  test("has no modulo bias", () => {
     const bound = 3 * 2 ** 30;
     const prng = createPrng(1);
     const counts = countOf(3, 3000, () => Math.floor(randomInt(prng, bound) / 2 ** 30));
     expect(chiSquared(counts)).toBeLessThan(14);
   });
 
-  test("spreads evenly over bounds beyond 32 bits", () => {
+  test("is uniform for bounds above 32 bits", () => {
     const bound = Number.MAX_SAFE_INTEGER;
     const prng = createPrng(1);
     const counts = countOf(16, 1600, () => Math.floor((randomInt(prng, bound) / bound) * 16));
@@ -135,12 +135,12 @@ describe("randomInt", () => {
     );
   });
 
-  test.each([0, -1, 1.5, Number.NaN, 2 ** 53])("refuses a bound of %d", (bound) => {
+  test.each([0, -1, 1.5, Number.NaN, 2 ** 53])("rejects a bound of %d", (bound) => {
     expect(() => randomInt(createPrng(1), bound)).toThrow(AssertionError);
   });
 });
 
-test("randomFloat gives multiples of 2^-53, spread evenly over [0, 1)", () => {
+test("randomFloat returns uniform multiples of 2^-53 in [0, 1)", () => {
   const prng = createPrng(1);
   const values = times(10_000, () => randomFloat(prng));
   expect(values.every((value) => value >= 0 && value < 1)).toBe(true);
@@ -149,14 +149,14 @@ test("randomFloat gives multiples of 2^-53, spread evenly over [0, 1)", () => {
   expect(chiSquared(counts)).toBeLessThan(99 + 4 * Math.sqrt(200));
 });
 
-test("randomBetween takes both ends in", () => {
+test("randomBetween includes both bounds", () => {
   const prng = createPrng(1);
   expect(new Set(times(200, () => randomBetween(prng, -2, 2)))).toEqual(new Set([-2, -1, 0, 1, 2]));
   expect(randomBetween(prng, 5, 5)).toBe(5);
   expect(() => randomBetween(prng, 6, 5)).toThrow(AssertionError);
 });
 
-test("randomChance is exact at 0 and 1, and as likely as it says between", () => {
+test("randomChance is exact at 0 and 1, and has the given probability in between", () => {
   const prng = createPrng(1);
   const hits = (probability: number) =>
     times(10_000, () => randomChance(prng, probability)).filter(Boolean).length;
@@ -166,7 +166,7 @@ test("randomChance is exact at 0 and 1, and as likely as it says between", () =>
   expect(Math.abs(hits(0.25) - 2500)).toBeLessThan(4 * Math.sqrt(10_000 * 0.25 * 0.75));
 });
 
-test("randomExponential has the mean and the median of its distribution", () => {
+test("randomExponential has the expected mean and median", () => {
   const prng = createPrng(1);
   const values = times(10_000, () => randomExponential(prng, 50)).sort(
     (left, right) => left - right,
@@ -176,8 +176,8 @@ test("randomExponential has the mean and the median of its distribution", () => 
   expect(Math.abs((values[5000] ?? 0) - 50 * Math.LN2)).toBeLessThan(2);
 });
 
-describe("the logarithm", () => {
-  test("is the engine's, but for the last digits, all over its range", () => {
+describe("naturalLog", () => {
+  test("is within rounding error of Math.log over its whole domain", () => {
     const prng = createPrng(1);
     const powers = times(1075, (index) => 2 ** -index);
     const near1 = times(53, (index) => 1 - 2 ** -(index + 1));
@@ -188,11 +188,11 @@ describe("the logarithm", () => {
     }
   });
 
-  test.each([0, -1, 1.5, Number.NaN])("of %d is refused", (value) => {
+  test.each([0, -1, 1.5, Number.NaN])("rejects %d", (value) => {
     expect(() => naturalLog(value)).toThrow(AssertionError);
   });
 
-  // To the last bit: simulated delays are made of these, and a seed must mean the same everywhere.
+  // Bit-exact, because a simulation seed must give the same delays on every platform.
   test.each([
     { value: 1, log: 0 },
     { value: 1 - 2 ** -53, log: -1.1102230246251565e-16 },
@@ -213,7 +213,7 @@ describe("the logarithm", () => {
   });
 });
 
-test("randomPick gives each element its turn and refuses an empty list", () => {
+test("randomPick reaches every element and rejects an empty list", () => {
   const prng = createPrng(1);
   expect(new Set(times(100, () => randomPick(prng, ["a", "b", "c"])))).toEqual(
     new Set(["a", "b", "c"]),
@@ -221,7 +221,7 @@ test("randomPick gives each element its turn and refuses an empty list", () => {
   expect(() => randomPick(prng, [])).toThrow(AssertionError);
 });
 
-test("randomShuffle makes every order of three equally likely", () => {
+test("randomShuffle makes all permutations equally likely", () => {
   const prng = createPrng(1);
   const orders = ["abc", "acb", "bac", "bca", "cab", "cba"];
   const counts = countOf(6, 6000, () =>
@@ -231,7 +231,7 @@ test("randomShuffle makes every order of three equally likely", () => {
   expect(chiSquared(counts)).toBeLessThan(5 + 4 * Math.sqrt(12));
 });
 
-test("randomShuffle shuffles in place and loses nothing", () => {
+test("randomShuffle permutes in place", () => {
   const list = times(50, (index) => index);
   const shuffled = randomShuffle(createPrng(1), list);
   expect(shuffled).toBe(list);
@@ -239,7 +239,7 @@ test("randomShuffle shuffles in place and loses nothing", () => {
   expect([...list].sort((left, right) => left - right)).toEqual(times(50, (index) => index));
 });
 
-test("randomBytes gives the words of the generator, least byte first, to any length", () => {
+test("randomBytes returns the generator's words in little-endian order", () => {
   const words = Buffer.alloc(12);
   const prng = createPrng(9);
   for (const offset of [0, 4, 8]) words.writeUInt32LE(randomU32(prng), offset);
@@ -248,7 +248,7 @@ test("randomBytes gives the words of the generator, least byte first, to any len
   }
 });
 
-test("a fork is a stream of its own: what it draws does not shift its parent", () => {
+test("drawing from a fork does not affect its parent", () => {
   const parent = createPrng(1);
   const undisturbed = createPrng(1);
   const fork = forkPrng(parent);

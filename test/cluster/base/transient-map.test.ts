@@ -6,15 +6,15 @@ import { expect, test } from "vitest";
 import { TransientMap } from "../../../cluster/base/transient-map.ts";
 import { KELP_SCRIPT } from "../../support/kelp-script.ts";
 
-test("it has what a Map has, in the same order", () => {
+test("behaves like a Map, including iteration order", () => {
   const change = fc.tuple(fc.constantFrom("set", "set", "delete", "clear"), fc.nat(7));
   fc.assert(
     fc.property(fc.array(change, { size: "medium" }), (changes) => {
-      const [map, twin] = [new TransientMap<number, object>(), new Map<number, object>()];
+      const [map, model] = [new TransientMap<number, object>(), new Map<number, object>()];
       for (const [index, [type, key]] of changes.entries()) {
-        if (type === "delete") expect(map.delete(key)).toBe(twin.delete(key));
-        else for (const each of [map, twin]) each[type](key, { index });
-        const [seen, wanted] = [map, twin].map((each) => {
+        if (type === "delete") expect(map.delete(key)).toBe(model.delete(key));
+        else for (const each of [map, model]) each[type](key, { index });
+        const [seen, wanted] = [map, model].map((each) => {
           return [each.size, each.has(key), each.get(key), [...each.keys()], [...each.values()]];
         });
         expect(seen).toEqual(wanted);
@@ -23,7 +23,7 @@ test("it has what a Map has, in the same order", () => {
   );
 });
 
-test("what has passed through it goes without a full collection", async () => {
+test("a minor GC frees deleted values", async () => {
   const module = new URL("../cluster/base/transient-map.js", pathToFileURL(KELP_SCRIPT));
   const script = `
     import { TransientMap } from "${module}";
@@ -38,6 +38,6 @@ test("what has passed through it goes without a full collection", async () => {
     console.log(String(process.memoryUsage().arrayBuffers));`;
   const flags = ["--expose-gc", "--single-threaded-gc", "--input-type=module"];
   const { stdout } = await promisify(execFile)(process.execPath, [...flags, "--eval", script]);
-  // Four of the hundred are still in it.
+  // Only four of the 100 values are still in the map.
   expect(Number.parseInt(stdout, 10)).toBeLessThan(1_000_000);
 });

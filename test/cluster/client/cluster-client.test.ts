@@ -2,18 +2,18 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { peerName, poolId } from "../../../cluster/base/ids.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import { locate } from "../../../cluster/client/locate.ts";
 import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
-import { OPERATION_BYTES_MAX } from "../../../cluster/message/osd-op.ts";
-import { ObjectWorld, POOL } from "./object-world.ts";
-import { restarted } from "./toy-osds.ts";
+import { locate } from "../../../cluster/client/routing.ts";
+import { MAX_OPERATION_BYTES } from "../../../cluster/message/osd-op.ts";
+import { ClientFixture, POOL } from "./client-fixture.ts";
+import { withOsdUp } from "./fake-osds.ts";
 
-let world: ObjectWorld;
+let fixture: ClientFixture;
 let client: ClusterClient;
 beforeEach(async () => {
-  world = await ObjectWorld.start();
-  client = world.client();
-  await world.until(client.ready());
+  fixture = await ClientFixture.start();
+  client = fixture.client();
+  await fixture.until(client.ready());
 });
 
 function append(object: string, text: string, to = client): Promise<OperationResult> {
@@ -23,100 +23,100 @@ function append(object: string, text: string, to = client): Promise<OperationRes
 
 async function textOf(object: string): Promise<string> {
   const steps = [{ type: "read", offset: 0, length: 1000 }] as const;
-  const result = await world.until(client.operate({ pool: POOL, object }, steps));
+  const result = await fixture.until(client.operate({ pool: POOL, object }, steps));
   return result.type === "done" ? Buffer.from(result.data).toString() : result.failure.code;
 }
 
 function primaryOf(object: string): number {
-  return Number(locate(world.map, POOL, object)?.acting.primary);
+  return Number(locate(fixture.map, POOL, object)?.acting.primary);
 }
 
 describe("operations", () => {
-  test("reach the object, and tell its version and what was read", async () => {
-    const written = await world.until(append("a", "one"));
+  test("write and read an object", async () => {
+    const written = await fixture.until(append("a", "one"));
     expect(written).toMatchObject({ type: "done", results: [{ type: "done" }] });
     expect(await textOf("a")).toBe("one");
     expect(await textOf("b")).toBe("NOT_FOUND");
   });
 
-  test("called one after the other are carried out like that, many at once", async () => {
+  test("are pipelined and execute in call order", async () => {
     const words = Array.from({ length: 300 }, (_, index) => `${index} `);
-    await world.until(Promise.all(words.map((word) => append("a", word))));
+    await fixture.until(Promise.all(words.map((word) => append("a", word))));
     expect(await textOf("a")).toBe(words.join("").slice(0, 1000));
   });
 
-  test("may begin before there is a map", async () => {
-    const early = await ObjectWorld.start({ withMap: false });
+  test("can start before the first map arrives", async () => {
+    const early = await ClientFixture.start({ withMap: false });
     const waiting = early.client();
     const outcome = append("a", "x", waiting);
-    await early.tree.pass(1_000);
+    await early.tree.advanceClock(1_000);
     await early.publishFirst();
     expect(await early.until(outcome)).toMatchObject({ type: "done" });
   });
 
-  test("find the OSD that takes over, and happen once", async () => {
+  test("are resent to a new primary and execute once", async () => {
     const osd = primaryOf("a");
-    await world.until(append("a", "1"));
+    await fixture.until(append("a", "1"));
     const during = [append("a", "2"), append("a", "3")];
-    await world.kill(osd);
+    await fixture.kill(osd);
     during.push(append("a", "4"));
-    await world.until(Promise.all(during));
+    await fixture.until(Promise.all(during));
     expect(await textOf("a")).toBe("1234");
-    world.startOsd(osd);
-    await world.publish((map) => restarted(map, osd, true));
-    await world.until(append("a", "5"));
+    fixture.startOsd(osd);
+    await fixture.publish((map) => withOsdUp(map, osd, true));
+    await fixture.until(append("a", "5"));
     expect(await textOf("a")).toBe("12345");
   });
 
-  test("survive connections that break while the OSD lives", async () => {
+  test("survive connection resets", async () => {
     const peer = peerName(`osd.${primaryOf("a")}`);
     const outcomes: Promise<OperationResult>[] = [];
     for (let count = 0; count < 10; count++) {
       outcomes.push(append("a", `${count}`));
-      await world.tree.pass(0.3);
-      world.network.reset(peerName("client.1"), peer);
+      await fixture.tree.advanceClock(0.3);
+      fixture.network.reset(peerName("client.1"), peer);
     }
-    await world.until(Promise.all(outcomes));
+    await fixture.until(Promise.all(outcomes));
     expect(await textOf("a")).toBe("0123456789");
   });
 
-  test("wait while clients are paused", async () => {
-    await world.publish((map) => ({ ...map, flags: new Set(["pause"]) }));
-    await world.tree.pass(1_000);
+  test("wait while the pause flag is set", async () => {
+    await fixture.publish((map) => ({ ...map, flags: new Set(["pause"]) }));
+    await fixture.tree.advanceClock(1_000);
     const outcome = append("a", "x");
-    await world.tree.pass(5_000);
-    expect(world.toys.carriedOut).toEqual([]);
-    await world.publish((map) => ({ ...map, flags: new Set() }));
-    expect(await world.until(outcome)).toMatchObject({ type: "done" });
+    await fixture.tree.advanceClock(5_000);
+    expect(fixture.osds.executed).toEqual([]);
+    await fixture.publish((map) => ({ ...map, flags: new Set() }));
+    expect(await fixture.until(outcome)).toMatchObject({ type: "done" });
   });
 
-  test("that are too large are refused and not sent", async () => {
-    const data = new Uint8Array(OPERATION_BYTES_MAX + 1);
+  test("that are too large fail without being sent", async () => {
+    const data = new Uint8Array(MAX_OPERATION_BYTES + 1);
     const steps = [{ type: "writeFull", length: data.length }] as const;
     expect(await client.operate({ pool: POOL, object: "a" }, steps, { data })).toEqual({
       type: "failed",
       failure: {
         code: "INVALID",
         step: 0,
-        detail: "the operation writes 16777217 bytes; at most 16777216 are allowed",
+        detail: "write too large: 16777217 bytes (limit 16777216)",
       },
     });
   });
 });
 
-describe("operations that come to no end", () => {
-  test("say after their time that nobody knows", async () => {
+describe("operations that cannot complete", () => {
+  test("time out with an unknown outcome", async () => {
     const osd = primaryOf("a");
-    world.network.partition([[peerName("client.1")], [peerName(`osd.${osd}`)]], "symmetric");
+    fixture.network.partition([[peerName("client.1")], [peerName(`osd.${osd}`)]], "symmetric");
     const steps = [{ type: "remove" }] as const;
     const outcome = client.operate({ pool: POOL, object: "a" }, steps, { timeoutMs: 1_000 });
-    await expect(world.until(outcome)).rejects.toMatchObject({
+    await expect(fixture.until(outcome)).rejects.toMatchObject({
       code: "TIMEOUT",
-      message: expect.stringContaining("whether it was carried out or not is not known"),
+      message: expect.stringContaining("its outcome is unknown"),
     });
   });
 
-  test("can be cancelled, before they are sent and after", async () => {
+  test("can be cancelled before and after they are sent", async () => {
     const cancelled = { code: "CANCELLED" };
     const at = { pool: POOL, object: "a" };
     const steps = [{ type: "create", isExclusive: false }] as const;
@@ -124,54 +124,54 @@ describe("operations that come to no end", () => {
     await expect(none).rejects.toMatchObject(cancelled);
     const controller = new AbortController();
     const { signal } = controller;
-    world.network.detach(peerName(`osd.${primaryOf("a")}`), "silence");
+    fixture.network.detach(peerName(`osd.${primaryOf("a")}`), "silence");
     const outcome = client.operate(at, steps, { signal });
     outcome.catch(() => {});
-    await world.tree.pass(10);
+    await fixture.tree.advanceClock(10);
     controller.abort();
     await expect(outcome).rejects.toMatchObject(cancelled);
   });
 
-  test("of a pool that was deleted say so", async () => {
-    await world.publish((map) => {
+  test("fail if their pool is deleted", async () => {
+    await fixture.publish((map) => {
       const [pools, poolSettings] = [new Map(map.pools), new Map(map.poolSettings)];
       pools.delete(POOL);
       poolSettings.delete(POOL);
       return { ...map, pools, poolSettings };
     });
     const deleted = { code: "REMOTE_FAILED", message: "pool 1 was deleted" };
-    await expect(world.until(append("a", "x"))).rejects.toMatchObject(deleted);
-    await expect(world.until(client.list(POOL))).rejects.toMatchObject({ code: "REMOTE_FAILED" });
+    await expect(fixture.until(append("a", "x"))).rejects.toMatchObject(deleted);
+    await expect(fixture.until(client.list(POOL))).rejects.toMatchObject({ code: "REMOTE_FAILED" });
   });
 
-  test("end with the client", async () => {
+  test("fail when the client closes", async () => {
     const outcome = append("a", "x");
     const closed = client.close();
     await expect(outcome).rejects.toMatchObject({ code: "INTERRUPTED" });
-    await world.until(closed);
+    await fixture.until(closed);
     await expect(append("a", "x")).rejects.toMatchObject({ code: "INTERRUPTED" });
-    expect(world.failures).toEqual([]);
+    expect(fixture.failures).toEqual([]);
   });
 });
 
-test("a listing has every object once, page by page, while PGs move", async () => {
+test("a paged listing returns each object once while PGs move", async () => {
   const names = Array.from({ length: 60 }, (_, index) => `object-${index}`);
-  await world.until(Promise.all(names.map((name) => append(name, "x"))));
+  await fixture.until(Promise.all(names.map((name) => append(name, "x"))));
   const listed: string[] = [];
-  let page = await world.until(client.list(POOL, { limit: 7 }));
+  let page = await fixture.until(client.list(POOL, { limit: 7 }));
   for (let count = 1; ; count++) {
     expect(page.objects.length).toBeLessThanOrEqual(7);
     listed.push(...page.objects.map(({ name }) => name));
     if (page.cursor === undefined) break;
-    if (count === 3) await world.kill(0);
-    page = await world.until(client.list(POOL, { cursor: page.cursor, limit: 7 }));
+    if (count === 3) await fixture.kill(0);
+    page = await fixture.until(client.list(POOL, { cursor: page.cursor, limit: 7 }));
   }
   expect(listed.toSorted()).toEqual(names.toSorted());
-  expect((await world.until(client.list(poolId(2)))).objects).toEqual([]);
+  expect((await fixture.until(client.list(poolId(2)))).objects).toEqual([]);
 });
 
-test("a map that is damaged fails the client, and whoever waits for it", async () => {
-  const early = await ObjectWorld.start({ withMap: false });
+test("a missing map znode fails the client and ready()", async () => {
+  const early = await ClientFixture.start({ withMap: false });
   early.tree.server.nodes.delete("/kelp/map/epoch");
   const waiting = early.client();
   await expect(early.until(waiting.ready())).rejects.toThrow();

@@ -1,6 +1,6 @@
 /**
- * A client and OSDs that hear of maps at different times, over connections that break. Whatever happens: every operation is
- * answered once, has its effect once, and those on one object in the order of their calls.
+ * Runs the objecter against OSDs that receive maps at different times, over connections that break.
+ * Every operation must complete once and take effect once, in call order for each object.
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -10,14 +10,14 @@ import { type OsdId, osdId, poolId } from "../../../cluster/base/ids.ts";
 import { OBJECTER_TICK_MS, Objecter } from "../../../cluster/client/objecter.ts";
 import type { Operation } from "../../../cluster/client/pg-queue.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { changedPgTable } from "../../../cluster/map/pg-table.ts";
+import { updatePgTable } from "../../../cluster/map/pg-table.ts";
 import type { ClientMessage, Operate } from "../../../cluster/message/osd-op.ts";
-import { osdMapWorld } from "../map/osd-map-world.ts";
-import { restarted, ToyCluster } from "./toy-osds.ts";
+import { buildOsdMap } from "../map/osd-map-fixture.ts";
+import { FakeCluster, withOsdUp } from "./fake-osds.ts";
 
 const OSD_COUNT = 4;
 const POOL = poolId(1);
-const START = osdMapWorld(
+const START = buildOsdMap(
   { racks: 1, hosts: OSD_COUNT, osds: 1 },
   { pools: [{ pgNum: 4, size: 2 }] },
 );
@@ -29,32 +29,36 @@ interface Sent {
   readonly message: Operate;
 }
 
-/** What is under way between the client and one OSD, in order. */
-interface Wire {
+/** The messages in flight between the client and one OSD, in order. */
+interface Connection {
   readonly requests: Sent[];
-  readonly answers: { readonly sent: Sent; readonly message: ClientMessage }[];
-  /** Sent, and neither answered nor lost. */
+  readonly responses: { readonly sent: Sent; readonly message: ClientMessage }[];
+  /** Requests that have neither completed nor failed. */
   readonly open: Set<Sent>;
 }
 
-class World {
-  readonly cluster = new ToyCluster(START);
+class Simulation {
+  readonly cluster = new FakeCluster(START);
   readonly calls: { readonly object: string; readonly number: number }[] = [];
   readonly outcomes = new Map<number, string[]>();
   readonly objecter = new Objecter(1, (osd, message, operation) => {
     const sent = { operation, attempt: operation.attempt, message };
-    this.wire(osd).requests.push(sent);
-    this.wire(osd).open.add(sent);
+    this.connectionTo(osd).requests.push(sent);
+    this.connectionTo(osd).open.add(sent);
   });
-  readonly #wires = new Map<OsdId, Wire>();
-  /** Of connections that the client has given up: what their OSDs have yet to read. */
-  readonly #echoes: { readonly osd: OsdId; readonly requests: Sent[] }[] = [];
+  readonly #connections = new Map<OsdId, Connection>();
+  /** Requests from broken connections that their OSDs may still read. */
+  readonly #staleRequests: { readonly osd: OsdId; readonly requests: Sent[] }[] = [];
   #nowMs = 0;
 
-  wire(osd: OsdId): Wire {
-    const wire = this.#wires.get(osd) ?? { requests: [], answers: [], open: new Set() };
-    this.#wires.set(osd, wire);
-    return wire;
+  connectionTo(osd: OsdId): Connection {
+    const connection = this.#connections.get(osd) ?? {
+      requests: [],
+      responses: [],
+      open: new Set(),
+    };
+    this.#connections.set(osd, connection);
+    return connection;
   }
 
   call(object: string): void {
@@ -70,38 +74,39 @@ class World {
       resolve: (result) => outcomes.push(result.type),
       reject: (error) => outcomes.push(error.message),
     });
-    if (operation === undefined) throw new Error("refused");
+    if (operation === undefined) throw new Error("the call was rejected");
     this.outcomes.set(operation.number, outcomes);
     this.calls.push({ object, number: operation.number });
   }
 
-  deliver(osd: OsdId, wire = this.wire(osd)): void {
-    const sent = wire.requests.shift();
-    if (sent !== undefined) this.#receive(osd, sent, wire);
+  deliver(osd: OsdId, connection = this.connectionTo(osd)): void {
+    const sent = connection.requests.shift();
+    if (sent !== undefined) this.#receive(osd, sent, connection);
   }
 
-  answer(osd: OsdId): void {
-    const wire = this.wire(osd);
-    const next = wire.answers.shift();
+  respond(osd: OsdId): void {
+    const connection = this.connectionTo(osd);
+    const next = connection.responses.shift();
     if (next === undefined) return;
-    wire.open.delete(next.sent);
-    this.objecter.answered(next.sent.operation, next.sent.attempt, next.message, EMPTY_BYTES);
+    connection.open.delete(next.sent);
+    this.objecter.onResponse(next.sent.operation, next.sent.attempt, next.message, EMPTY_BYTES);
   }
 
-  /** The OSD may yet read so many of the requests that it had not. */
-  cut(osd: OsdId, echoCount: number): void {
-    const wire = this.wire(osd);
-    this.#wires.delete(osd);
-    this.#echoes.push({ osd, requests: wire.requests.slice(0, echoCount) });
+  /** Breaks a connection. The OSD may still read the first `staleCount` undelivered requests. */
+  breakConnection(osd: OsdId, staleCount: number): void {
+    const connection = this.connectionTo(osd);
+    this.#connections.delete(osd);
+    this.#staleRequests.push({ osd, requests: connection.requests.slice(0, staleCount) });
     const error = new ClusterError("CONNECTION_LOST", "cut");
-    for (const { operation, attempt } of wire.open) this.objecter.lost(operation, attempt, error);
+    for (const { operation, attempt } of connection.open)
+      this.objecter.onError(operation, attempt, error);
   }
 
-  echo(): void {
-    const [first] = this.#echoes;
+  deliverStale(): void {
+    const [first] = this.#staleRequests;
     const sent = first?.requests.shift();
     if (first !== undefined && sent !== undefined) this.#receive(first.osd, sent, undefined);
-    else this.#echoes.shift();
+    else this.#staleRequests.shift();
   }
 
   tick(): void {
@@ -109,52 +114,52 @@ class World {
     this.objecter.tick(this.#nowMs);
   }
 
-  /** The client hears of the next epoch, or of the newest without those before it. */
-  learn(jumps: boolean): void {
+  /** Gives the client the next epoch or, if `jumps` is set, the latest. */
+  advanceMap(jumps: boolean): void {
     const { epoch = 0 } = this.objecter.map ?? {};
     const newest = this.cluster.map;
     if (epoch === newest.epoch) return;
-    if (jumps || epoch === 0) this.objecter.follow(newest, false);
-    else this.objecter.follow(this.cluster.mapOf(epoch + 1), true);
+    if (jumps || epoch === 0) this.objecter.onMap(newest, false);
+    else this.objecter.onMap(this.cluster.mapOf(epoch + 1), true);
   }
 
-  /** All is well from now on: everything that waits comes to its end. */
+  /** Heals all faults and runs until every operation has completed. */
   settle(): void {
     this.cluster.publish((map) => {
       let next: OsdMap = { ...map, flags: new Set(), pgTemp: new Map() };
-      for (let osd = 0; osd < OSD_COUNT; osd++) next = restarted(next, osd, true);
+      for (let osd = 0; osd < OSD_COUNT; osd++) next = withOsdUp(next, osd, true);
       return next;
     });
     for (let round = 0; round < 1000 && !this.objecter.isIdle; round++) {
-      this.learn(false);
+      this.advanceMap(false);
       this.objecter.flush();
       for (const osd of this.cluster.osds.values()) {
-        osd.learn();
-        while (this.wire(osd.osd).requests.length > 0) this.deliver(osd.osd);
-        while (this.wire(osd.osd).answers.length > 0) this.answer(osd.osd);
+        osd.advanceTo();
+        while (this.connectionTo(osd.osd).requests.length > 0) this.deliver(osd.osd);
+        while (this.connectionTo(osd.osd).responses.length > 0) this.respond(osd.osd);
       }
-      this.echo();
+      this.deliverStale();
       this.tick();
     }
   }
 
-  #receive(osd: OsdId, sent: Sent, wire: Wire | undefined): void {
+  #receive(osd: OsdId, sent: Sent, connection: Connection | undefined): void {
     this.cluster.osds.get(osd)?.receive({
       client: "client.a",
       message: sent.message,
       payload: Uint8Array.of(1),
-      answer: (message) => wire?.answers.push({ sent, message }),
+      respond: (message) => connection?.responses.push({ sent, message }),
     });
   }
 }
 
-/** A counterexample is printed as a list of these. */
+/** One step of a random schedule. A counterexample is printed as a list of these. */
 interface Event {
   readonly what: string;
-  readonly run: (world: World) => void;
+  readonly run: (fixture: Simulation) => void;
 }
 
-function event(what: string, run: (world: World) => void): Event {
+function event(what: string, run: (fixture: Simulation) => void): Event {
   return { what, run };
 }
 
@@ -163,58 +168,63 @@ function edit(what: string, change: (map: OsdMap) => OsdMap): Event {
 }
 
 function split(map: OsdMap): OsdMap {
-  const facts = map.pools.get(POOL);
-  if (facts === undefined) return map;
+  const pool = map.pools.get(POOL);
+  if (pool === undefined) return map;
   const [pgNum, pgpNum] = [8, 8];
-  return { ...map, pools: new Map(map.pools).set(POOL, { ...facts, pgNum, pgpNum }) };
+  return { ...map, pools: new Map(map.pools).set(POOL, { ...pool, pgNum, pgpNum }) };
 }
 
-function ledBy(map: OsdMap, seed: number, osd: OsdId): OsdMap {
-  return { ...map, pgTemp: changedPgTable(map.pgTemp, [[{ pool: POOL, seed }, [osd]]]) };
+function withPrimary(map: OsdMap, seed: number, osd: OsdId): OsdMap {
+  return { ...map, pgTemp: updatePgTable(map.pgTemp, [[{ pool: POOL, seed }, [osd]]]) };
 }
 
 const anyOsd = fc.nat(OSD_COUNT - 1).map(osdId);
-const onOsd = (what: string, run: (world: World, osd: OsdId) => void): fc.Arbitrary<Event> =>
-  anyOsd.map((osd) => event(`${what} osd.${osd}`, (world) => run(world, osd)));
+const onOsd = (what: string, run: (fixture: Simulation, osd: OsdId) => void): fc.Arbitrary<Event> =>
+  anyOsd.map((osd) => event(`${what} osd.${osd}`, (fixture) => run(fixture, osd)));
 
 const anyEvent = fc.oneof(
   {
     weight: 8,
     arbitrary: fc
       .constantFrom(...OBJECTS)
-      .map((name) => event(`call ${name}`, (world) => world.call(name))),
+      .map((name) => event(`call ${name}`, (fixture) => fixture.call(name))),
   },
   { weight: 6, arbitrary: fc.constant(event("flush", ({ objecter }) => objecter.flush())) },
-  { weight: 8, arbitrary: onOsd("deliver to", (world, osd) => world.deliver(osd)) },
-  { weight: 8, arbitrary: onOsd("answer from", (world, osd) => world.answer(osd)) },
+  { weight: 8, arbitrary: onOsd("deliver to", (fixture, osd) => fixture.deliver(osd)) },
+  { weight: 8, arbitrary: onOsd("respond from", (fixture, osd) => fixture.respond(osd)) },
   {
     weight: 3,
     arbitrary: fc
       .boolean()
-      .map((jumps) => event(jumps ? "jump" : "follow", (world) => world.learn(jumps))),
+      .map((jumps) => event(jumps ? "jump" : "follow", (fixture) => fixture.advanceMap(jumps))),
   },
-  { weight: 4, arbitrary: onOsd("map to", ({ cluster }, osd) => cluster.osds.get(osd)?.learn()) },
+  {
+    weight: 4,
+    arbitrary: onOsd("map to", ({ cluster }, osd) => cluster.osds.get(osd)?.advanceTo()),
+  },
   {
     weight: 2,
     arbitrary: fc
       .tuple(anyOsd, fc.nat(3))
-      .map(([osd, count]) => event(`cut osd.${osd} ${count}`, (world) => world.cut(osd, count))),
+      .map(([osd, count]) =>
+        event(`cut osd.${osd} ${count}`, (fixture) => fixture.breakConnection(osd, count)),
+      ),
   },
-  { weight: 2, arbitrary: fc.constant(event("echo", (world) => world.echo())) },
-  { weight: 2, arbitrary: fc.constant(event("tick", (world) => world.tick())) },
+  { weight: 2, arbitrary: fc.constant(event("echo", (fixture) => fixture.deliverStale())) },
+  { weight: 2, arbitrary: fc.constant(event("tick", (fixture) => fixture.tick())) },
   {
     weight: 3,
     arbitrary: fc
       .tuple(anyOsd, fc.boolean())
       .map(([osd, up]) =>
-        edit(`osd.${osd} ${up ? "up" : "down"}`, (map) => restarted(map, osd, up)),
+        edit(`osd.${osd} ${up ? "up" : "down"}`, (map) => withOsdUp(map, osd, up)),
       ),
   },
   {
     weight: 1,
     arbitrary: fc
       .tuple(fc.nat(3), anyOsd)
-      .map(([seed, osd]) => edit(`1.${seed} on osd.${osd}`, (map) => ledBy(map, seed, osd))),
+      .map(([seed, osd]) => edit(`1.${seed} on osd.${osd}`, (map) => withPrimary(map, seed, osd))),
   },
   { weight: 1, arbitrary: fc.constant(edit("split", split)) },
   {
@@ -227,17 +237,17 @@ const anyEvent = fc.oneof(
 
 const { KELP_LONG } = process.env;
 
-test("whatever happens, each operation is carried out once, in its object's order, and answered once", () => {
+test("under random faults, each operation executes and completes once, in order", () => {
   fc.assert(
     fc.property(fc.array(anyEvent, { maxLength: 120, size: "max" }), (events) => {
-      const world = new World();
-      for (const { run } of events) run(world);
-      world.settle();
-      const { calls, outcomes, cluster } = world;
+      const fixture = new Simulation();
+      for (const { run } of events) run(fixture);
+      fixture.settle();
+      const { calls, outcomes, cluster } = fixture;
       expect([...outcomes.values()]).toEqual(calls.map(() => ["done"]));
       for (const object of OBJECTS) {
         const own = calls.filter((call) => call.object === object);
-        const done = cluster.carriedOut.filter((line) => line.startsWith(`1/${object}#`));
+        const done = cluster.executed.filter((line) => line.startsWith(`1/${object}#`));
         expect(done).toEqual(own.map(({ number }) => `1/${object}#${number}`));
       }
     }),

@@ -1,117 +1,151 @@
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
-import { ClusterError } from "../../../cluster/base/error.ts";
-import { ConfigReader, strongest } from "../../../cluster/config/config-reader.ts";
-import type { Entry, SecretFile, Source } from "../../../cluster/config/config-sources.ts";
-import { duration, integer, Secret, secret } from "../../../cluster/config/config-value.ts";
+import {
+  ConfigReader,
+  centralEntries,
+  closestName,
+  type Entry,
+  editDistance,
+  environmentEntries,
+  flagEntries,
+  keyToName,
+  nameToVariable,
+  type Source,
+  topLayer,
+  variableToName,
+} from "../../../cluster/config/config-reader.ts";
+import { duration, integer } from "../../../cluster/config/config-value.ts";
 
 const about = "for this test";
 const table = {
   size: integer({ about, default: 3, min: 1, max: 9 }),
   downOutInterval: duration({ about, default: "10m" }),
-  clusterKey: secret({ about }),
 };
 
 function entry(source: Source, name: string, text: string, where = "here"): Entry {
   return { source, name, text, where };
 }
 
-function read(entries: readonly Entry[], readSecret?: (path: string) => SecretFile) {
-  const reader = new ConfigReader(table, readSecret);
+function read(entries: readonly Entry[]) {
+  const reader = new ConfigReader(table);
   const layers = reader.defaults();
   const problems: string[] = [];
   reader.read(entries, layers, problems);
   return { layers, problems };
 }
 
-describe("problems say where, what and what to do", () => {
-  const closedFile = (): SecretFile => ({ mode: 0o100600, text: "hunter2\n" });
+describe("error messages", () => {
   test.each<[Entry, RegExp]>([
-    [entry("file", "size", "10", "kelp.conf:7"), /^kelp\.conf:7: size is "10", expected a whole/],
+    [entry("flag", "size", "10", "--size"), /^--size: size is "10", expected an integer/],
     [entry("flag", "size", "ten"), /^here: size is "ten", expected .* at least 1, at most 9$/],
-    [entry("flag", "siz", "3"), /^here: there is no setting "siz", did you mean --size\?$/],
+    [entry("flag", "siz", "3"), /^here: unknown setting "siz", did you mean --size\?$/],
     [entry("environment", "sizes", "3"), /did you mean KELP_SIZE\?$/],
-    [entry("file", "down-out-intervall", "3s"), /did you mean down-out-interval\?$/],
-    [entry("file", "banana", "3"), /^here: there is no setting "banana"$/],
-    [entry("flag", "cluster-key", "hunter2"), /visible to every user: use --cluster-key-file or K/],
-    [entry("file", "cluster-key", "hunter2"), /use .* or KELP_CLUSTER_KEY_FILE$/],
-    [entry("central", "cluster-key", "hunter2"), /read by every daemon/],
-    [entry("central", "cluster-key-file", "/key"), /read by every daemon/],
-    [entry("environment", "cluster-key", ""), /expected a secret that is not empty$/],
-  ])("%j", (wrong, problem) => {
-    const { layers, problems } = read([wrong], closedFile);
+    [entry("central", "down-out-intervall", "3s"), /did you mean down-out-interval\?$/],
+    [entry("central", "banana", "3"), /^here: unknown setting "banana"$/],
+  ])("%j", (invalid, problem) => {
+    const { layers, problems } = read([invalid]);
     expect(problems).toEqual([expect.stringMatching(problem)]);
-    expect(problems.join()).not.toContain("hunter2");
-    expect([...layers.values()].map((own) => strongest(own).source)).not.toContain(wrong.source);
+    expect([...layers.values()].map((own) => topLayer(own).source)).not.toContain(invalid.source);
   });
 
-  test("long values are cut", () => {
-    const { problems } = read([entry("file", "size", "9".repeat(10_000))]);
+  test("truncate long values", () => {
+    const { problems } = read([entry("central", "size", "9".repeat(10_000))]);
     expect(problems[0]?.length).toBeLessThan(250);
   });
 
-  test("all of them are told, and what is right is taken", () => {
+  test("cover every invalid entry, while valid ones are applied", () => {
     const { layers, problems } = read([
-      entry("file", "size", "0"),
-      entry("file", "banana", "1"),
-      entry("file", "down-out-interval", "1s"),
+      entry("central", "size", "0"),
+      entry("central", "banana", "1"),
+      entry("central", "down-out-interval", "1s"),
     ]);
     expect(problems).toHaveLength(2);
-    expect(layers.get("downOutInterval")?.get("file")?.value).toBe(1_000);
+    expect(layers.get("downOutInterval")?.get("central")?.value).toBe(1_000);
   });
 
-  test("one source may set a setting once", () => {
-    const twice = [entry("file", "size", "4", "f:1"), entry("file", "size", "5", "f:2")];
+  test("report a setting given twice by one source", () => {
+    const twice = [entry("central", "size", "4", "f:1"), entry("central", "size", "5", "f:2")];
     const { layers, problems } = read(twice);
-    expect(problems).toEqual(["f:2: is set already, by f:1"]);
-    expect(layers.get("size")?.get("file")?.value).toBe(4);
-    const keyAndFile = [
-      entry("environment", "cluster-key", "one", "A"),
-      entry("environment", "cluster-key-file", "/key", "B"),
-    ];
-    expect(read(keyAndFile, closedFile).problems).toEqual(["B: is set already, by A"]);
+    expect(problems).toEqual(["f:2: already set by f:1"]);
+    expect(layers.get("size")?.get("central")?.value).toBe(4);
   });
 });
 
-describe("files with secrets", () => {
-  const fromFile = entry("flag", "cluster-key-file", "/etc/kelp/key", "--cluster-key-file");
+test("a table with a name that is not camelCase fails an assertion", () => {
+  expect(() => new ConfigReader({ "down-out": integer({ about }) })).toThrow(AssertionError);
+});
 
-  test.each([0o600, 0o400, 0o640, 0o660])("mode %o is taken", (mode) => {
-    const { layers, problems } = read([fromFile], () => ({ mode, text: "hunter2\n" }));
-    expect(problems).toEqual([]);
-    const given = layers.get("clusterKey")?.get("flag");
-    expect(given?.where).toBe("--cluster-key-file (/etc/kelp/key)");
-    expect(given?.value instanceof Secret && given.value.reveal()).toBe("hunter2");
-  });
-
-  test.each([0o604, 0o602, 0o644, 0o666])("mode %o is refused", (mode) => {
-    const { problems } = read([fromFile], () => ({ mode, text: "hunter2\n" }));
-    expect(problems).toEqual([expect.stringMatching(/^--cluster-key-file: .*chmod 600 \/etc/)]);
-  });
-
-  test("one that is empty or cannot be read is refused", () => {
-    const empty = read([fromFile], () => ({ mode: 0o600, text: "\n" }));
-    expect(empty.problems).toEqual([expect.stringContaining("not empty")]);
-    const missing = read([fromFile], (path) => {
-      throw new ClusterError("CONFIG_INVALID", `${path} cannot be read: no such file`);
-    });
-    expect(missing.problems).toEqual([
-      "--cluster-key-file: /etc/kelp/key cannot be read: no such file",
-    ]);
-  });
+test("hasSimilar matches misspellings, whereas has matches only exact names", () => {
+  const reader = new ConfigReader(table);
+  const names = ["size", "siza", "home", "x"];
+  expect(names.filter((name) => reader.hasSimilar(name))).toEqual(["size", "siza"]);
+  expect(names.filter((name) => reader.has(name))).toEqual(["size"]);
 });
 
 test.each([
-  ["is not camelCase", { "down-out": integer({ about }) }],
-  ["collides with another in its flag", { aB: integer({ about }), "a-b": integer({ about }) }],
-  ["collides with a secret's file", { key: secret({ about }), keyFile: integer({ about }) }],
-])("a table with a name that %s is a bug", (_what, wrong) => {
-  expect(() => new ConfigReader(wrong, undefined)).toThrow(AssertionError);
+  ["listen", "listen", "KELP_LISTEN"],
+  ["downOutInterval", "down-out-interval", "KELP_DOWN_OUT_INTERVAL"],
+  ["s3Port", "s3-port", "KELP_S3_PORT"],
+])("%s is written %s and %s", (key, name, variable) => {
+  expect(keyToName(key)).toBe(name);
+  expect(nameToVariable(name)).toBe(variable);
+  expect(variableToName(variable)).toBe(name);
 });
 
-test("a near miss counts as known but is no name, another word is neither", () => {
-  const reader = new ConfigReader(table, undefined);
-  const names = ["size", "cluster-key-file", "siza", "cluster-key-fil", "home", "x"];
-  expect(names.map((name) => reader.knows(name))).toEqual([true, true, true, true, false, false]);
-  expect(names.map((name) => reader.has(name))).toEqual([true, true, false, false, false, false]);
+describe("suggestions", () => {
+  const known = ["listen", "log-level", "down-out-interval", "size"];
+  test.each([
+    ["lisen", "listen"],
+    ["lsiten", "listen"],
+    ["loglevel", "log-level"],
+    ["down-out-intervall", "down-out-interval"],
+    ["sise", "size"],
+    ["si", undefined],
+    ["level", undefined],
+    ["something-else", undefined],
+  ])("for %s: %s", (name, meant) => {
+    expect(closestName(name, known)).toBe(meant);
+  });
+
+  test("are skipped for very long names", () => {
+    const name = "x".repeat(100_000);
+    expect(closestName(name, [name])).toBeUndefined();
+  });
+});
+
+test("editDistance matches the recursive definition", () => {
+  const naive = (left: string, right: string): number => {
+    if (left === "" || right === "") return left.length + right.length;
+    const replaced = naive(left.slice(1), right.slice(1)) + (left[0] === right[0] ? 0 : 1);
+    return Math.min(replaced, naive(left.slice(1), right) + 1, naive(left, right.slice(1)) + 1);
+  };
+  const word = fc.string({ unit: fc.constantFrom("a", "b", "c"), maxLength: 5 });
+  fc.assert(
+    fc.property(word, word, (left, right) => {
+      expect(editDistance(left, right)).toBe(naive(left, right));
+    }),
+  );
+});
+
+test("every source records the location of its entries", () => {
+  expect(flagEntries({ "log-level": "info" })).toEqual([
+    { source: "flag", name: "log-level", text: "info", where: "--log-level" },
+  ]);
+  expect(environmentEntries({ KELP_LOG_LEVEL: "info" })).toEqual([
+    { source: "environment", name: "log-level", text: "info", where: "KELP_LOG_LEVEL" },
+  ]);
+  expect(centralEntries({ "log-level": "info" })).toEqual([
+    {
+      source: "central",
+      name: "log-level",
+      text: "info",
+      where: "central configuration, log-level",
+    },
+  ]);
+});
+
+test("unprefixed and empty environment variables are ignored", () => {
+  const environment = { PATH: "/bin", KELP_SIZE: "", KELP_LISTEN: undefined, XKELP_SIZE: "1" };
+  expect(environmentEntries(environment)).toEqual([]);
 });

@@ -1,24 +1,11 @@
-import { inspect } from "node:util";
 import fc from "fast-check";
 import { describe, expect, expectTypeOf, test } from "vitest";
-import { AssertionError } from "../../../cluster/base/assert.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { defineConfig, loadConfig } from "../../../cluster/config/config.ts";
-import { type ConfigSources, SOURCES } from "../../../cluster/config/config-sources.ts";
-import {
-  address,
-  choice,
-  duration,
-  integer,
-  list,
-  type Secret,
-  secret,
-  text,
-} from "../../../cluster/config/config-value.ts";
+import type { ConfigSources } from "../../../cluster/config/config-reader.ts";
+import { choice, duration, integer } from "../../../cluster/config/config-value.ts";
 
 const table = defineConfig({
-  listen: address({ about: "where clients connect", default: "127.0.0.1:6800" }),
-  monitors: list(address, { about: "who keeps the map", default: ["a:2181"] }),
   downOutInterval: duration({
     about: "how long an OSD may be down before its data moves",
     default: "10m",
@@ -26,12 +13,11 @@ const table = defineConfig({
     runtime: true,
   }),
   size: integer({ about: "copies of an object", default: 3, min: 1, max: 9, runtime: true }),
-  queue: choice({ about: "who goes first", of: ["fifo", "mclock"], default: "mclock" }),
-  motto: text({ about: "shown at login", runtime: true }),
-  clusterKey: secret({ about: "proves membership" }),
+  queue: choice({ about: "scheduling policy", of: ["fifo", "mclock"], default: "mclock" }),
+  limit: integer({ about: "has no default", runtime: true }),
 });
 
-function refusal(sources: ConfigSources): string {
+function loadError(sources: ConfigSources): string {
   try {
     loadConfig(table, sources);
   } catch (error) {
@@ -41,130 +27,65 @@ function refusal(sources: ConfigSources): string {
   return "";
 }
 
-test("the types of the values follow from the table", () => {
+test("value types are inferred from the table", () => {
   const config = loadConfig(table, {});
-  expectTypeOf(config.get("size")).toEqualTypeOf<number>();
-  expectTypeOf(config.get("queue")).toEqualTypeOf<"fifo" | "mclock">();
-  expectTypeOf(config.get("motto")).toEqualTypeOf<string | undefined>();
-  expectTypeOf(config.values.monitors).toEqualTypeOf<readonly string[]>();
-  expectTypeOf(config.values.clusterKey).toEqualTypeOf<Secret | undefined>();
+  expectTypeOf(config.values.size).toEqualTypeOf<number>();
+  expectTypeOf(config.values.queue).toEqualTypeOf<"fifo" | "mclock">();
+  expectTypeOf(config.values.limit).toEqualTypeOf<number | undefined>();
   expect(config.values).toEqual({
-    listen: "127.0.0.1:6800",
-    monitors: ["a:2181"],
     downOutInterval: 600_000,
     size: 3,
     queue: "mclock",
-    motto: undefined,
-    clusterKey: undefined,
+    limit: undefined,
   });
 });
 
-describe("the strongest source wins", () => {
-  const layers = {
-    flag: { flags: { size: "4" } },
-    environment: { environment: { KELP_SIZE: "5" } },
-    central: { central: { size: "6" } },
-    file: { file: { path: "kelp.conf", text: "\nsize = 7" } },
-    default: {},
-  } satisfies Record<(typeof SOURCES)[number], ConfigSources>;
-  const expected = {
-    flag: { value: 4, where: "--size" },
-    environment: { value: 5, where: "KELP_SIZE" },
-    central: { value: 6, where: "central configuration, size" },
-    file: { value: 7, where: "kelp.conf:2" },
-    default: { value: 3, where: "default" },
+test("a flag overrides the environment, which overrides the central configuration", () => {
+  const sizeWith = (sources: ConfigSources): number => {
+    const config = loadConfig(table, sources);
+    config.updateCentral({ size: "6" });
+    return config.values.size;
   };
-  test.each(SOURCES)("%s, over all that are weaker", (source) => {
-    const weaker = SOURCES.slice(SOURCES.indexOf(source)).map((name) => layers[name]);
-    const config = loadConfig(table, Object.assign({}, ...weaker));
-    expect(config.get("size")).toBe(expected[source].value);
-    expect(config.sourceOf("size")).toEqual({ source, where: expected[source].where });
-  });
+  const environment = { KELP_SIZE: "5" };
+  expect(sizeWith({ environment, flags: { size: "4" } })).toBe(4);
+  expect(sizeWith({ environment })).toBe(5);
+  expect(sizeWith({})).toBe(6);
 });
 
-test("everything wrong is told at once, each with its place", () => {
-  const message = refusal({
-    flags: { sise: "3", listen: "nowhere" },
+test("reports all errors at once, with their locations", () => {
+  const message = loadError({
+    flags: { sise: "3", size: "0" },
     environment: { KELP_QUEUE: "lifo", KELP_SIZEE: "3" },
-    file: { path: "/etc/kelp.conf", text: "size = 0\nqueue\nsize = 3" },
   });
   expect(message.split("\n")).toEqual([
-    '/etc/kelp.conf:2: expected a line "name = value"',
-    '/etc/kelp.conf:1: size is "0", expected a whole number, at least 1, at most 9',
     'KELP_QUEUE: queue is "lifo", expected one of fifo, mclock',
-    'KELP_SIZEE: there is no setting "sizee", did you mean KELP_SIZE?',
-    '--sise: there is no setting "sise", did you mean --size?',
-    expect.stringMatching(/^--listen: listen is "nowhere", expected an address/),
+    'KELP_SIZEE: unknown setting "sizee", did you mean KELP_SIZE?',
+    '--sise: unknown setting "sise", did you mean --size?',
+    '--size: size is "0", expected an integer, at least 1, at most 9',
   ]);
 });
 
-test("a variable of somebody else with our prefix, and a bad central entry, are warnings", () => {
-  const config = loadConfig(table, {
-    environment: { KELP_HOME: "/srv", KELP_SIZE: "4" },
-    central: { size: "99", "from-the-future": "1" },
-  });
-  expect(config.get("size")).toBe(4);
-  expect(config.warnings).toEqual([
-    expect.stringMatching(/^central configuration, size: size is "99"/),
-    expect.stringContaining("from-the-future"),
-    expect.stringMatching(/^KELP_HOME: .* ignored$/),
-  ]);
-});
-
-test("a row explains each setting, in the order of the table", () => {
-  const config = loadConfig(table, { flags: { "down-out-interval": "90s" } });
-  const rows = config.explain();
-  expect(rows.map(({ name }) => name).slice(0, 3)).toEqual([
-    "listen",
-    "monitors",
-    "down-out-interval",
-  ]);
-  expect(rows[2]).toEqual({
-    name: "down-out-interval",
-    value: "90s",
-    source: "flag",
-    where: "--down-out-interval",
-    default: "10m",
-    expects: 'a duration such as "250ms" or "10m", at least 1s',
-    isRuntime: true,
-    about: "how long an OSD may be down before its data moves",
-  });
-});
-
-test("a secret is there for the program and masked everywhere else", () => {
-  const config = loadConfig(table, { environment: { KELP_CLUSTER_KEY: "hunter2" } });
-  expect(config.get("clusterKey")?.reveal()).toBe("hunter2");
-  expect(config.explain().at(-1)?.value).toBe("[secret]");
-  const shown = [
-    JSON.stringify([config, config.values, config.explain()]),
-    inspect([config, config.values, config.explain()], { depth: 9, showHidden: true }),
-    `${config} ${config.values.clusterKey}`,
-  ];
-  expect(shown.join()).not.toContain("hunter2");
+test("unrelated KELP_ variables are only warnings", () => {
+  const config = loadConfig(table, { environment: { KELP_HOME: "/srv", KELP_SIZE: "4" } });
+  expect(config.values.size).toBe(4);
+  expect(config.warnings).toEqual([expect.stringMatching(/^KELP_HOME: .* ignored$/)]);
 });
 
 describe("central changes", () => {
-  test("of what can change take effect at once and are told to who listens", () => {
+  test("to runtime settings apply immediately", () => {
     const config = loadConfig(table, {});
-    const seen: unknown[] = [];
-    const stop = config.onChange("size", (size) => {
-      // All values are in place before the first listener runs.
-      seen.push([size, config.get("downOutInterval")]);
-    });
     expect(config.updateCentral({ size: "5", "down-out-interval": "1h" }).changes).toEqual([
       expect.objectContaining({ name: "down-out-interval", from: "10m", to: "1h", effect: "now" }),
       expect.objectContaining({ name: "size", from: "3", to: "5", effect: "now" }),
     ]);
+    expect(config.values).toMatchObject({ size: 5, downOutInterval: 3_600_000 });
     config.updateCentral({ size: "5" });
-    expect(seen).toEqual([[5, 3_600_000]]);
-    expect(config.get("downOutInterval")).toBe(600_000);
-    stop();
+    expect(config.values.downOutInterval).toBe(600_000);
     config.updateCentral({});
-    expect(config.get("size")).toBe(3);
-    expect(seen).toHaveLength(1);
+    expect(config.values.size).toBe(3);
   });
 
-  test("of what cannot change are told, shown and kept for the restart", () => {
+  test("to other settings are deferred until a restart", () => {
     const config = loadConfig(table, {});
     expect(config.updateCentral({ queue: "fifo" }).changes).toEqual([
       {
@@ -175,74 +96,63 @@ describe("central changes", () => {
         message: "queue = fifo (was mclock) takes effect after a restart",
       },
     ]);
-    expect(config.get("queue")).toBe("mclock");
-    const row = config.explain().find(({ name }) => name === "queue");
-    expect(row).toMatchObject({ value: "mclock", source: "default", afterRestart: "fifo" });
+    expect(config.values.queue).toBe("mclock");
     expect(config.updateCentral({ queue: "fifo" }).changes).toEqual([]);
     expect(config.updateCentral({}).changes).toEqual([]);
-    expect(config.explain().every((each) => each.afterRestart === undefined)).toBe(true);
   });
 
-  test("of what a stronger source sets are told to have no effect", () => {
+  test("are reported as overridden if a flag sets the value", () => {
     const config = loadConfig(table, { flags: { size: "4" } });
     expect(config.updateCentral({ size: "5" }).changes).toEqual([
       expect.objectContaining({
         effect: "overridden",
-        message: "central configuration, size has no effect: --size is stronger",
+        message: "central configuration, size has no effect: overridden by --size",
       }),
     ]);
-    expect(config.sourceOf("size").source).toBe("flag");
+    expect(config.values.size).toBe(4);
   });
 
-  test("to the same value change only where it comes from", () => {
+  test("to the same value are not reported", () => {
     const config = loadConfig(table, {});
     expect(config.updateCentral({ size: "3", queue: "mclock" }).changes).toEqual([]);
-    expect(config.sourceOf("size").source).toBe("central");
-    expect(config.sourceOf("queue").source).toBe("central");
   });
 
-  test("from unset to an empty text are changes", () => {
+  test("distinguish unset from zero", () => {
     const config = loadConfig(table, {});
-    expect(config.updateCentral({ motto: "" }).changes).toHaveLength(1);
-    expect(config.get("motto")).toBe("");
+    expect(config.updateCentral({ limit: "0" }).changes).toHaveLength(1);
+    expect(config.values.limit).toBe(0);
     expect(config.updateCentral({}).changes).toHaveLength(1);
-    expect(config.get("motto")).toBeUndefined();
+    expect(config.values.limit).toBeUndefined();
   });
 
   test.each([
-    ["a value out of range", { motto: "new", size: "10" }],
-    ["a bad value beside an unknown name", { motto: "new", size: "ten", sizes: "4" }],
-    ["a secret", { motto: "new", "cluster-key-file": "/key" }],
+    ["a value out of range", { limit: "2", size: "10" }],
+    ["a bad value beside an unknown name", { limit: "2", size: "ten", sizes: "4" }],
   ])("with %s change nothing", (_what, entries) => {
-    const config = loadConfig(table, { central: { motto: "old" } });
-    const before = config.explain();
+    const config = loadConfig(table, {});
+    config.updateCentral({ limit: "1" });
+    const before = config.values;
     expect(() => config.updateCentral(entries)).toThrow(/central configuration, /);
-    expect(config.explain()).toEqual(before);
+    expect(config.values).toEqual(before);
   });
 
-  test("with a name that only a newer version knows pass it over, as at start", () => {
-    const central = { "from-the-future": "1", sizes: "4", motto: "new" };
+  test("skip unknown names with a warning", () => {
+    const central = { "from-the-future": "1", sizes: "4", limit: "2" };
     const config = loadConfig(table, {});
     const { changes, warnings } = config.updateCentral(central);
-    expect(changes).toEqual([expect.objectContaining({ name: "motto", to: "new", effect: "now" })]);
-    expect(config.get("motto")).toBe("new");
+    expect(changes).toEqual([expect.objectContaining({ name: "limit", to: "2", effect: "now" })]);
+    expect(config.values.limit).toBe(2);
     expect(warnings).toEqual([
-      'central configuration, from-the-future: there is no setting "from-the-future"',
-      'central configuration, sizes: there is no setting "sizes", did you mean size?',
+      'central configuration, from-the-future: unknown setting "from-the-future"',
+      'central configuration, sizes: unknown setting "sizes", did you mean size?',
     ]);
-    expect(loadConfig(table, { central }).warnings).toEqual(warnings);
   });
 
-  test("cannot be listened for where they never happen", () => {
-    const config = loadConfig(table, {});
-    expect(() => config.onChange("queue", () => {})).toThrow(AssertionError);
-  });
-
-  test("in any order end where a fresh start with the last of them would", () => {
+  test("in any sequence give the same result as a fresh start with the last one", () => {
     const entries = fc.record(
       {
         size: fc.constantFrom("3", "4", "5"),
-        motto: fc.constantFrom("", "a", "b"),
+        limit: fc.constantFrom("0", "1", "2"),
         queue: fc.constantFrom("fifo", "mclock"),
         "from-the-future": fc.constant("1"),
       },
@@ -252,16 +162,11 @@ describe("central changes", () => {
     fc.assert(
       fc.property(fc.array(entries, { minLength: 1 }), flags, (updates, fixed) => {
         const config = loadConfig(table, { flags: fixed });
-        const started = config.get("queue");
-        const told: { size: unknown; motto: unknown } = { ...config.values };
-        config.onChange("size", (value) => Object.assign(told, { size: value }));
-        config.onChange("motto", (value) => Object.assign(told, { motto: value }));
+        const started = config.values.queue;
         for (const update of updates) config.updateCentral(update);
-        const fresh = loadConfig(table, { flags: fixed, central: updates.at(-1) ?? {} });
+        const fresh = loadConfig(table, { flags: fixed });
+        fresh.updateCentral(updates.at(-1) ?? {});
         expect(config.values).toEqual({ ...fresh.values, queue: started });
-        expect([told.size, told.motto]).toEqual([fresh.get("size"), fresh.get("motto")]);
-        const afterRestart = config.explain().map((row) => row.afterRestart ?? row.value);
-        expect(afterRestart).toEqual(fresh.explain().map(({ value }) => value));
       }),
     );
   });

@@ -1,5 +1,5 @@
-"""What strangers can do below /kelp: nothing. Reads hosts and the cluster's credentials from standard
-input, a line each, so that the latter stand in no list of processes.
+"""Checks that unauthenticated clients can do nothing below /kelp. Reads the hosts and the cluster's
+credentials from standard input, one per line, so that the credentials do not appear in `ps`.
 """
 import sys
 
@@ -37,14 +37,14 @@ def is_refused(what, result):
     except NoAuthError:
         return True
     except NotEmptyError:
-        # Who may remove it is said by the node above, and that is nobody's.
+        # Deleting /kelp is governed by the ACL of its parent, which Kelp does not own.
         return what == "delete " + ROOT
-    # A transaction is answered with what became of each part.
+    # A multi reports an error per operation.
     return what.startswith("multi") and any(isinstance(part, NoAuthError) for part in value)
 
 
 def all_on(stranger, path):
-    """Everything that can be asked of a node, on its way."""
+    """Sends every kind of request for a znode."""
     everybody = [make_acl("world", "anyone", all=True)]
     transaction = stranger.transaction()
     transaction.check(path, -1)

@@ -1,127 +1,220 @@
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
-import { utf8 } from "../../../cluster/base/bytes.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
+import { epoch } from "../../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import {
   type InitResult,
   initCluster,
   readCluster,
+  waitForCluster,
 } from "../../../cluster/coordination/cluster-node.ts";
 import { readNewestMap } from "../../../cluster/coordination/map-reader.ts";
-import { DIRECTORIES, PATHS } from "../../../cluster/coordination/paths.ts";
-import { EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
+import {
+  checkpointPath,
+  checkpointPiecePath,
+  chunkPath,
+  configPath,
+  DIRECTORIES,
+  eventPath,
+  incPath,
+  PATHS,
+  parseEpochName,
+  undoPath,
+} from "../../../cluster/coordination/paths.ts";
+import { readAllNodes, readExistingNodes } from "../../../cluster/coordination/read-many.ts";
+import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
+import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { nameOf, parentOf, validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
-import { ACL, MapWorld } from "./map-world.ts";
+import { ACL, MapFixture } from "./map-fixture.ts";
 
 const FIRST = { id: "one", createdMs: 5, format: 1 };
 
 const init = (client: ZooKeeperClient, id = "one"): Promise<InitResult> =>
   initCluster(client, { id, wallMs: 5, acl: ACL });
 
-async function emptyWorld(): Promise<{ world: MapWorld; client: ZooKeeperClient }> {
-  const world = new MapWorld();
-  await world.start(...ADDRESSES);
-  return { world, client: world.tree() };
+async function startEmpty(): Promise<{ fixture: MapFixture; client: ZooKeeperClient }> {
+  const fixture = new MapFixture();
+  await fixture.start(...ADDRESSES);
+  return { fixture, client: fixture.connect() };
 }
 
-describe("a cluster", () => {
-  test("is made once, with everything closed, and begins with the empty map", async () => {
-    const { world, client } = await emptyWorld();
-    expect(await world.until(readCluster(client))).toBeUndefined();
-    expect(await world.until(init(client))).toEqual({ type: "created", cluster: FIRST });
-    expect(await world.until(readCluster(client))).toEqual(FIRST);
-    const made = [...world.server.nodes].filter(([path]) => path !== "/");
+describe("initCluster", () => {
+  test("creates private znodes and the empty map", async () => {
+    const { fixture, client } = await startEmpty();
+    expect(await fixture.until(readCluster(client))).toBeUndefined();
+    expect(await fixture.until(init(client))).toEqual({ type: "created", cluster: FIRST });
+    expect(await fixture.until(readCluster(client))).toEqual(FIRST);
+    const made = [...fixture.server.nodes].filter(([path]) => path !== "/");
     expect(made.map(([path]) => path).toSorted()).toEqual(
       [...DIRECTORIES, PATHS.mapEpoch, PATHS.cluster].toSorted(),
     );
     for (const [, { acl }] of made) expect(acl).toEqual(ACL);
-    const newest = await world.until(readNewestMap(client));
+    const newest = await fixture.until(readNewestMap(client));
     expect(newest).toEqual({ map: EMPTY_MAP, version: 0, checkpoint: 0 });
   });
 
-  test("that is there refuses another, and stays as it is", async () => {
-    const { world, client } = await emptyWorld();
-    await world.until(init(client));
-    const { zxid } = world.server;
-    expect(await world.until(init(client, "two"))).toEqual({ type: "exists", cluster: FIRST });
-    expect(world.server.zxid).toBe(zxid);
+  test("leaves an existing cluster unchanged", async () => {
+    const { fixture, client } = await startEmpty();
+    await fixture.until(init(client));
+    const { zxid } = fixture.server;
+    expect(await fixture.until(init(client, "two"))).toEqual({ type: "exists", cluster: FIRST });
+    expect(fixture.server.zxid).toBe(zxid);
   });
 
   test.each([1, 2, 5, 9, DIRECTORIES.length, DIRECTORIES.length + 2])(
-    "whose making ended at its create number %i can be made again",
+    "can be repeated after an interruption at create %i",
     async (number) => {
-      const { world, client } = await emptyWorld();
+      const { fixture, client } = await startEmpty();
       let creates = 0;
-      world.server.losesRequest = ({ op }) => {
+      fixture.server.losesRequest = ({ op }) => {
         if (op === "create2") creates += 1;
         return op === "create2" && creates === number;
       };
       const attempt = init(client).catch(() => {});
-      await world.untilTrue(() => creates === number);
-      await world.until(client.close());
-      await world.until(attempt);
-      expect(world.server.nodes.has(PATHS.cluster)).toBe(false);
-      const result = await world.until(init(world.tree()));
+      await fixture.untilTrue(() => creates === number);
+      await fixture.until(client.close());
+      await fixture.until(attempt);
+      expect(fixture.server.nodes.has(PATHS.cluster)).toBe(false);
+      const result = await fixture.until(init(fixture.connect()));
       expect(result).toEqual({ type: "created", cluster: FIRST });
     },
   );
 
   test.each([1, 8, DIRECTORIES.length + 1, DIRECTORIES.length + 2])(
-    "is made although the answer to create number %i is lost",
+    "succeeds if the response to create %i is lost",
     async (number) => {
-      const { world, client } = await emptyWorld();
+      const { fixture, client } = await startEmpty();
       let creates = 0;
-      world.server.losesReply = ({ op }) => {
+      fixture.server.losesReply = ({ op }) => {
         if (op === "create2") creates += 1;
         return op === "create2" && creates === number;
       };
-      expect(await world.until(init(client))).toEqual({ type: "created", cluster: FIRST });
+      expect(await fixture.until(init(client))).toEqual({ type: "created", cluster: FIRST });
     },
   );
 
-  test("that two make at a time is one's", async () => {
-    const { world, client } = await emptyWorld();
-    const attempts = [init(client, "one"), init(world.tree(), "two")];
-    const results = await world.until(Promise.all(attempts));
+  test("has one winner when run concurrently", async () => {
+    const { fixture, client } = await startEmpty();
+    const attempts = [init(client, "one"), init(fixture.connect(), "two")];
+    const results = await fixture.until(Promise.all(attempts));
     expect(results.map(({ type }) => type).toSorted()).toEqual(["created", "exists"]);
     expect(results[0]?.cluster).toEqual(results[1]?.cluster);
   });
 });
 
-describe("what is not a cluster of this key or program is refused:", () => {
-  test("a /kelp that is open to others", async () => {
-    const { world, client } = await emptyWorld();
-    world.server.change("/kelp", utf8(""));
-    await expect(world.until(init(client))).rejects.toMatchObject({
+describe("configuration errors:", () => {
+  test("a /kelp with an open ACL", async () => {
+    const { fixture, client } = await startEmpty();
+    fixture.server.change("/kelp", utf8(""));
+    await expect(fixture.until(init(client))).rejects.toMatchObject({
       code: "CONFIG_INVALID",
       message: expect.stringMatching(
         /^\/kelp exists with an unexpected ACL .*world:anyone:cdrwa.*super user/,
       ),
     });
-    expect(world.server.nodes.has(PATHS.map)).toBe(false);
+    expect(fixture.server.nodes.has(PATHS.map)).toBe(false);
   });
 
-  test("one in a place that is not there", async () => {
-    const { world } = await emptyWorld();
-    const client = world.client({ servers: `${ADDRESSES[0]}/none` });
-    await expect(world.until(init(client))).rejects.toMatchObject({
+  test("a chroot that does not exist", async () => {
+    const { fixture } = await startEmpty();
+    const client = fixture.client({ servers: `${ADDRESSES[0]}/none` });
+    await expect(fixture.until(init(client))).rejects.toMatchObject({
       code: "CONFIG_INVALID",
-      message: expect.stringContaining("no place for /kelp"),
+      message: expect.stringContaining("cannot create /kelp: the chroot"),
     });
   });
 
-  test("a node that something else made, or a newer program", async () => {
-    const { world, client } = await emptyWorld();
-    await world.until(init(client));
-    const data = Uint8Array.from(present(world.server.nodes.get(PATHS.cluster), "the node").data);
-    world.server.change(PATHS.cluster, utf8("{}"));
-    await expect(world.until(readCluster(client))).rejects.toMatchObject({
+  test("a foreign or newer cluster record", async () => {
+    const { fixture, client } = await startEmpty();
+    await fixture.until(init(client));
+    const data = Uint8Array.from(
+      assertDefined(fixture.server.nodes.get(PATHS.cluster), "the node").data,
+    );
+    fixture.server.change(PATHS.cluster, utf8("{}"));
+    await expect(fixture.until(readCluster(client))).rejects.toMatchObject({
       message: expect.stringContaining("is not a Kelp cluster record"),
     });
     data[data.length - 4] = 9;
-    world.server.change(PATHS.cluster, data);
-    await expect(world.until(readCluster(client))).rejects.toMatchObject({
-      message: expect.stringContaining("format is 9"),
+    fixture.server.change(PATHS.cluster, data);
+    await expect(fixture.until(readCluster(client))).rejects.toMatchObject({
+      message: expect.stringContaining("format 9 is newer"),
     });
   });
+});
+
+async function waiting() {
+  const fixture = new MapFixture();
+  await fixture.start(...ADDRESSES);
+  const client = fixture.connect();
+  const warnings: string[] = [];
+  const log = { ...SILENT_LOG, warn: (text: string) => void warnings.push(text) };
+  const shutdown = new Shutdown(SILENT_LOG);
+  const found = waitForCluster(client, { log, shutdown, clock: fixture.clock });
+  return { fixture, client, warnings, shutdown, found };
+}
+
+test("waitForCluster polls until the cluster exists, logging periodically", async () => {
+  const { fixture, client, warnings, found } = await waiting();
+  await fixture.untilTrue(() => warnings.length === 2);
+  await fixture.until(initCluster(client, { id: "one", wallMs: 5, acl: ACL }));
+  expect(await fixture.until(found)).toMatchObject({ id: "one" });
+  expect(warnings[0]).toContain("kelp cluster init");
+});
+
+test("waitForCluster rejects on shutdown", async () => {
+  const { fixture, warnings, shutdown, found } = await waiting();
+  const ended = expect(fixture.until(found)).rejects.toMatchObject({ code: "INTERRUPTED" });
+  await shutdown.close();
+  await ended;
+  expect(warnings.length).toBeLessThan(2);
+});
+
+test("znode paths are stable", () => {
+  expect([incPath(epoch(7)), undoPath(epoch(7))]).toEqual(["/kelp/map/inc/7", "/kelp/map/undo/7"]);
+  expect(checkpointPath(epoch(7))).toBe("/kelp/map/full/7");
+  expect(checkpointPiecePath(epoch(7), 0)).toBe("/kelp/map/full/7/0");
+  expect(chunkPath("7-a-0")).toBe("/kelp/map/chunk/7-a-0");
+  expect(configPath("osd.3")).toBe("/kelp/config/osd.3");
+  expect(eventPath("1.2")).toBe("/kelp/event/1.2");
+});
+
+test("DIRECTORIES has valid paths, with parents first", () => {
+  for (const [index, path] of DIRECTORIES.entries()) {
+    expect(validatePath(path)).toBeUndefined();
+    const above = parentOf(path);
+    if (above !== "/") expect(DIRECTORIES.slice(0, index)).toContain(above);
+  }
+  const leaves: string[] = [PATHS.cluster, PATHS.mapEpoch];
+  expect(Object.values(PATHS).toSorted()).toEqual([...DIRECTORIES, ...leaves].toSorted());
+});
+
+test("parseEpochName accepts only canonical epoch numbers", () => {
+  fc.assert(
+    fc.property(fc.nat({ max: Number.MAX_SAFE_INTEGER }), (value) => {
+      expect(parseEpochName(nameOf(incPath(epoch(value))))).toBe(value);
+    }),
+  );
+  const others = ["", "-1", "01", "1.0", "1e3", " 1", "a", "99999999999999999"];
+  expect(others.map(parseEpochName)).toEqual(others.map(() => undefined));
+});
+
+test("reads many znodes in path order, and reports missing ones", async () => {
+  const fixture = await MapFixture.start();
+  const names = Array.from({ length: 100 }, (_, index) => `${index}`);
+  for (const name of names) fixture.server.change(`/kelp/osd/${name}`, utf8(name));
+  const client = fixture.connect();
+  const paths = names.toReversed().map((name) => `/kelp/osd/${name}`);
+  const all = await fixture.until(readAllNodes(client, paths));
+  expect(all?.map(decodeUtf8)).toEqual(names.toReversed());
+  fixture.server.change("/kelp/osd/7", undefined);
+  expect(await fixture.until(readAllNodes(client, paths))).toBeUndefined();
+  const any = await fixture.until(readExistingNodes(client, paths));
+  expect(any.flatMap((data, index) => (data === undefined ? [paths[index]] : []))).toEqual([
+    "/kelp/osd/7",
+  ]);
+  expect(await fixture.until(readAllNodes(client, []))).toEqual([]);
 });

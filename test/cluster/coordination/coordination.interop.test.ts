@@ -1,23 +1,28 @@
-/** All that stands below /kelp, on Apache ZooKeeper and on Kelp's monitors: nothing may need more than the former has. */
+/** Runs the coordination layer against both Apache ZooKeeper and Kelp's monitors (invariant C3). */
 import { randomUUID } from "node:crypto";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { defineConfig, loadConfig } from "../../../cluster/config/config.ts";
 import { duration } from "../../../cluster/config/config-value.ts";
-import { setCentral } from "../../../cluster/coordination/central-config.ts";
-import { CentralConfigWatch } from "../../../cluster/coordination/central-config-watch.ts";
+import {
+  CentralConfigWatch,
+  setCentralConfig,
+} from "../../../cluster/coordination/central-config.ts";
 import {
   ClusterLogFollower,
   ClusterLogWriter,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
 import { initCluster, readCluster } from "../../../cluster/coordination/cluster-node.ts";
-import type { Mandate } from "../../../cluster/coordination/guarded-write.ts";
-import { openTree, treeIdentity } from "../../../cluster/coordination/identity.ts";
+import type { LeaderTerm } from "../../../cluster/coordination/guarded-write.ts";
+import {
+  deriveCoordinatorIdentity,
+  openCoordinator,
+} from "../../../cluster/coordination/identity.ts";
 import { MapPublisher } from "../../../cluster/coordination/map-publisher.ts";
 import {
   type NewestMap,
@@ -36,10 +41,10 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { LeaderElection } from "../../../cluster/zookeeper/recipe/leader-election.ts";
-import { Conversation } from "../../interop/zookeeper/conversation.ts";
 import { eachServer } from "../../interop/zookeeper/each-server.ts";
+import { InteractiveProcess } from "../../interop/zookeeper/interactive-process.ts";
 import { GatedNetwork } from "../../support/gated-network.ts";
-import { ACL, changed, flagged, KEY } from "./map-world.ts";
+import { ACL, changeHost, KEY, toggleNoout } from "./map-fixture.ts";
 
 const PYTHON = "/usr/bin/python3";
 const SCRIPT = fileURLToPath(new URL("closed-tree.py", import.meta.url));
@@ -48,11 +53,11 @@ const KAZOO = {
   debianPackage: "python3-kazoo",
 };
 
-/** The client waits ever longer before it connects again. */
+/** Few rounds, because the client's reconnect backoff grows. */
 const ROUNDS = 8;
 
-/** What was told, and whoever waits until it is as it should be. */
-class Told<T> {
+/** Records values and lets a test wait for a condition on them. */
+class Recorder<T> {
   readonly all: T[] = [];
   #wake: () => void = () => {};
 
@@ -61,8 +66,8 @@ class Told<T> {
     this.#wake();
   };
 
-  async until(holds: () => boolean): Promise<void> {
-    while (!holds()) {
+  async until(predicate: () => boolean): Promise<void> {
+    while (!predicate()) {
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
@@ -80,12 +85,12 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     for (const one of open.splice(0).toReversed()) await one.close();
   });
 
-  function tree({
+  function connect({
     network = tcpNetwork as GatedNetwork | typeof tcpNetwork,
     key = KEY,
   } = {}): ZooKeeperClient {
-    const coordinator = ensemble().addresses;
-    const client = openTree({
+    const coordinator = ensemble().connectString;
+    const client = openCoordinator({
       coordinator,
       key,
       clock: realClock,
@@ -96,16 +101,16 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     return client;
   }
 
-  interface Lead {
+  interface Leader {
     readonly client: ZooKeeperClient;
     readonly election: LeaderElection;
-    readonly mandate: Mandate;
+    readonly term: LeaderTerm;
     readonly publisher: MapPublisher;
     readonly newest: NewestMap;
   }
 
-  async function lead(client: ZooKeeperClient, checkpointEpochs = 10): Promise<Lead> {
-    const roles = new Told<string>();
+  async function lead(client: ZooKeeperClient, checkpointEpochs = 10): Promise<Leader> {
+    const roles = new Recorder<string>();
     const election = new LeaderElection({
       client,
       path: PATHS.controller,
@@ -116,13 +121,13 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     open.push({ close: () => election.stop() });
     await roles.until(() => roles.all.at(-1) === "leading");
     const newest = await readNewestMap(client);
-    const mandate = { client, check: present(election.check(), "it leads") };
-    const options = { ...mandate, newest, acl: ACL, log: SILENT_LOG, checkpointEpochs };
-    return { client, election, mandate, publisher: new MapPublisher(options), newest };
+    const term = { client, check: assertDefined(election.check(), "the leader's check") };
+    const options = { ...term, newest, acl: ACL, log: SILENT_LOG, checkpointEpochs };
+    return { client, election, term, publisher: new MapPublisher(options), newest };
   }
 
   async function publish(
-    { publisher }: Lead,
+    { publisher }: Leader,
     map: OsdMap,
     count: number,
     size = 0,
@@ -131,80 +136,80 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     for (let index = 0; index < count; index++) {
       const publication =
         index % 2 === 0
-          ? changed(newest, { osd: index % 7, host: `${newest.epoch}-`, size })
-          : flagged(newest);
+          ? changeHost(newest, { osd: index % 7, host: `${newest.epoch}-`, size })
+          : toggleNoout(newest);
       expect(await publisher.publish(publication)).toBe("published");
       newest = publication.map;
     }
     return newest;
   }
 
-  test("is made once, and opens to its key alone", async () => {
-    const client = tree();
+  test("is initialized once, and is accessible only with its key", async () => {
+    const client = connect();
     const id = randomUUID();
     const made = await initCluster(client, { id, wallMs: 5, acl: ACL });
     expect(made).toMatchObject({ type: "created", cluster: { id } });
     const again = await initCluster(client, { id: randomUUID(), wallMs: 6, acl: ACL });
     expect(again).toEqual({ type: "exists", cluster: made.cluster });
     const key = new Uint8Array(32).fill(9);
-    const stranger = tree({ key });
-    await expect(readCluster(stranger)).rejects.toMatchObject({ code: "CONFIG_INVALID" });
-    const { acl } = treeIdentity(key);
-    await expect(initCluster(stranger, { id, wallMs: 7, acl })).rejects.toMatchObject({
+    const outsider = connect({ key });
+    await expect(readCluster(outsider)).rejects.toMatchObject({ code: "CONFIG_INVALID" });
+    const { acl } = deriveCoordinatorIdentity(key);
+    await expect(initCluster(outsider, { id, wallMs: 7, acl })).rejects.toMatchObject({
       code: "CONFIG_INVALID",
       message: expect.stringContaining("not accessible with this key"),
     });
   });
 
-  test("has every epoch told to all subscribers, large ones too, and is trimmed", async () => {
+  test("delivers every epoch to all subscribers, including large ones, and can be trimmed", async () => {
     const subscribers = Array.from({ length: 5 }, () => {
-      const told = new Told<number>();
+      const reported = new Recorder<number>();
       const subscription = new MapSubscription({
-        client: tree(),
+        client: connect(),
         log: SILENT_LOG,
-        onMap: ({ epoch: of }) => told.note(of),
+        onMap: (map) => reported.note(map.epoch),
         onFailure: fail,
       });
       open.push({ close: () => subscription.stop() });
-      return { told, subscription };
+      return { reported, subscription };
     });
-    for (const { told } of subscribers) await told.until(() => told.all.length > 0);
-    const first = await lead(tree());
-    const { client, mandate, publisher } = first;
+    for (const { reported } of subscribers) await reported.until(() => reported.all.length > 0);
+    const first = await lead(connect());
+    const { client, term, publisher } = first;
     let map = await publish(first, first.newest.map, 25);
     map = await publish(first, map, 3, 1_500_000);
     map = await publish(first, map, 5);
     await publisher.idle();
-    for (const { told, subscription } of subscribers) {
-      await told.until(() => told.all.at(-1) === map.epoch);
+    for (const { reported, subscription } of subscribers) {
+      await reported.until(() => reported.all.at(-1) === map.epoch);
       expect(subscription.map).toEqual(map);
-      expect(told.all).toEqual(Array.from({ length: map.epoch + 1 }, (_, index) => index));
+      expect(reported.all).toEqual(Array.from({ length: map.epoch + 1 }, (_, index) => index));
     }
     expect((await client.getChildren(PATHS.mapChunk)).children.length).toBeGreaterThan(5);
-    expect((await readNewestMap(tree())).map).toEqual(map);
+    expect((await readNewestMap(connect())).map).toEqual(map);
     expect(await readUndo(client, map.epoch)).toMatchObject({ epoch: map.epoch });
 
-    const outcome = await trimMap(mandate, map.epoch);
+    const outcome = await trimMap(term, map.epoch);
     expect(outcome).toMatchObject({ type: "trimmed" });
     const kept: number[] = [];
     for await (const record of readHistory(client, { from: epoch(0), to: map.epoch }))
       kept.push(record.epoch);
     expect(kept.length).toBeLessThan(14);
     expect(kept.at(-1)).toBe(map.epoch);
-    expect((await readNewestMap(tree())).map).toEqual(map);
+    expect((await readNewestMap(connect())).map).toEqual(map);
     map = await publish(first, map, 1);
-    expect((await readNewestMap(tree())).map).toEqual(map);
+    expect((await readNewestMap(connect())).map).toEqual(map);
   });
 
-  test("has each epoch once, however often its controller loses the connection", async () => {
+  test("publishes each epoch once despite repeated connection loss", async () => {
     const gate = new GatedNetwork(tcpNetwork);
-    const first = await lead(tree({ network: gate }));
+    const first = await lead(connect({ network: gate }));
     let { map } = first.newest;
     const before = await readEpochNode(first.client);
     for (let round = 0; round < ROUNDS; round++) {
-      const publication = changed(map, { osd: round % 7, host: `gate ${round}-` });
+      const publication = changeHost(map, { osd: round % 7, host: `gate ${round}-` });
       const outcome = first.publisher.publish(publication);
-      // At another moment each time: some requests were carried out by then, and some never left.
+      // Vary the timing, so that some requests have executed and others have not been sent.
       for (let turn = 0; turn < round * 3; turn++)
         await new Promise((resolve) => setImmediate(resolve));
       gate.close();
@@ -212,25 +217,25 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
       expect(await outcome).toBe("published");
       map = publication.map;
     }
-    const reader = tree();
+    const reader = connect();
     await reader.sync(PATHS.root);
     expect((await readNewestMap(reader)).map).toEqual(map);
     expect((await readEpochNode(reader)).version).toBe(before.version + ROUNDS);
   });
 
-  test("takes nothing from a controller that was deposed while it was cut off", async () => {
+  test("fences out a controller that was deposed during a partition", async () => {
     const gate = new GatedNetwork(tcpNetwork);
-    const first = await lead(tree({ network: gate }));
+    const first = await lead(connect({ network: gate }));
     gate.close();
-    const late = first.publisher.publish(changed(first.newest.map, { host: "late" }));
-    const admin = tree();
-    await admin.delete(present(first.election.ownPath, "its node"));
-    const second = await lead(tree());
+    const late = first.publisher.publish(changeHost(first.newest.map, { host: "late" }));
+    const admin = connect();
+    await admin.delete(assertDefined(first.election.ownPath, "its node"));
+    const second = await lead(connect());
     const map = await publish(second, second.newest.map, 1);
     gate.open();
     expect(await late).toBe("deposed");
-    const { client, mandate } = first;
-    expect(await trimMap(mandate, map.epoch)).toEqual({ type: "deposed" });
+    const { client, term } = first;
+    expect(await trimMap(term, map.epoch)).toEqual({ type: "deposed" });
     await client.sync(PATHS.root);
     expect((await readNewestMap(client)).map).toEqual(map);
   });
@@ -238,11 +243,9 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
   test("configures daemons while they run", async () => {
     const table = defineConfig({ grace: duration({ about: "a", default: "5s", runtime: true }) });
     const config = loadConfig(table, {});
-    const graces = new Told<number>();
-    config.onChange("grace", graces.note);
-    const updates = new Told<unknown>();
+    const updates = new Recorder<unknown>();
     const watch = new CentralConfigWatch({
-      client: tree(),
+      client: connect(),
       daemon: peerName("osd.3"),
       table,
       config,
@@ -252,29 +255,25 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     });
     open.push({ close: () => watch.stop() });
     await updates.until(() => updates.all.length > 0);
-    const admin = tree();
-    for (const [who, text] of [
-      ["global", "6s"],
-      ["osd.3", "8s"],
-    ] as const) {
-      await setCentral(admin, { osd: table }, { who, name: "grace", text });
-      await graces.until(() => graces.all.at(-1) === config.get("grace") && graces.all.length > 0);
-    }
-    await graces.until(() => graces.all.at(-1) === 8_000);
+    const admin = connect();
+    await setCentralConfig(admin, { osd: table }, { who: "global", name: "grace", text: "6s" });
+    await updates.until(() => config.values.grace === 6_000);
+    await setCentralConfig(admin, { osd: table }, { who: "osd.3", name: "grace", text: "8s" });
+    await updates.until(() => config.values.grace === 8_000);
     await admin.delete("/kelp/config/osd.3/grace");
-    await graces.until(() => graces.all.at(-1) === 6_000);
+    await updates.until(() => config.values.grace === 6_000);
   });
 
-  test("lists daemons, and lets one take the place of its own predecessor", async () => {
-    const seen = new Told<string>();
+  test("lists daemons, and lets a restarted one replace its predecessor", async () => {
+    const seen = new Recorder<string>();
     const watch = new RegistrationWatch({
-      client: tree(),
+      client: connect(),
       kind: "osd",
       log: SILENT_LOG,
       onChange: (changes) => {
         for (const change of changes) {
           seen.note(
-            change.type === "vanished" ? "vanished" : `${change.type} ${change.daemon.nonce}`,
+            change.type === "removed" ? "removed" : `${change.type} ${change.daemon.nonce}`,
           );
         }
       },
@@ -288,7 +287,7 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
       onFailure: (error: unknown) => void = fail,
     ): void => {
       const registration = registerDaemon({
-        client: tree({ network }),
+        client: connect({ network }),
         kind: "osd",
         name: "3",
         daemon: { ...daemon, nonce },
@@ -297,9 +296,9 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
       open.push({ close: () => registration.stop() });
     };
     const gate = new GatedNetwork(tcpNetwork);
-    // When it comes back it hears that another one has its name.
+    // This registration fails when it reconnects, because its name has been taken.
     start(1, gate, () => {});
-    await seen.until(() => seen.all.at(-1) === "appeared 1");
+    await seen.until(() => seen.all.at(-1) === "added 1");
     gate.close();
     start(2, new GatedNetwork(tcpNetwork));
     await seen.until(() => / 2$/.test(seen.all.at(-1) ?? ""));
@@ -307,10 +306,10 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     gate.open();
   });
 
-  test("keeps a log that others follow", async () => {
-    const events = new Told<string>();
+  test("keeps a cluster log that can be followed", async () => {
+    const events = new Recorder<string>();
     const follower = new ClusterLogFollower({
-      client: tree(),
+      client: connect(),
       from: 1,
       onEvents: (some) => {
         for (const { number, text } of some) events.note(`${number} ${text}`);
@@ -318,8 +317,8 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
       onFailure: fail,
     });
     open.push({ close: () => follower.stop() });
-    const { mandate, client } = await lead(tree());
-    const writer = new ClusterLogWriter({ ...mandate, acl: ACL, log: SILENT_LOG });
+    const { term, client } = await lead(connect());
+    const writer = new ClusterLogWriter({ ...term, acl: ACL, log: SILENT_LOG });
     for (let index = 1; index <= 1_250; index++) {
       writer.append({ wallMs: index, level: "info", text: `event ${index}` });
       if (index % 250 === 0) await writer.flushed();
@@ -330,18 +329,18 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     expect(all.at(-1)).toMatchObject({ number: 1_250, text: "event 1250" });
   });
 
-  async function closedNodes(client: ZooKeeperClient, path: string): Promise<number> {
+  async function countPrivateNodes(client: ZooKeeperClient, path: string): Promise<number> {
     expect((await client.getAcl(path)).acl, path).toEqual(ACL);
     const { children } = await client.getChildren(path);
-    const below = children.map((name) => closedNodes(client, childPath(path, name)));
+    const below = children.map((name) => countPrivateNodes(client, childPath(path, name)));
     return (await Promise.all(below)).reduce((sum, count) => sum + count, 1);
   }
 
-  test("is closed to anonymous clients and to those of other identities, every node of it", async () => {
-    const { publisher, newest, client } = await lead(tree());
-    await publisher.publish(changed(newest.map, { host: "large", size: 600_000 }));
+  test("denies anonymous clients and other identities on every znode", async () => {
+    const { publisher, newest, client } = await lead(connect());
+    await publisher.publish(changeHost(newest.map, { host: "large", size: 600_000 }));
     const daemon = { address: "127.0.0.1:1", nonce: 1, host: "a", version: "1", uuid: "u" };
-    const registered = new Told<string>();
+    const registered = new Recorder<string>();
     for (const kind of ["osd", "gateway", "monitor", "agent"] as const) {
       const onRegistered = (): void => registered.note(kind);
       const one = registerDaemon({
@@ -355,16 +354,16 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
       open.push({ close: () => one.stop() });
     }
     await registered.until(() => registered.all.length === 4);
-    const count = await closedNodes(client, PATHS.root);
+    const count = await countPrivateNodes(client, PATHS.root);
     expect(count).toBeGreaterThan(50);
-    const script = new Conversation({ file: PYTHON, args: [SCRIPT] });
+    const script = new InteractiveProcess({ file: PYTHON, args: [SCRIPT] });
     open.push({ close: () => script.stop() });
-    script.say(ensemble().addresses);
-    script.say(treeIdentity(KEY).credentials.reveal());
-    const heard = await script.hear(/^closed: .*$/m);
-    expect(heard).toContain(
+    script.send(ensemble().connectString);
+    script.send(deriveCoordinatorIdentity(KEY).credentials.reveal());
+    const output = await script.expectOutput(/^closed: .*$/m);
+    expect(output).toContain(
       `closed: ${count} nodes below agent config controller event gateway map monitor osd`,
     );
-    expect(await script.ended()).toBe(0);
+    expect(await script.waitForExit()).toBe(0);
   });
 });

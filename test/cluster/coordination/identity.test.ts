@@ -1,13 +1,19 @@
+import { chmod, readdir, readFile, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { inspect } from "node:util";
-import { expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { toHex } from "../../../cluster/base/bytes.ts";
-import { treeIdentity } from "../../../cluster/coordination/identity.ts";
+import { deriveCoordinatorIdentity } from "../../../cluster/coordination/identity.ts";
+import { createKeyFile, readClusterKey } from "../../../cluster/coordination/key-file.ts";
+import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { KEY, MapWorld } from "./map-world.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { KEY, MapFixture } from "./map-fixture.ts";
 
-const credentialsOf = (key: Uint8Array): string => treeIdentity(key).credentials.reveal();
+const credentialsOf = (key: Uint8Array): string =>
+  deriveCoordinatorIdentity(key).credentials.reveal();
 
-test("the identity follows from the key, and does not give it away", () => {
+test("the identity is derived from the key without containing it", () => {
   const credentials = credentialsOf(KEY);
   expect(credentials).toMatch(/^kelp:[0-9a-f]{64}$/);
   expect(credentialsOf(Uint8Array.from(KEY))).toBe(credentials);
@@ -15,51 +21,142 @@ test("the identity follows from the key, and does not give it away", () => {
   expect(credentialsOf(new Uint8Array(32).fill(8))).not.toBe(credentials);
 });
 
-test("the identity of a key stays what it was: trees are closed by it", () => {
-  // Computed by hand: HMAC-SHA-256 of the purpose and 01, under that of the key under zeros.
+test("the derivation is stable, because existing ACLs depend on it", () => {
+  // HKDF-SHA-256 of the all-zero key, computed independently.
   const password = "8a86b3b000ccef986ba09d631781534fb0a8278af65dfa26f6ab2f122dd01b1d";
   expect(credentialsOf(new Uint8Array(32))).toBe(`kelp:${password}`);
 });
 
-test("the ACL lets this identity do everything, and nobody else anything", () => {
-  const { acl, credentials } = treeIdentity(KEY);
+test("the ACL grants all permissions to this identity only", () => {
+  const { acl, credentials } = deriveCoordinatorIdentity(KEY);
   expect(acl).toEqual([
     { perms: 31, id: { scheme: "digest", id: digestId(credentials.reveal()) } },
   ]);
 });
 
-test("the password does not come into a log by accident", () => {
-  const identity = treeIdentity(KEY);
+test("the password is masked in inspect and JSON output", () => {
+  const identity = deriveCoordinatorIdentity(KEY);
   const [, password = ""] = identity.credentials.reveal().split(":");
   expect(inspect(identity, { depth: 5, showHidden: true })).not.toContain(password);
   expect(JSON.stringify(identity)).not.toContain(password);
 });
 
-test("a session authenticates before it asks for anything, on every connection", async () => {
-  const world = await MapWorld.start();
+test("a session authenticates before any request, on every connection", async () => {
+  const fixture = await MapFixture.start();
   const order: string[] = [];
-  world.server.losesRequest = ({ op }) => {
+  fixture.server.losesRequest = ({ op }) => {
     if (op !== "ping") order.push(op);
     return false;
   };
-  const client = world.tree();
-  await world.until(client.exists("/kelp"));
-  world.server.cut();
-  await world.untilTrue(() => client.status === "disconnected");
-  await world.until(client.exists("/kelp"));
+  const client = fixture.connect();
+  await fixture.until(client.exists("/kelp"));
+  fixture.server.dropConnections();
+  await fixture.untilTrue(() => client.status === "disconnected");
+  await fixture.until(client.exists("/kelp"));
   const { sessionId } = client;
-  world.server.expire(sessionId);
-  await world.untilTrue(() => client.status === "connected" && client.sessionId !== sessionId);
-  await world.until(client.exists("/kelp"));
+  fixture.server.expire(sessionId);
+  await fixture.untilTrue(() => client.status === "connected" && client.sessionId !== sessionId);
+  await fixture.until(client.exists("/kelp"));
   expect(order).toEqual(["auth", "exists", "auth", "exists", "auth", "exists"]);
 });
 
-test("what a session creates is closed", async () => {
-  const world = await MapWorld.start();
-  const client = world.tree();
-  await world.until(client.create("/kelp/x"));
-  await world.until(client.transaction().create("/kelp/y").commit());
-  const { acl } = treeIdentity(KEY);
-  expect(world.server.nodes.get("/kelp/x")?.acl).toEqual(acl);
-  expect(world.server.nodes.get("/kelp/y")?.acl).toEqual(acl);
+test("a session creates znodes with the private ACL", async () => {
+  const fixture = await MapFixture.start();
+  const client = fixture.connect();
+  await fixture.until(client.create("/kelp/x"));
+  await fixture.until(client.transaction().create("/kelp/y").commit());
+  const { acl } = deriveCoordinatorIdentity(KEY);
+  expect(fixture.server.nodes.get("/kelp/x")?.acl).toEqual(acl);
+  expect(fixture.server.nodes.get("/kelp/y")?.acl).toEqual(acl);
+});
+
+describe("the key file", () => {
+  const DIGITS = "0123456789abcdef".repeat(4);
+
+  let directory: string;
+  let path: string;
+  beforeEach(() => {
+    directory = temporaryDirectory();
+    path = join(directory, "key");
+  });
+
+  describe("readClusterKey", () => {
+    test("accepts 64 hexadecimal digits, ignoring surrounding whitespace", async () => {
+      await writeFile(path, `\n${DIGITS.toUpperCase()} \n`, { mode: 0o600 });
+      const key = await readClusterKey(path);
+      expect(Buffer.from(key).toString("hex")).toBe(DIGITS);
+      expect(key.byteLength).toBe(CLUSTER_KEY_SIZE);
+    });
+
+    test.each([
+      ["is too short", DIGITS.slice(1)],
+      ["is too long", `${DIGITS}0`],
+      ["is not hexadecimal", "g".repeat(64)],
+      ["is empty", ""],
+    ])("rejects a file that %s, and says how to create a key", async (_, text) => {
+      await writeFile(path, text, { mode: 0o600 });
+      await expect(readClusterKey(path)).rejects.toMatchObject({
+        code: "CONFIG_INVALID",
+        message: expect.stringContaining("openssl rand -hex 32"),
+      });
+    });
+
+    test.each([0o640, 0o604, 0o660])(
+      "rejects a file accessible to others (mode %o)",
+      async (mode) => {
+        await writeFile(path, DIGITS, { mode: 0o600 });
+        await chmod(path, mode);
+        await expect(readClusterKey(path)).rejects.toMatchObject({
+          code: "CONFIG_INVALID",
+          message: expect.stringContaining(`chmod 600 ${path}`),
+        });
+      },
+    );
+
+    test("reports a missing file", async () => {
+      await expect(readClusterKey(path)).rejects.toMatchObject({
+        code: "CONFIG_INVALID",
+        message: expect.stringContaining("ENOENT"),
+      });
+    });
+  });
+
+  describe("createKeyFile", () => {
+    test("writes 64 digits and a newline with mode 600", async () => {
+      const key = await createKeyFile(path);
+      expect(await readFile(path, "utf8")).toMatch(/^[0-9a-f]{64}\n$/);
+      expect((await stat(path)).mode & 0o777).toBe(0o600);
+      expect(Buffer.from(await readClusterKey(path)).equals(key)).toBe(true);
+      expect(await readdir(directory)).toEqual(["key"]);
+    });
+
+    test("generates a different key each time", async () => {
+      const keys = await Promise.all([createKeyFile(path), createKeyFile(`${path}2`)]);
+      expect(Buffer.from(keys[0]).equals(keys[1])).toBe(false);
+    });
+
+    test("does not overwrite an existing file", async () => {
+      await writeFile(path, "precious");
+      await expect(createKeyFile(path)).rejects.toMatchObject({
+        code: "CONFIG_INVALID",
+        message: expect.stringContaining("will not be overwritten"),
+      });
+      expect(await readFile(path, "utf8")).toBe("precious");
+      expect(await readdir(directory)).toEqual(["key"]);
+    });
+
+    test("has one winner when run concurrently", async () => {
+      const attempts = await Promise.allSettled([createKeyFile(path), createKeyFile(path)]);
+      expect(attempts.map(({ status }) => status).toSorted()).toEqual(["fulfilled", "rejected"]);
+      const made = attempts.find((attempt) => attempt.status === "fulfilled")?.value;
+      expect(Buffer.from(made ?? []).equals(await readClusterKey(path))).toBe(true);
+    });
+
+    test("reports why the file cannot be written", async () => {
+      await expect(createKeyFile(join(directory, "none", "key"))).rejects.toMatchObject({
+        code: "CONFIG_INVALID",
+        message: expect.stringContaining("ENOENT"),
+      });
+    });
+  });
 });

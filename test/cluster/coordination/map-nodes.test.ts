@@ -4,46 +4,46 @@ import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import {
-  CHUNK_COUNT_MAX,
-  checkpointHead,
+  checkpointHeader,
   decodeBody,
-  EMBEDDED_SIZE_MAX,
   encodeRecord,
   encodeUndo,
   epochNode,
   epochOfChunk,
   joinChunks,
-  PIECE_SIZE_MAX,
+  MAX_CHUNKS,
+  MAX_EMBEDDED_SIZE,
+  MAX_PIECE_SIZE,
   prepareBody,
   splitBytes,
 } from "../../../cluster/coordination/map-nodes.ts";
-import { EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
+import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { createOp } from "../../../cluster/zookeeper/client/transaction.ts";
 import { multiRequest } from "../../../cluster/zookeeper/protocol/multi-records.ts";
-import { ACL, changed } from "./map-world.ts";
+import { ACL, changeHost } from "./map-fixture.ts";
 
 /** ZooKeeper's jute.maxbuffer. */
-const REQUEST_SIZE_MAX = 0xfffff;
-const NAMED = { of: epoch(7), token: "abc" };
+const MAX_REQUEST_SIZE = 0xfffff;
+const NAMED = { mapEpoch: epoch(7), token: "abc" };
 const content = (size: number): Uint8Array => randomBytes(createPrng(size), size);
 
-describe("a body", () => {
-  const sizes = [0, 1, 1000, PIECE_SIZE_MAX - 6, PIECE_SIZE_MAX, PIECE_SIZE_MAX + 1, 1_000_000];
+describe("an encoded incremental", () => {
+  const sizes = [0, 1, 1000, MAX_PIECE_SIZE - 6, MAX_PIECE_SIZE, MAX_PIECE_SIZE + 1, 1_000_000];
 
-  test.each(sizes)("of %i bytes comes back, from a node and perhaps chunks", (size) => {
+  test.each(sizes)("of %i bytes round-trips, in chunks if necessary", (size) => {
     const body = content(size);
     const { node, chunks } = prepareBody(body, NAMED);
-    expect(node.byteLength).toBeLessThanOrEqual(PIECE_SIZE_MAX);
-    for (const { data } of chunks) expect(data.byteLength).toBeLessThanOrEqual(PIECE_SIZE_MAX);
+    expect(node.byteLength).toBeLessThanOrEqual(MAX_PIECE_SIZE);
+    for (const { data } of chunks) expect(data.byteLength).toBeLessThanOrEqual(MAX_PIECE_SIZE);
     const stored = decodeBody(node);
-    if (stored.type === "whole") {
+    if (stored.type === "inline") {
       expect(chunks).toEqual([]);
       expect(equalBytes(stored.body, body)).toBe(true);
       return;
     }
-    expect(size).toBeGreaterThan(PIECE_SIZE_MAX - 100);
+    expect(size).toBeGreaterThan(MAX_PIECE_SIZE - 100);
     expect(stored.names).toEqual(chunks.map(({ name }) => name));
     const joined = joinChunks(
       stored,
@@ -52,28 +52,28 @@ describe("a body", () => {
     expect(equalBytes(joined, body)).toBe(true);
   });
 
-  test("whose chunks are others is refused", () => {
+  test("with missing or reordered chunks is rejected", () => {
     const { node, chunks } = prepareBody(content(600_000), NAMED);
     const stored = decodeBody(node);
     const pieces = chunks.map(({ data }) => data);
-    if (stored.type !== "chunks") throw new Error("it is large");
+    if (stored.type !== "chunks") throw new Error("expected a chunked body");
     expect(() => joinChunks(stored, pieces.slice(1))).toThrow(CodecError);
     expect(() => joinChunks(stored, pieces.toReversed())).toThrow(CodecError);
   });
 
-  test("has chunks of its epoch and attempt", () => {
+  test("has chunks named after its epoch and token", () => {
     const names = prepareBody(content(600_000), NAMED).chunks.map(({ name }) => name);
     expect(names).toEqual(["7-abc-0", "7-abc-1", "7-abc-2"]);
     expect(names.map(epochOfChunk)).toEqual([7, 7, 7]);
     expect(["", "x-1-0", "-7"].map(epochOfChunk)).toEqual([undefined, undefined, undefined]);
   });
 
-  test("is cut into pieces that are all of it", () => {
+  test("is split into full-size chunks without loss", () => {
     fc.assert(
-      fc.property(fc.nat({ max: 3 * PIECE_SIZE_MAX }), (size) => {
+      fc.property(fc.nat({ max: 3 * MAX_PIECE_SIZE }), (size) => {
         const pieces = splitBytes(content(size));
         expect(equalBytes(Buffer.concat(pieces), content(size))).toBe(true);
-        for (const piece of pieces.slice(0, -1)) expect(piece.byteLength).toBe(PIECE_SIZE_MAX);
+        for (const piece of pieces.slice(0, -1)) expect(piece.byteLength).toBe(MAX_PIECE_SIZE);
         expect(pieces.at(-1)?.byteLength).not.toBe(0);
       }),
       { numRuns: 20 },
@@ -81,18 +81,18 @@ describe("a body", () => {
   });
 });
 
-test("the largest publish and the largest piece are requests that any server takes", () => {
-  const largest = new Uint8Array(PIECE_SIZE_MAX);
+test("the largest possible publish fits within jute.maxbuffer", () => {
+  const largest = new Uint8Array(MAX_PIECE_SIZE);
   const names = Array.from(
-    { length: CHUNK_COUNT_MAX },
+    { length: MAX_CHUNKS },
     (_, index) => `${2 ** 52}-${"f".repeat(17)}-${index}`,
   );
-  expect(JSON.stringify(names).length).toBeLessThan(PIECE_SIZE_MAX);
+  expect(JSON.stringify(names).length).toBeLessThan(MAX_PIECE_SIZE);
   const newest = encode(epochNode, {
     epoch: epoch(2 ** 52),
     digest: 2n ** 64n - 1n,
     checkpoint: epoch(2 ** 52),
-    increment: new Uint8Array(EMBEDDED_SIZE_MAX),
+    incremental: new Uint8Array(MAX_EMBEDDED_SIZE),
   });
   const publish = encode(multiRequest, [
     { type: "check", path: `/kelp/controller/n-${"f".repeat(64)}-0000000000`, version: -1 },
@@ -100,30 +100,30 @@ test("the largest publish and the largest piece are requests that any server tak
     createOp("/kelp/map/inc/1", largest, { acl: ACL }),
     createOp("/kelp/map/undo/1", largest, { acl: ACL }),
   ]);
-  expect(publish.byteLength).toBeLessThan(REQUEST_SIZE_MAX);
+  expect(publish.byteLength).toBeLessThan(MAX_REQUEST_SIZE);
 });
 
-test("records, inverses, the epoch node and a checkpoint's head come back", () => {
-  const { map, record, undo } = changed(EMPTY_MAP);
+test("the epoch znode and the checkpoint header round-trip", () => {
+  const { map, record, undo } = changeHost(EMPTY_MAP);
   const node = {
     epoch: map.epoch,
     digest: map.digest,
     checkpoint: epoch(0),
-    increment: encodeRecord(record),
+    incremental: encodeRecord(record),
   };
   expect(decode(epochNode, encode(epochNode, node))).toEqual(node);
   expect(encodeUndo(undo).byteLength).toBeGreaterThan(0);
   const head = { digest: 5n, size: 9, pieceCount: 2 };
-  expect(decode(checkpointHead, encode(checkpointHead, head))).toEqual(head);
+  expect(decode(checkpointHeader, encode(checkpointHeader, head))).toEqual(head);
 });
 
-test("bytes at random are refused, and nothing else happens", () => {
+test("decoding random bytes throws only CodecError", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
       for (const read of [
         () => decodeBody(bytes),
         () => decode(epochNode, bytes),
-        () => decode(checkpointHead, bytes),
+        () => decode(checkpointHeader, bytes),
       ]) {
         try {
           read();

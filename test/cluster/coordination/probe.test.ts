@@ -1,95 +1,147 @@
-import { beforeEach, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { epoch, peerName } from "../../../cluster/base/ids.ts";
-import { PROBE_MS, type ProbeOutcome, probe } from "../../../cluster/coordination/probe.ts";
+import { sendFourLetterWord } from "../../../cluster/coordination/four-letter-word.ts";
+import { PROBE_TIMEOUT_MS, type ProbeOutcome, probe } from "../../../cluster/coordination/probe.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { ByteStream } from "../../../cluster/net/stream.ts";
-import { addressOf, ControllerWorld } from "../../monitor/controller/daemon/controller-fixture.ts";
+import { tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { FakeFourLetterServer } from "../../cli/commands/monitor/fake-four-letter-server.ts";
+import {
+  addressOf,
+  ControllerFixture,
+} from "../../monitor/controller/daemon/controller-fixture.ts";
 
-const PEER = peerName("osd.1");
-const SELF = peerName("osd.2");
+describe("probe", () => {
+  const PEER = peerName("osd.1");
+  const SELF = peerName("osd.2");
 
-let world: ControllerWorld;
-let handed: Uint8Array[];
-beforeEach(async () => {
-  handed = [];
-  world = await ControllerWorld.open();
+  let fixture: ControllerFixture;
+  let handed: Uint8Array[];
+  beforeEach(async () => {
+    handed = [];
+    fixture = await ControllerFixture.open();
+  });
+
+  /** Runs a probe, and returns its outcome and duration. */
+  async function probed(): Promise<{ outcome: ProbeOutcome; tookMs: number }> {
+    const fromMs = fixture.clock.nowMs();
+    const outcome = await fixture.until(
+      probe({
+        peer: PEER,
+        address: addressOf(PEER),
+        nonce: 5,
+        epoch: epoch(3),
+        onResponse: ({ records }) => handed.push(...records),
+        network: fixture.host(SELF),
+        clock: fixture.clock,
+        transport: fixture.messenger(SELF),
+      }),
+    );
+    return { outcome, tookMs: fixture.clock.nowMs() - fromMs };
+  }
+
+  async function listenWith(respond: () => Promise<ControllerMessage>): Promise<void> {
+    const messenger = fixture.messenger(PEER, {
+      handleRequest: async () => ({ message: await respond() }),
+    });
+    await fixture.until(messenger.listen(addressOf(PEER)));
+  }
+
+  test("a process that responds is alive", async () => {
+    await listenWith(async () => ({ type: "probed", nonce: 5, records: [] }));
+    const { outcome, tookMs } = await probed();
+    expect(outcome).toBe("ok");
+    expect(tookMs).toBeLessThan(100);
+  });
+
+  test("a response with another nonce counts as refused", async () => {
+    await listenWith(async () => ({ type: "probed", nonce: 6, records: [] }));
+    expect((await probed()).outcome).toBe("refused");
+  });
+
+  test("passes on the map incrementals in the response", async () => {
+    const records = [Uint8Array.of(4), Uint8Array.of(5)];
+    await listenWith(async () => ({ type: "probed", nonce: 5, records }));
+    await probed();
+    expect(handed.map((bytes) => [...bytes])).toEqual([[4], [5]]);
+  });
+
+  test("a closed port counts as refused", async () => {
+    expect((await probed()).outcome).toBe("refused");
+  });
+
+  test("stops redialing after a refused connection", async () => {
+    await probed();
+    let dialledCount = 0;
+    const count = (stream: ByteStream): void => {
+      dialledCount += 1;
+      stream.destroy();
+    };
+    await fixture.until(fixture.host(PEER).listen(addressOf(PEER), count));
+    await fixture.advanceClock(20_000);
+    expect(dialledCount).toBe(0);
+  });
+
+  test("a process that accepts connections but does not respond times out", async () => {
+    await listenWith(() => new Promise(() => {}));
+    const { outcome, tookMs } = await probed();
+    expect(outcome).toBe("timeout");
+    expect(tookMs).toBeGreaterThanOrEqual(PROBE_TIMEOUT_MS);
+    expect(tookMs).toBeLessThanOrEqual(2 * PROBE_TIMEOUT_MS);
+  });
+
+  test("an unexpected response type counts as a timeout", async () => {
+    await listenWith(async () => ({ type: "notController" }));
+    expect((await probed()).outcome).toBe("timeout");
+  });
+
+  test("an unreachable host is reported as a timeout within the time limit", async () => {
+    await listenWith(async () => ({ type: "probed", nonce: 5, records: [] }));
+    fixture.network.partition([[PEER], [SELF]], "symmetric");
+    const { outcome, tookMs } = await probed();
+    expect(outcome).toBe("timeout");
+    expect(tookMs).toBeLessThanOrEqual(2 * PROBE_TIMEOUT_MS + 1);
+  });
 });
 
-/** The outcome, and how long it took. */
-async function probed(): Promise<{ outcome: ProbeOutcome; tookMs: number }> {
-  const fromMs = world.clock.nowMs();
-  const outcome = await world.until(
-    probe({
-      peer: PEER,
-      address: addressOf(PEER),
-      nonce: 5,
-      epoch: epoch(3),
-      onResponse: ({ records }) => handed.push(...records),
-      network: world.host(SELF),
-      clock: world.clock,
-      transport: world.messenger(SELF),
-    }),
-  );
-  return { outcome, tookMs: world.clock.nowMs() - fromMs };
-}
+describe("sendFourLetterWord", () => {
+  const LONG_MS = 20_000;
 
-async function listens(answer: () => Promise<ControllerMessage>): Promise<void> {
-  const messenger = world.messenger(PEER, { answer: async () => ({ message: await answer() }) });
-  await world.until(messenger.listen(addressOf(PEER)));
-}
+  const send = (address: string, word: string, timeoutMs: number) =>
+    sendFourLetterWord(address, word, { network: tcpNetwork, clock: realClock, timeoutMs });
 
-test("a process that answers is there", async () => {
-  await listens(async () => ({ type: "probed", nonce: 5, records: [] }));
-  const { outcome, tookMs } = await probed();
-  expect(outcome).toBe("answered");
-  expect(tookMs).toBeLessThan(100);
-});
+  test("returns everything received until the connection closes", async () => {
+    const server = await FakeFourLetterServer.start("you said %s");
+    expect(await send(server.address, "srvr", LONG_MS)).toEqual({ text: "you said srvr" });
+    await server.stop();
+  });
 
-test("another process at its place means that it is gone", async () => {
-  await listens(async () => ({ type: "probed", nonce: 6, records: [] }));
-  expect((await probed()).outcome).toBe("refused");
-});
+  test("reports a refused connection immediately", async () => {
+    const server = await FakeFourLetterServer.start("");
+    const { address } = server;
+    await server.stop();
+    expect(await send(address, "srvr", LONG_MS)).toEqual({ problem: "connection refused" });
+  });
 
-test("what the asker lacks of the map is handed on", async () => {
-  const records = [Uint8Array.of(4), Uint8Array.of(5)];
-  await listens(async () => ({ type: "probed", nonce: 5, records }));
-  await probed();
-  expect(handed.map((bytes) => [...bytes])).toEqual([[4], [5]]);
-});
+  test("times out on a silent server", async () => {
+    const server = await FakeFourLetterServer.start(undefined);
+    expect(await send(server.address, "srvr", 100)).toEqual({
+      problem: "no response within 100 ms",
+    });
+    await server.stop();
+  });
 
-test("one whose machine says that nobody listens is gone", async () => {
-  expect((await probed()).outcome).toBe("refused");
-});
+  test("stops reading an oversized response", async () => {
+    const server = await FakeFourLetterServer.start("x".repeat(1 << 20));
+    const response = await send(server.address, "srvr", LONG_MS);
+    expect("text" in response && response.text.length).toBeLessThan(1 << 18);
+    await server.stop();
+  });
 
-test("where a connection was refused, none is tried again until somebody asks", async () => {
-  await probed();
-  let dialledCount = 0;
-  const count = (stream: ByteStream): void => {
-    dialledCount += 1;
-    stream.destroy();
-  };
-  await world.until(world.host(PEER).listen(addressOf(PEER), count));
-  await world.pass(20_000);
-  expect(dialledCount).toBe(0);
-});
-
-test("one that takes the connection and does not answer is silent, and so is one of another kind", async () => {
-  await listens(() => new Promise(() => {}));
-  const { outcome, tookMs } = await probed();
-  expect(outcome).toBe("silent");
-  expect(tookMs).toBeGreaterThanOrEqual(PROBE_MS);
-  expect(tookMs).toBeLessThanOrEqual(2 * PROBE_MS);
-});
-
-test("one that answers something else is silent", async () => {
-  await listens(async () => ({ type: "notController" }));
-  expect((await probed()).outcome).toBe("silent");
-});
-
-test("one whose machine cannot be reached is silent, and that is known in time", async () => {
-  await listens(async () => ({ type: "probed", nonce: 5, records: [] }));
-  world.network.partition([[PEER], [SELF]], "symmetric");
-  const { outcome, tookMs } = await probed();
-  expect(outcome).toBe("silent");
-  expect(tookMs).toBeLessThanOrEqual(2 * PROBE_MS + 1);
+  test("reports an invalid address", async () => {
+    await expect(send("no address", "srvr", LONG_MS)).resolves.toMatchObject({
+      problem: expect.stringContaining("no address"),
+    });
+  });
 });

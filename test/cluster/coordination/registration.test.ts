@@ -2,20 +2,20 @@ import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import {
-  changesBetween,
+  diffRegistrations,
   type RegisteredDaemon,
   RegistrationWatch,
   registerDaemon,
 } from "../../../cluster/coordination/registration.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { Registration } from "../../../cluster/zookeeper/recipe/service-registry.ts";
-import { ACL, MapWorld } from "./map-world.ts";
+import { ACL, MapFixture } from "./map-fixture.ts";
 
-let world: MapWorld;
+let fixture: MapFixture;
 let seen: string[];
 let failures: unknown[];
 beforeEach(async () => {
-  world = await MapWorld.start();
+  fixture = await MapFixture.start();
   seen = [];
   failures = [];
 });
@@ -35,7 +35,7 @@ interface Daemon {
 }
 
 function register(name: string, daemon: RegisteredDaemon): Daemon {
-  const client = world.tree();
+  const client = fixture.connect();
   const blockedBy: (string | undefined)[] = [];
   const registration = registerDaemon({
     client,
@@ -50,13 +50,13 @@ function register(name: string, daemon: RegisteredDaemon): Daemon {
 
 function watch(): RegistrationWatch {
   return new RegistrationWatch({
-    client: world.tree(),
+    client: fixture.connect(),
     kind: "osd",
-    log: world.log,
+    log: fixture.log,
     onChange: (changes) => {
       const lines = changes.map((change) =>
-        change.type === "vanished"
-          ? `${change.name} vanished`
+        change.type === "removed"
+          ? `${change.name} removed`
           : `${change.name} ${change.type} ${change.daemon.nonce}`,
       );
       seen.push(lines.join(", "));
@@ -65,81 +65,81 @@ function watch(): RegistrationWatch {
   });
 }
 
-const untilSeen = (line: string): Promise<void> => world.untilTrue(() => seen.at(-1) === line);
+const untilSeen = (line: string): Promise<void> => fixture.untilTrue(() => seen.at(-1) === line);
 
 describe("registrations", () => {
-  test("tell who comes, what changes and who goes", async () => {
+  test("report daemons that are added and removed", async () => {
     const watcher = watch();
     await untilSeen("");
     const first = register("1", daemonOf(1));
-    await untilSeen("1 appeared 1");
+    await untilSeen("1 added 1");
     register("2", daemonOf(2, "other"));
-    await untilSeen("2 appeared 2");
+    await untilSeen("2 added 2");
     expect([...watcher.daemons.keys()]).toEqual(["1", "2"]);
     expect(watcher.daemons.get("1")).toEqual(daemonOf(1));
-    await world.until(first.registration.stop());
-    await untilSeen("1 vanished");
-    expect(world.server.nodes.get("/kelp/osd/2")?.acl).toEqual(ACL);
+    await fixture.until(first.registration.stop());
+    await untilSeen("1 removed");
+    expect(fixture.server.nodes.get("/kelp/osd/2")?.acl).toEqual(ACL);
     expect(failures).toEqual([]);
   });
 
-  test("show a daemon whose session ends as gone, and then as there again", async () => {
+  test("report a daemon as removed on session expiry, and as added after renewal", async () => {
     watch();
     const { client } = register("1", daemonOf(1));
-    await untilSeen("1 appeared 1");
-    world.gateOf(client).close();
-    world.server.expire(client.sessionId);
-    await untilSeen("1 vanished");
-    world.gateOf(client).open();
-    await untilSeen("1 appeared 1");
+    await untilSeen("1 added 1");
+    fixture.networkOf(client).close();
+    fixture.server.expire(client.sessionId);
+    await untilSeen("1 removed");
+    fixture.networkOf(client).open();
+    await untilSeen("1 added 1");
     expect(failures).toEqual([]);
   });
 
-  test("leave out what cannot be read, and say so", async () => {
+  test("skip and log undecodable entries", async () => {
     watch();
     await untilSeen("");
-    world.server.change("/kelp/osd/9", utf8("?"));
+    fixture.server.change("/kelp/osd/9", utf8("?"));
     register("1", daemonOf(1));
-    await untilSeen("1 appeared 1");
-    expect(world.logged[0]).toContain("osd.9 says nothing about itself");
+    await untilSeen("1 added 1");
+    expect(fixture.logged[0]).toContain("cannot decode the registration of osd.9");
   });
 });
 
-describe("a daemon that starts again", () => {
-  test("takes the place of the process before, whose session still lasts", async () => {
+describe("a restarted daemon", () => {
+  test("replaces its predecessor's znode before that session expires", async () => {
     watch();
     const before = register("1", daemonOf(1));
-    await untilSeen("1 appeared 1");
-    world.gateOf(before.client).close();
+    await untilSeen("1 added 1");
+    fixture.networkOf(before.client).close();
     const after = register("1", daemonOf(2));
-    await world.untilTrue(() => seen.join().includes("2"));
+    await fixture.untilTrue(() => seen.join().includes("2"));
     expect(after.blockedBy).toEqual([]);
-    expect(seen.slice(2).join(", ")).toMatch(/^(1 changed 2|1 vanished, 1 appeared 2)$/);
+    expect(seen.slice(2).join(", ")).toMatch(/^(1 changed 2|1 removed, 1 added 2)$/);
   });
 
-  test("with another store waits until the name is free", async () => {
+  test("with a different store waits until the name is free", async () => {
     watch();
     const before = register("1", daemonOf(1));
-    await untilSeen("1 appeared 1");
+    await untilSeen("1 added 1");
     const after = register("1", daemonOf(2, "another store"));
-    await world.pass(30_000);
+    await fixture.advanceClock(30_000);
     expect(after.blockedBy).toEqual(["store"]);
-    expect(seen.at(-1)).toBe("1 appeared 1");
-    world.gateOf(before.client).close();
-    world.server.expire(before.client.sessionId);
-    await untilSeen("1 appeared 2");
+    expect(seen.at(-1)).toBe("1 added 1");
+    fixture.networkOf(before.client).close();
+    fixture.server.expire(before.client.sessionId);
+    await untilSeen("1 added 2");
     expect(failures).toEqual([]);
   });
 
-  test("does not take what it cannot read for its own", async () => {
-    world.server.change("/kelp/osd/1", utf8("?"));
+  test("does not take over an undecodable registration", async () => {
+    fixture.server.change("/kelp/osd/1", utf8("?"));
     const { blockedBy } = register("1", daemonOf(1));
-    await world.pass(1000);
+    await fixture.advanceClock(1000);
     expect(blockedBy).toEqual([undefined]);
   });
 });
 
-test("changes lead from what was to what is", () => {
+test("applying the result of diffRegistrations to the old set gives the new set", () => {
   const daemons = fc
     .dictionary(fc.constantFrom("1", "2", "3"), fc.nat({ max: 2 }))
     .map(
@@ -148,8 +148,8 @@ test("changes lead from what was to what is", () => {
   fc.assert(
     fc.property(daemons, daemons, (before, after) => {
       const result = new Map(before);
-      for (const change of changesBetween(before, after)) {
-        if (change.type === "vanished") {
+      for (const change of diffRegistrations(before, after)) {
+        if (change.type === "removed") {
           expect(result.delete(change.name)).toBe(true);
           continue;
         }

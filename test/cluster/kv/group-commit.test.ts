@@ -3,15 +3,15 @@ import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import {
-  GROUP_BYTES_MAX,
   GroupCommit,
-  HELD_BATCHES_MAX,
-  HELD_BYTES_MAX,
+  MAX_GROUP_BYTES,
+  MAX_PENDING_BATCHES,
+  MAX_PENDING_BYTES,
 } from "../../../cluster/kv/group-commit.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 
 describe("GroupCommit", () => {
-  test("batches that come while a group is written form the next one, in their order", async () => {
+  test("batches submitted during a write form the next group, in order", async () => {
     const disk = new SlowDisk();
     const commit = new GroupCommit(disk.write);
     const first = commit.submit(named("a"), true);
@@ -29,7 +29,7 @@ describe("GroupCommit", () => {
     expect(commit.statistics).toEqual({ batches: 3, groups: 2, syncs: 2 });
   });
 
-  test("callers that do not wait for each other share the first group", async () => {
+  test("batches submitted in the same tick share the first group", async () => {
     const disk = new SlowDisk();
     const commit = new GroupCommit(disk.write);
     const all = Promise.all(["a", "b", "c"].map((key) => commit.submit(named(key), true)));
@@ -41,8 +41,8 @@ describe("GroupCommit", () => {
 
   test.each([
     ["none of its batches is durable", [false, false], false],
-    ["the first is durable          ", [true, false], true],
-    ["the last is durable           ", [false, true], true],
+    ["the first is durable", [true, false], true],
+    ["the last is durable", [false, true], true],
   ])("if %s, a group syncs accordingly", async (_, durable, sync) => {
     const disk = new SlowDisk();
     const commit = new GroupCommit(disk.write);
@@ -71,8 +71,8 @@ describe("GroupCommit", () => {
   test("a group stays within its size, except for a single batch that is larger", async () => {
     const disk = new SlowDisk();
     const commit = new GroupCommit(disk.write);
-    const half = sized("half", GROUP_BYTES_MAX / 2);
-    const large = sized("large", GROUP_BYTES_MAX * 2);
+    const half = sized("half", MAX_GROUP_BYTES / 2);
+    const large = sized("large", MAX_GROUP_BYTES * 2);
     const all = Promise.all([half, half, half, large, half].map((it) => commit.submit(it, true)));
     for (let group = 1; group <= 4; group++) {
       await disk.began(group);
@@ -87,7 +87,7 @@ describe("GroupCommit", () => {
     ]);
   });
 
-  test("after a failed write everything is refused for its reason, unwritten", async () => {
+  test("after a failed write, all batches fail with its error and are not written", async () => {
     const disk = new SlowDisk();
     const commit = new GroupCommit(disk.write);
     const error = new Error("the disk is gone");
@@ -104,10 +104,10 @@ describe("GroupCommit", () => {
     expect(commit.statistics).toEqual({ batches: 0, groups: 0, syncs: 0 });
   });
 
-  test("more bytes than may be held are refused until there is room", async () => {
+  test("rejects batches beyond the pending byte limit until earlier batches are written", async () => {
     const disk = new SlowDisk();
     const commit = new GroupCommit(disk.write);
-    const most = commit.submit(sized("most", HELD_BYTES_MAX - 100), true);
+    const most = commit.submit(sized("most", MAX_PENDING_BYTES - 100), true);
     await disk.began(1);
     const refused = commit.submit(sized("refused", 200), true);
     await expect(refused).rejects.toMatchObject({ code: "OVERLOADED" });
@@ -125,34 +125,34 @@ describe("GroupCommit", () => {
     expect(disk.groups.flatMap(({ keys }) => keys)).toEqual(["most", "small", "later"]);
   });
 
-  test("a batch that could never be held is an error that says so, and harms no other", async () => {
+  test("an oversized batch is an assertion failure and does not affect others", async () => {
     const disk = new SlowDisk();
     const commit = new GroupCommit(disk.write);
-    const tooLarge = [...sized("most", HELD_BYTES_MAX), ...named("x")];
+    const tooLarge = [...sized("most", MAX_PENDING_BYTES), ...named("x")];
     expect(() => commit.submit(tooLarge, true)).toThrow(
       new AssertionError(
-        `a batch of ${HELD_BYTES_MAX + 17} bytes; ${HELD_BYTES_MAX} fit: split it`,
+        `batch of ${MAX_PENDING_BYTES + 17} bytes exceeds the limit of ${MAX_PENDING_BYTES}; split it`,
       ),
     );
-    const largest = commit.submit(sized("most", HELD_BYTES_MAX), true);
+    const largest = commit.submit(sized("most", MAX_PENDING_BYTES), true);
     await disk.began(1);
     disk.finish();
     await largest;
     expect(disk.groups.map(({ keys }) => keys)).toEqual([["most"]]);
   });
 
-  test("more batches than may wait are refused, empty ones too", async () => {
+  test("rejects batches beyond the pending count limit, even empty ones", async () => {
     const disk = new SlowDisk();
     const commit = new GroupCommit(disk.write);
-    const waiting = Array.from({ length: HELD_BATCHES_MAX }, () => commit.submit([], false));
+    const waiting = Array.from({ length: MAX_PENDING_BATCHES }, () => commit.submit([], false));
     await expect(commit.submit([], false)).rejects.toMatchObject({ code: "OVERLOADED" });
     await disk.began(1);
     disk.finish();
     await Promise.all(waiting);
-    expect(commit.statistics.batches).toBe(HELD_BATCHES_MAX);
+    expect(commit.statistics.batches).toBe(MAX_PENDING_BATCHES);
   });
 
-  test("idle waits for what was handed over, also while nothing was", async () => {
+  test("idle waits for all submitted batches", async () => {
     const disk = new SlowDisk();
     const commit = new GroupCommit(disk.write);
     await commit.idle();
@@ -165,9 +165,9 @@ describe("GroupCommit", () => {
     expect(done).toBe(2);
   });
 
-  test("groups are whole batches in order, whatever is submitted when", async () => {
+  test("groups consist of whole batches in submission order", async () => {
     const anyBatch = fc.record({
-      writes: fc.array(fc.integer({ min: 0, max: GROUP_BYTES_MAX / 2 }), { maxLength: 4 }),
+      writes: fc.array(fc.integer({ min: 0, max: MAX_GROUP_BYTES / 2 }), { maxLength: 4 }),
       durable: fc.boolean(),
       turns: fc.integer({ min: 0, max: 2 }),
     });
@@ -202,7 +202,7 @@ describe("GroupCommit", () => {
   });
 });
 
-/** Records what it is given and takes as long as the test says. */
+/** Records each group and completes it when the test calls `finish`. */
 class SlowDisk {
   readonly groups: { keys: string[]; sync: boolean }[] = [];
   #finish: ((error?: Error) => void) | undefined;
@@ -241,9 +241,9 @@ function named(...keys: string[]): Write[] {
   return keys.map((key) => ({ type: "delete", key: utf8(key) }));
 }
 
-const ZEROS = new Uint8Array(HELD_BYTES_MAX);
+const ZEROS = new Uint8Array(MAX_PENDING_BYTES);
 
-/** A batch of exactly so many bytes as the queue counts them, or of as few as one write has. */
+/** Builds a batch whose `writeSize` is `bytes`, or the minimum if that is larger. */
 function sized(key: string, bytes: number): Write[] {
   const overhead = key.length + 16;
   const value = ZEROS.subarray(0, Math.max(0, bytes - overhead));

@@ -1,8 +1,8 @@
-/** Directories that LevelDB itself has written, to look at and to damage. */
+/** Real LevelDB directories for tests to inspect and corrupt. */
 import { mkdtemp, readdir, readFile, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 
@@ -13,14 +13,16 @@ export class LevelFiles {
     this.directory = directory;
   }
 
-  /** Closed, with several tables of what `count` writes left, and a log. */
+  /**
+   * Creates a closed database with several tables and a log, by writing `count` keys three times.
+   */
   static async make(count: number, options: { compression?: boolean } = {}): Promise<LevelFiles> {
     const files = new LevelFiles(await mkdtemp(join(tmpdir(), "kelp-level-files-")));
-    for (let life = 0; life < 3; life++) {
+    for (let round = 0; round < 3; round++) {
       const store = await openLevelStore({ directory: files.directory, ...options });
       for (let index = 0; index < count; index++) {
         const key = utf8(`key-${(index * 7919) % count}`);
-        const value = utf8(`${life}`.padEnd(20 + (index % 50), "abcdefg"));
+        const value = utf8(`${round}`.padEnd(20 + (index % 50), "abcdefg"));
         await store.batch([{ type: "put", key, value }], { durable: false });
       }
       await store.close();
@@ -28,7 +30,7 @@ export class LevelFiles {
     return files;
   }
 
-  /** By falling size. */
+  /** Returns the table file names, largest first. */
   async tables(): Promise<string[]> {
     const names = (await readdir(this.directory)).filter((name) => name.endsWith(".ldb"));
     const sized = names.map(async (name) => ({ name, size: (await stat(this.path(name))).size }));
@@ -46,7 +48,7 @@ export class LevelFiles {
   }
 
   async largestTable(): Promise<Uint8Array> {
-    return await this.read(present((await this.tables())[0], "a table"));
+    return await this.read(assertDefined((await this.tables())[0], "a table"));
   }
 
   async manifest(): Promise<Uint8Array> {

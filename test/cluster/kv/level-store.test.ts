@@ -7,20 +7,19 @@ import { promisify } from "node:util";
 import { Level } from "level";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { GROUP_BYTES_MAX } from "../../../cluster/kv/group-commit.ts";
 import {
+  isDiskFull,
   type LevelStore,
   type LevelStoreOptions,
   openLevelStore,
-  reserveBytesMin,
 } from "../../../cluster/kv/level-store.ts";
-import { type KvStore, type Write, writeSize } from "../../../cluster/kv/store.ts";
-import { kvStoreSuite } from "../../conformance/kv-store-suite.ts";
+import type { KvStore, Write } from "../../../cluster/kv/store.ts";
+import { kvStoreSuite, put } from "../../conformance/kv-store-suite.ts";
 import { inodeOf, syncsOnPlatform } from "./recorded-syncs.ts";
 
 const run = promisify(execFile);
 const DURABLE = { durable: true };
-const QUICK = { durable: false };
+const NOT_DURABLE = { durable: false };
 const ENTRY_BYTES = 20_000;
 /** Buffers that a few entries fill, so that flushes and compactions happen. */
 const SMALL: Omit<LevelStoreOptions, "directory"> = {
@@ -28,17 +27,14 @@ const SMALL: Omit<LevelStoreOptions, "directory"> = {
   cacheBytes: 64 << 10,
   compression: false,
 };
-const RESERVE_BYTES = reserveBytesMin(SMALL.writeBufferBytes);
-/** What the store itself gets of a disk: several levels' worth of its small buffers. */
-const STORE_BYTES = 16 << 20;
-/** A start holds a reserve only if as much again is free, whatever the store takes by then. */
-const DISK_BYTES = 2 * (RESERVE_BYTES + STORE_BYTES);
+/** Enough for several levels with the small buffers. */
+const DISK_BYTES = 16 << 20;
 
 describe.each<[string, Omit<LevelStoreOptions, "directory">]>([
-  ["as it comes", {}],
+  ["with default options", {}],
   ["with small buffers", SMALL],
 ])("LevelStore %s", (_, options) => {
-  kvStoreSuite("keeps the contract", async () => {
+  kvStoreSuite("conformance", async () => {
     const root = await mkdtemp(join(tmpdir(), "kelp-level-"));
     const stores: LevelStore[] = [];
     return {
@@ -66,12 +62,12 @@ describe("group commit on LevelDB", () => {
       syncsOnPlatform(platform, () => store.batch([put("a", "x")], options), isWritten);
     const inode = await inodeOf(directory());
     expect(await syncs("darwin", DURABLE)).toEqual([{ inode, seen: true }]);
-    expect(await syncs("darwin", QUICK)).toEqual([]);
+    expect(await syncs("darwin", NOT_DURABLE)).toEqual([]);
     expect(await syncs("linux", DURABLE)).toEqual([]);
     await store.close();
   });
 
-  test("many durable batches at once share few writes", async () => {
+  test("concurrent durable batches share a few writes", async () => {
     const store = await openLevelStore({ directory: directory() });
     const writers = Array.from({ length: 64 }, async (_, writer) => {
       for (let number = 0; number < 5; number++) {
@@ -85,10 +81,10 @@ describe("group commit on LevelDB", () => {
     await store.close();
   });
 
-  test("LevelDB is told to sync for a durable batch and only then", async () => {
+  test("passes sync to LevelDB only for groups with a durable batch", async () => {
     const store = await openLevelStore({ directory: directory() });
-    const told: (boolean | undefined)[] = [];
-    // What `level` hands to its binding: an option that is inherited must still be there.
+    const syncFlags: (boolean | undefined)[] = [];
+    // Spy on the call to the native binding, which must still see the inherited option.
     const binding = Level.prototype as unknown as { _batch: NativeBatch };
     const original = binding._batch;
     const spy = vi.spyOn(binding, "_batch").mockImplementation(function (
@@ -96,18 +92,18 @@ describe("group commit on LevelDB", () => {
       operations,
       options,
     ) {
-      told.push(options.sync);
+      syncFlags.push(options.sync);
       return original.call(this, operations, options);
     });
     try {
-      await store.batch([put("a", "1")], QUICK);
+      await store.batch([put("a", "1")], NOT_DURABLE);
       await store.batch([put("a", "2")], DURABLE);
       await Promise.all([
         store.batch([put("a", "3")], DURABLE),
-        store.batch([put("a", "4")], QUICK),
+        store.batch([put("a", "4")], NOT_DURABLE),
       ]);
-      await store.batch([put("a", "5")], QUICK);
-      expect(told).toEqual([false, true, true, false]);
+      await store.batch([put("a", "5")], NOT_DURABLE);
+      expect(syncFlags).toEqual([false, true, true, false]);
     } finally {
       spy.mockRestore();
       await store.close();
@@ -120,7 +116,7 @@ type NativeBatch = (operations: unknown, options: { sync?: boolean }) => Promise
 describe("opening LevelDB", () => {
   const directory = useDirectory();
 
-  test("a directory in use is STORE_LOCKED and named", async () => {
+  test("a directory in use fails with STORE_LOCKED", async () => {
     const store = await openLevelStore({ directory: directory() });
     const second = openLevelStore({ directory: directory() });
     await expect(second).rejects.toMatchObject({
@@ -132,7 +128,7 @@ describe("opening LevelDB", () => {
     await store.close();
   });
 
-  test("a damaged manifest is STORE_CORRUPT", async () => {
+  test("a corrupt manifest fails with STORE_CORRUPT", async () => {
     await fillAndClose(directory());
     const manifest = await fileNamed(directory(), /^MANIFEST/);
     await writeFile(manifest, "no manifest at all");
@@ -142,7 +138,7 @@ describe("opening LevelDB", () => {
     });
   });
 
-  test("a missing table is STORE_CORRUPT", async () => {
+  test("a missing table fails with STORE_CORRUPT", async () => {
     await fillAndClose(directory());
     await rm(await fileNamed(directory(), /\.ldb$/));
     await expect(openLevelStore({ directory: directory() })).rejects.toMatchObject({
@@ -150,7 +146,7 @@ describe("opening LevelDB", () => {
     });
   });
 
-  test("a damaged table is STORE_CORRUPT to a read, and to a scan at its end", async () => {
+  test("a corrupt table fails reads and complete scans with STORE_CORRUPT", async () => {
     await fillAndClose(directory());
     for (const name of await readdir(directory())) {
       const file = join(directory(), name);
@@ -169,24 +165,7 @@ describe("opening LevelDB", () => {
     await store.close();
   });
 
-  test.each<[number, number | undefined]>([
-    [reserveBytesMin() - 1, undefined],
-    [reserveBytesMin(), 5 << 20],
-    [1, 1 << 20],
-    [-1, 1 << 20],
-  ])("a reserve of %i bytes beside a write buffer of %s is refused", async (reserve, buffer) => {
-    const options = { directory: join(directory(), "new"), reserveBytes: reserve };
-    const opened = openLevelStore(
-      buffer === undefined ? options : { ...options, writeBufferBytes: buffer },
-    );
-    await expect(opened).rejects.toMatchObject({
-      code: "CONFIG_INVALID",
-      message: expect.stringContaining(`at least ${reserveBytesMin(buffer)}`),
-    });
-    expect(await readdir(directory())).toEqual([]);
-  });
-
-  test("a file in the way is STORE_FAILED", async () => {
+  test("a file in place of the directory fails with STORE_FAILED", async () => {
     await writeFile(join(directory(), "file"), "");
     const opened = openLevelStore({ directory: join(directory(), "file") });
     await expect(opened).rejects.toMatchObject({
@@ -197,111 +176,62 @@ describe("opening LevelDB", () => {
 });
 
 describe("a full disk", () => {
-  test("fails the store for good, and the reserve lets the next start delete", async (context) => {
+  test("fails all later writes and opens with STORE_FULL, and loses nothing", async (context) => {
     const disk = await mountSmallDisk(DISK_BYTES);
-    if (disk === undefined) return context.skip("needs the right to mount a tmpfs");
+    if (disk === undefined) return context.skip("needs permission to mount a tmpfs");
     try {
-      const options = { ...SMALL, directory: join(disk, "store"), reserveBytes: RESERVE_BYTES };
-      const full = await openLevelStore(options);
-      expect(full.reserveHeld).toBe(true);
+      const options = { ...SMALL, directory: join(disk, "store") };
       const filler = join(disk, "filler");
-      await writeFile(filler, new Uint8Array(DISK_BYTES - RESERVE_BYTES - STORE_BYTES));
-      const written = await writeUntilRefused(full);
-      await expect(full.batch([put("a", "1")], QUICK)).rejects.toMatchObject({
+      await writeFile(filler, new Uint8Array(DISK_BYTES * 0.75));
+      const full = await openLevelStore(options);
+      const written = await writeUntilFull(full);
+      await expect(full.batch([put("a", "1")], NOT_DURABLE)).rejects.toMatchObject({
         code: "STORE_FULL",
         message: expect.stringContaining(disk),
         cause: expect.any(Error),
       });
       expect(await full.get(utf8("0"))).toHaveLength(ENTRY_BYTES);
       await full.close();
-      expect(await readdir(options.directory)).toContain("reserve.spent");
-      await fillUp(disk);
-
-      const again = await openLevelStore(options);
-      expect(again.reserveHeld).toBe(false);
-      for (let number = 0; number < written; number++) {
-        expect(await again.get(utf8(String(number)))).toHaveLength(ENTRY_BYTES);
-        await again.batch([{ type: "delete", key: utf8(String(number)) }], DURABLE);
-      }
-      await again.close();
-
-      await rm(filler);
-      const healthy = await openLevelStore(options);
-      expect(healthy.reserveHeld).toBe(true);
-      await healthy.close();
-    } finally {
-      await unmount(disk);
-    }
-  });
-
-  test("leaves the next start room for a compaction of the whole store", async (context) => {
-    const disk = await mountSmallDisk(DISK_BYTES);
-    if (disk === undefined) return context.skip("needs the right to mount a tmpfs");
-    try {
-      const options = { ...SMALL, directory: join(disk, "store"), reserveBytes: RESERVE_BYTES };
-      // Every open makes a table of level 0 out of the log before: the fifth finds four of them,
-      // over the same keys, and compacts them all at once.
-      for (let round = 0; round < 3; round++) {
-        const store = await openLevelStore(options);
-        await store.batch(groupOf(round), QUICK);
-        await store.close();
-      }
-      const full = await openLevelStore(options);
-      await full.batch(groupOf(3), DURABLE);
-      expect(full.reserveHeld).toBe(true);
-      await fillUp(disk);
-      await expect(full.batch(groupOf(4), DURABLE)).rejects.toMatchObject({ code: "STORE_FULL" });
-      await full.close();
-
-      const again = await openLevelStore(options);
-      for (const { key } of [0, 1, 2, 3].flatMap(groupOf)) {
-        expect(await again.get(key)).toHaveLength(ENTRY_BYTES);
-        await again.batch([{ type: "delete", key }], DURABLE);
-      }
-      await again.close();
-    } finally {
-      await unmount(disk);
-    }
-  });
-
-  test("is STORE_FULL at open, and gone where there is a reserve", async (context) => {
-    const disk = await mountSmallDisk(DISK_BYTES);
-    if (disk === undefined) return context.skip("needs the right to mount a tmpfs");
-    try {
-      const options = { ...SMALL, directory: join(disk, "store") };
-      const reserved = { ...options, reserveBytes: RESERVE_BYTES };
-      const store = await openLevelStore(reserved);
-      await store.batch([put("a", "1")], DURABLE);
-      await store.close();
       await fillUp(disk);
       await expect(openLevelStore(options)).rejects.toMatchObject({ code: "STORE_FULL" });
-      const rescued = await openLevelStore(reserved);
-      expect(rescued.reserveHeld).toBe(false);
-      await rescued.batch([{ type: "delete", key: utf8("a") }], DURABLE);
-      await rescued.close();
+
+      await rm(filler);
+      const again = await openLevelStore(options);
+      for (let number = 0; number < written; number++) {
+        expect(await again.get(utf8(String(number)))).toHaveLength(ENTRY_BYTES);
+      }
+      await again.close();
     } finally {
       await unmount(disk);
     }
   });
 });
 
-/** As much as a group takes, spread over all keys; none of it is in another round's. */
-function groupOf(round: number): Write[] {
-  const writes: Write[] = [];
-  for (let number = 0, bytes = 0; ; number++) {
-    const write: Write = {
-      type: "put",
-      key: utf8(`${number} ${round}`),
-      value: new Uint8Array(ENTRY_BYTES),
-    };
-    bytes += writeSize(write);
-    if (bytes > GROUP_BYTES_MAX) return writes;
-    writes.push(write);
-  }
+test.each([
+  [true, coded("ENOSPC", "write")],
+  [true, coded("EDQUOT", "write")],
+  [true, new Error("IO error: /data/000008.log: No space left on device")],
+  [true, new Error("not open", { cause: coded("LEVEL_IO_ERROR", "x: No space left on device") })],
+  [false, coded("EIO", "write")],
+  [false, new Error("IO error: /data/000008.log: Input/output error")],
+  [false, "No space left on device"],
+  [false, undefined],
+])("isDiskFull returns %s for %s", (isFull, error) => {
+  expect(isDiskFull(error)).toBe(isFull);
+});
+
+test("isDiskFull terminates on a cycle of causes", () => {
+  const error = new Error("one");
+  error.cause = new Error("other", { cause: error });
+  expect(isDiskFull(error)).toBe(false);
+});
+
+function coded(code: string, message: string): Error {
+  return Object.assign(new Error(message), { code });
 }
 
-async function writeUntilRefused(store: KvStore): Promise<number> {
-  for (let number = 0; number < 2 * (STORE_BYTES / ENTRY_BYTES); number++) {
+async function writeUntilFull(store: KvStore): Promise<number> {
+  for (let number = 0; number < 2 * (DISK_BYTES / ENTRY_BYTES); number++) {
     const write: Write = {
       type: "put",
       key: utf8(String(number)),
@@ -317,7 +247,7 @@ async function writeUntilRefused(store: KvStore): Promise<number> {
   throw new Error("the disk did not fill up");
 }
 
-/** Takes what room is left, as a neighbour's log would. */
+/** Fills the remaining space, as another program on the same disk might. */
 async function fillUp(disk: string): Promise<void> {
   const filled = writeFile(join(disk, "neighbour"), new Uint8Array(DISK_BYTES));
   await expect(filled).rejects.toMatchObject({ code: "ENOSPC" });
@@ -350,12 +280,12 @@ function useDirectory(): () => string {
   return () => join(root, "store");
 }
 
-/** Enough for tables, not only a log. */
+/** Writes enough to produce table files. */
 async function fillAndClose(directory: string): Promise<void> {
   const store = await openLevelStore({ directory, writeBufferBytes: 64 << 10 });
   for (let number = 0; number < 40; number++) {
     const value = randomBytes(10_000);
-    await store.batch([{ type: "put", key: utf8(String(number)), value }], QUICK);
+    await store.batch([{ type: "put", key: utf8(String(number)), value }], NOT_DURABLE);
   }
   await store.close();
 }
@@ -364,8 +294,4 @@ async function fileNamed(directory: string, pattern: RegExp): Promise<string> {
   const name = (await readdir(directory)).find((each) => pattern.test(each));
   expect(name, `a file like ${pattern}`).toBeDefined();
   return join(directory, name ?? "");
-}
-
-function put(key: string, value: string): Write {
-  return { type: "put", key: utf8(key), value: utf8(value) };
 }

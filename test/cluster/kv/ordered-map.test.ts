@@ -1,9 +1,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { toHex } from "../../../cluster/base/bytes.ts";
+import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { createPrng, randomInt } from "../../../cluster/base/prng.ts";
+import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
 import type { ScanOptions } from "../../../cluster/kv/store.ts";
+import { kvStoreSuite } from "../../conformance/kv-store-suite.ts";
 
 /** Enough different keys for many chunks. */
 const KEY_COUNT = 2000;
@@ -30,7 +32,7 @@ describe("OrderedMap", () => {
     ["ascending", (index: number) => index],
     ["descending", (index: number) => KEY_COUNT - 1 - index],
     ["scattered", (index: number) => (index * 7919) % KEY_COUNT],
-  ])("every key of many is found after %s inserts and deletes", (_, order) => {
+  ])("finds every key through %s inserts and deletes", (_, order) => {
     const map = new OrderedMap<number>();
     for (let index = 0; index < KEY_COUNT; index++) map.set(keyOf(order(index)), order(index));
     expect(map.size).toBe(KEY_COUNT);
@@ -47,48 +49,50 @@ describe("OrderedMap", () => {
     expect(valuesOf(map)).toEqual([]);
   });
 
-  test("an iteration shows the map as it was when it was asked for", () => {
+  test("an iterator is a snapshot taken when it is created", () => {
     const map = new OrderedMap<number>();
     for (let index = 0; index < 1000; index++) map.set(keyOf(index), index);
     const untouched = map.entries({});
-    const begun = map.entries({ reverse: true });
-    begun.next();
+    const startedIterator = map.entries({ reverse: true });
+    startedIterator.next();
     for (let index = 0; index < 1000; index += 2) map.delete(keyOf(index));
     for (let index = 1; index < 1000; index += 2) map.set(keyOf(index), -index);
     expect([...untouched].map(([, value]) => value)).toEqual([...Array(1000).keys()]);
-    expect([...begun].map(([, value]) => value)).toEqual([...Array(999).keys()].reverse());
+    expect([...startedIterator].map(([, value]) => value)).toEqual(
+      [...Array(999).keys()].reverse(),
+    );
     expect(map.size).toBe(500);
   });
 
-  test("a range with two bounds on one side is refused", () => {
+  test("rejects a range with two bounds on one side", () => {
     const map = new OrderedMap<number>();
     expect(() => map.entries({ gt: keyOf(1), gte: keyOf(1) })).toThrow("one lower bound");
     expect(() => map.entries({ lt: keyOf(1), lte: keyOf(1) })).toThrow("one upper bound");
   });
 
-  test("random writes to a family of clones leave in each what they leave in its own twin", () => {
+  test("random writes to clones match independent reference maps", () => {
     const property = fc.property(fc.noShrink(fc.integer()), (seed) => {
       const prng = createPrng(seed);
-      const family = [{ map: new OrderedMap<number>(), twin: new Map<string, number>() }];
+      const family = [{ map: new OrderedMap<number>(), model: new Map<string, number>() }];
       for (let step = 0; step < 3000; step++) {
-        const { map, twin } = family[randomInt(prng, family.length)] as (typeof family)[number];
+        const { map, model } = family[randomInt(prng, family.length)] as (typeof family)[number];
         const number = randomInt(prng, KEY_COUNT);
         if (randomInt(prng, 3) < 2) {
           map.set(keyOf(number), step);
-          twin.set(toHex(keyOf(number)), step);
+          model.set(toHex(keyOf(number)), step);
         } else {
-          expect(map.delete(keyOf(number))).toBe(twin.delete(toHex(keyOf(number))));
+          expect(map.delete(keyOf(number))).toBe(model.delete(toHex(keyOf(number))));
         }
-        if (step % 700 === 0) family.push({ map: map.clone(), twin: new Map(twin) });
-        if (step % 50 === 0) expectScan(map, twin, randomScan(prng));
+        if (step % 700 === 0) family.push({ map: map.clone(), model: new Map(model) });
+        if (step % 50 === 0) expectScan(map, model, randomScan(prng));
       }
-      for (const { map, twin } of family) expectScan(map, twin, {});
+      for (const { map, model } of family) expectScan(map, model, {});
     });
     fc.assert(property, { numRuns: 10 });
   });
 });
 
-/** Two bytes, big-endian: the order of the keys is that of the numbers. */
+/** Encodes a number so that keys sort numerically. */
 function keyOf(number: number): Uint8Array {
   return Uint8Array.of(number >> 8, number & 0xff);
 }
@@ -110,11 +114,11 @@ function randomScan(prng: Parameters<typeof randomInt>[0]): ScanOptions {
 
 function expectScan(
   map: OrderedMap<number>,
-  twin: ReadonlyMap<string, number>,
+  model: ReadonlyMap<string, number>,
   options: ScanOptions,
 ): void {
   const { gte, gt, lt, lte, reverse, limit } = options;
-  const expected = [...twin]
+  const expected = [...model]
     .filter(([key]) => gte === undefined || key >= toHex(gte))
     .filter(([key]) => gt === undefined || key > toHex(gt))
     .filter(([key]) => lt === undefined || key < toHex(lt))
@@ -123,5 +127,44 @@ function expectScan(
   if (reverse) expected.reverse();
   const found = [...map.entries(options)].map(([key, value]) => [toHex(key), value]);
   expect(found).toEqual(expected.slice(0, limit));
-  expect(map.size).toBe(twin.size);
+  expect(map.size).toBe(model.size);
 }
+
+kvStoreSuite("MemoryStore", async () => {
+  const stores: MemoryStore[] = [];
+  return {
+    persistent: false,
+    async open() {
+      const store = new MemoryStore();
+      stores.push(store);
+      return store;
+    },
+    async dispose() {
+      for (const store of stores) await store.close();
+    },
+  };
+});
+
+describe("MemoryStore", () => {
+  test("a batch takes effect immediately", async () => {
+    const store = new MemoryStore();
+    const written = store.batch([{ type: "put", key: utf8("a"), value: utf8("1") }]);
+    expect(await store.get(utf8("a"))).toEqual(utf8("1"));
+    await written;
+  });
+
+  test("a new store takes over the contents of a former one and closes it", async () => {
+    const former = new MemoryStore();
+    await former.batch([{ type: "put", key: utf8("a"), value: utf8("1") }]);
+    const store = new MemoryStore(former);
+    expect(await store.get(utf8("a"))).toEqual(utf8("1"));
+    await expect(former.batch([])).rejects.toMatchObject({ code: "STORE_CLOSED" });
+  });
+
+  test("approximateSize reflects the contents of a range", async () => {
+    const store = new MemoryStore();
+    await store.batch([{ type: "put", key: utf8("a"), value: new Uint8Array(1000) }]);
+    expect(await store.approximateSize(utf8("a"), utf8("b"))).toBeGreaterThanOrEqual(1000);
+    expect(await store.approximateSize(utf8("b"), utf8("c"))).toBe(0);
+  });
+});

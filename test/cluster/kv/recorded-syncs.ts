@@ -1,13 +1,10 @@
-/**
- * What this process syncs through file handles, while the syncs still happen: without pulling a
- * plug, nothing else shows whether a file or a directory was synced.
- */
+/** Records the syncs that this process performs through file handles. The syncs still happen. */
 import { type FileHandle, open, stat } from "node:fs/promises";
 import { vi } from "vitest";
 
 export interface Sync {
   readonly inode: number;
-  /** What the observer made of the moment right before the sync. */
+  /** The result of `observe` just before the sync. */
   readonly seen: unknown;
 }
 

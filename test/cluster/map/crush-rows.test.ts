@@ -4,33 +4,34 @@ import {
   chooseArgsKey,
   crushBucket,
   crushBucketArgs,
+  crushHeader,
+  crushHeaderOf,
   crushRule,
   crushRuleId,
-  crushShape,
   crushSlot,
-  shapeOf,
   sortedMap,
-  withShape,
+  withCrushHeader,
 } from "../../../cluster/map/crush-rows.ts";
-import { EMPTY_CRUSH } from "../../../cluster/map/empty-map.ts";
+import { EMPTY_CRUSH } from "../../../cluster/map/osd-map.ts";
 import { type Codec, decode, encode, i64, u32 } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import { randomWorld } from "../../crush/random-map.ts";
+import { randomMap } from "../../crush/random-map.ts";
 
 const seeds = fc.nat();
 
-function again<T>(codec: Codec<T>, value: T): T {
+function roundTrip<T>(codec: Codec<T>, value: T): T {
   return decode(codec, encode(codec, value));
 }
 
-test("buckets, rules and choose_args are read back as they were written", () => {
+test("buckets, rules and choose_args round-trip", () => {
   fc.assert(
     fc.property(seeds, (seed) => {
-      const { map, chooseArgs = new Map() } = randomWorld(seed);
+      const { map, chooseArgs = new Map() } = randomMap(seed);
       for (const bucket of map.buckets)
-        if (bucket) expect(again(crushBucket, bucket)).toEqual(bucket);
-      for (const rule of map.rules) if (rule) expect(again(crushRule, rule)).toEqual(rule);
-      for (const args of chooseArgs.values()) expect(again(crushBucketArgs, args)).toEqual(args);
+        if (bucket) expect(roundTrip(crushBucket, bucket)).toEqual(bucket);
+      for (const rule of map.rules) if (rule) expect(roundTrip(crushRule, rule)).toEqual(rule);
+      for (const args of chooseArgs.values())
+        expect(roundTrip(crushBucketArgs, args)).toEqual(args);
     }),
   );
 });
@@ -40,12 +41,12 @@ describe.each([
   ["a rule", crushRule],
   ["choose_args", crushBucketArgs],
 ])("%s", (_, codec: Codec<unknown>) => {
-  test("that is damaged is one still, or a CodecError", () => {
+  test("decodes random bytes or throws CodecError", () => {
     const bytes = fc.uint8Array({ maxLength: 80 });
     fc.assert(
       fc.property(bytes, (content) => {
         try {
-          again(codec, decode(codec, Uint8Array.of(content.length, 0, 0, 0, ...content)));
+          roundTrip(codec, decode(codec, Uint8Array.of(content.length, 0, 0, 0, ...content)));
         } catch (error) {
           expect(error).toBeInstanceOf(CodecError);
         }
@@ -54,11 +55,11 @@ describe.each([
     );
   });
 
-  test("that is empty or has bytes after its end is refused", () => {
+  test("is rejected if empty or followed by extra bytes", () => {
     expect(() => decode(codec, encode(u32, 0))).toThrow(CodecError);
     const nothing = Uint8Array.of(4, 0, 0, 0, 0, 0, 0, 0);
     if (codec !== crushBucketArgs)
-      expect(() => decode(codec, nothing)).toThrow("not what this field");
+      expect(() => decode(codec, nothing)).toThrow("empty value or trailing bytes");
     const zeros = Uint8Array.of(12, 0, 0, 0, ...new Uint8Array(12));
     expect(() => decode(codec, zeros)).toThrow(CodecError);
   });
@@ -66,29 +67,30 @@ describe.each([
 
 test.each([
   ["a slot", crushSlot, 2 ** 18 - 1],
-  ["the id of a rule", crushRuleId, 255],
-])("%s is an index of an array that stays small", (_, codec, max) => {
-  expect(again(codec, max)).toBe(max);
+  ["a rule ID", crushRuleId, 255],
+])("%s is bounded", (_, codec, max) => {
+  expect(roundTrip(codec, max)).toBe(max);
   expect(() => decode(codec, encode(u32, max + 1))).toThrow(CodecError);
 });
 
-test("the key of a set of choose_args is any exact whole number", () => {
-  for (const key of [-1, 0, 2 ** 40, -(2 ** 53) + 1]) expect(again(chooseArgsKey, key)).toBe(key);
+test("a choose_args key is any safe integer", () => {
+  for (const key of [-1, 0, 2 ** 40, -(2 ** 53) + 1])
+    expect(roundTrip(chooseArgsKey, key)).toBe(key);
   expect(() => decode(chooseArgsKey, encode(i64, 2n ** 53n))).toThrow(CodecError);
 });
 
-test("entries are written in the order of their keys", () => {
+test("sortedMap encodes entries in key order", () => {
   const codec = sortedMap(u32, u32, { max: 3 });
   const map = new Map([
     [7, 1],
     [2, 2],
     [5, 3],
   ]);
-  expect([...again(codec, map).keys()]).toEqual([2, 5, 7]);
+  expect([...roundTrip(codec, map).keys()]).toEqual([2, 5, 7]);
   expect(encode(codec, map)).toEqual(encode(codec, new Map([...map].reverse())));
 });
 
-describe("the shape", () => {
+describe("the CRUSH header", () => {
   const empty = new Map();
   const used = new Map([[-1, { weightSets: [[1]], ids: [] }]]);
   const map = {
@@ -103,21 +105,21 @@ describe("the shape", () => {
     ]),
   };
 
-  test("says how much there is of what has no rows", () => {
-    const shape = shapeOf(map);
-    expect(shape).toMatchObject({ slotCount: 3, ruleCount: 1, maxDevices: 9 });
-    expect(shape.emptyChooseArgs).toEqual([-1, 5]);
-    expect(again(crushShape, shape)).toEqual(shape);
+  test("records array lengths and empty choose_args", () => {
+    const header = crushHeaderOf(map);
+    expect(header).toMatchObject({ slotCount: 3, ruleCount: 1, maxDevices: 9 });
+    expect(header.emptyChooseArgs).toEqual([-1, 5]);
+    expect(roundTrip(crushHeader, header)).toEqual(header);
   });
 
-  test("makes of the rows the map that it was taken of", () => {
+  test("restores the CRUSH map together with the bucket and rule entries", () => {
     const rows = { ...EMPTY_CRUSH, chooseArgs: new Map([[3, used]]) };
-    expect(withShape(rows, shapeOf(map))).toEqual(map);
+    expect(withCrushHeader(rows, crushHeaderOf(map))).toEqual(map);
   });
 
-  test("takes slots and empty sets away that it does not have", () => {
-    const shape = { ...shapeOf(map), slotCount: 1, ruleCount: 0, emptyChooseArgs: [5] };
-    const cut = withShape(map, shape);
+  test("truncates arrays and drops unlisted empty choose_args", () => {
+    const header = { ...crushHeaderOf(map), slotCount: 1, ruleCount: 0, emptyChooseArgs: [5] };
+    const cut = withCrushHeader(map, header);
     expect([cut.buckets.length, cut.rules.length]).toEqual([1, 0]);
     expect(cut.chooseArgs).toEqual(
       new Map([
@@ -127,14 +129,17 @@ describe("the shape", () => {
     );
   });
 
-  test("shares the slots where their number is right", () => {
-    expect(withShape(map, shapeOf(map)).buckets).toBe(map.buckets);
+  test("reuses arrays that have the right length", () => {
+    expect(withCrushHeader(map, crushHeaderOf(map)).buckets).toBe(map.buckets);
   });
 
-  test.each(["slotCount", "ruleCount", "maxDevices"] as const)("refuses an absurd %s", (field) => {
-    const bytes = encode(crushShape, shapeOf(map));
-    const at = ["slotCount", "ruleCount", "maxDevices"].indexOf(field) * 4;
-    const absurd = Uint8Array.from(bytes).fill(0xff, at, at + 4);
-    expect(() => decode(crushShape, absurd)).toThrow(field);
-  });
+  test.each(["slotCount", "ruleCount", "maxDevices"] as const)(
+    "rejects an oversized %s",
+    (field) => {
+      const bytes = encode(crushHeader, crushHeaderOf(map));
+      const at = ["slotCount", "ruleCount", "maxDevices"].indexOf(field) * 4;
+      const absurd = Uint8Array.from(bytes).fill(0xff, at, at + 4);
+      expect(() => decode(crushHeader, absurd)).toThrow(field);
+    },
+  );
 });

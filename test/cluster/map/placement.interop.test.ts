@@ -1,7 +1,4 @@
-/**
- * Random OSD maps that have some of everything, given to Ceph's own osdmaptool: every PG and some
- * objects must be at the same place at every stage.
- */
+/** Compares placement with Ceph's osdmaptool on random maps, at every stage. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import {
@@ -13,21 +10,20 @@ import {
   randomPick,
   randomShuffle,
 } from "../../../cluster/base/prng.ts";
-import { CrushMapper } from "../../../cluster/map/crush-mapper.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { type PgTable, pgTable } from "../../../cluster/map/pg-table.ts";
-import { type OsdSet, Placement } from "../../../cluster/map/placement.ts";
-import type { OsdOrNone, PlacementMap, PlacementOsd } from "../../../cluster/map/placement-map.ts";
+import type { OsdOrNone, PlacementMap, PlacementOsd } from "../../../cluster/map/placement.ts";
+import { CrushMapper, type OsdSet, Placement } from "../../../cluster/map/placement.ts";
 import { objectToPg, type PlacementPool } from "../../../cluster/map/pool.ts";
 import { type CrushMap, NONE, RULE_TYPE } from "../../../crush/map/types.ts";
 import { STRING_HASH } from "../../../crush/mapper/hash.ts";
-import { compiledOrNot, randomMapText } from "../../crush/random-text.ts";
+import { randomMapText, tryCompile } from "../../crush/random-text.ts";
 import { interopTool } from "../../support/interop.ts";
 import { Osdmaptool } from "../../support/osdmaptool.ts";
 
 const FIXED_SEEDS = 24;
 const OBJECTS_PER_MAP = 3;
-const WHOLE = 0x10000;
+const WEIGHT_1 = 0x10000;
 
 let tool: Osdmaptool;
 beforeAll(() => {
@@ -39,7 +35,7 @@ afterAll(() => {
 
 function randomMap(prng: Prng): PlacementMap {
   const crush = randomCrush(prng);
-  // OSDs may be fewer than the CRUSH map has, or more.
+  // The OSD count may differ from the CRUSH device count.
   const count = Math.max(
     1,
     crush.maxDevices + (randomChance(prng, 0.2) ? randomBetween(prng, -2, 3) : 0),
@@ -57,7 +53,8 @@ function randomMap(prng: Prng): PlacementMap {
     );
     return ids.slice(0, randomBetween(prng, 1, 4));
   };
-  const some = <T>(share: number, make: () => T): PgTable<T> => entries(prng, pools, share, make);
+  const some = <T>(probability: number, make: () => T): PgTable<T> =>
+    entries(prng, pools, probability, make);
   return {
     crush: new CrushMapper(crush),
     osds,
@@ -73,7 +70,7 @@ function randomMap(prng: Prng): PlacementMap {
 
 function randomCrush(prng: Prng): CrushMap {
   for (;;) {
-    const map = compiledOrNot(randomMapText(prng));
+    const map = tryCompile(randomMapText(prng));
     if (map !== undefined && map.rules.length > 0) return map;
   }
 }
@@ -82,8 +79,17 @@ function randomOsd(prng: Prng, someAffinity: boolean): PlacementOsd {
   return {
     exists: randomChance(prng, 0.93),
     up: randomChance(prng, 0.9),
-    weight: randomPick(prng, [WHOLE, WHOLE, WHOLE, WHOLE / 2, 0, randomInt(prng, WHOLE)]),
-    primaryAffinity: someAffinity ? randomPick(prng, [WHOLE, WHOLE, 0, 0x8000, 0x2000]) : WHOLE,
+    weight: randomPick(prng, [
+      WEIGHT_1,
+      WEIGHT_1,
+      WEIGHT_1,
+      WEIGHT_1 / 2,
+      0,
+      randomInt(prng, WEIGHT_1),
+    ]),
+    primaryAffinity: someAffinity
+      ? randomPick(prng, [WEIGHT_1, WEIGHT_1, 0, 0x8000, 0x2000])
+      : WEIGHT_1,
   };
 }
 
@@ -92,7 +98,7 @@ function randomPool(prng: Prng, crush: CrushMap, index: number): PlacementPool {
   const id = randomPick(prng, ids);
   const rule = crush.rules[id];
   const isErasure = rule?.type === RULE_TYPE.erasure;
-  // A pool that no rule fits is nowhere.
+  // Sometimes create a pool that no rule matches.
   const fits = randomChance(prng, 0.9);
   const pgNum = randomBetween(prng, 1, 40);
   const { minSize = 1, maxSize = 1 } = rule ?? {};
@@ -112,13 +118,13 @@ function randomPool(prng: Prng, crush: CrushMap, index: number): PlacementPool {
 function entries<T>(
   prng: Prng,
   pools: readonly PlacementPool[],
-  share: number,
+  probability: number,
   make: () => T,
 ): PgTable<T> {
   const chosen: [PgId, T][] = [];
   for (const { id, pgNum } of pools) {
     for (let seed = 0; seed < pgNum; seed += 1) {
-      if (randomChance(prng, share)) chosen.push([{ pool: id, seed }, make()]);
+      if (randomChance(prng, probability)) chosen.push([{ pool: id, seed }, make()]);
     }
   }
   return pgTable(chosen);
@@ -129,7 +135,7 @@ interface Dumps {
   readonly acting: string[];
 }
 
-/** As `--test-map-pgs-dump-all` and `--test-map-pgs-dump` print them. */
+/** In the formats of `--test-map-pgs-dump-all` and `--test-map-pgs-dump`. */
 function ourDumps(placement: Placement): Dumps {
   const dumps: Dumps = { stages: [], acting: [] };
   const pools = [...placement.map.pools.values()].sort((left, right) => left.id - right.id);
@@ -137,22 +143,22 @@ function ourDumps(placement: Placement): Dumps {
     for (let seed = 0; seed < pgNum; seed += 1) {
       const pg = { pool, seed };
       const acting = placement.pgToActing(pg);
-      const [raw, up] = [placement.pgToRaw(pg), placement.pgToUp(pg)].map(shown);
-      dumps.stages.push(`${formatPgId(pg)} raw ${raw} up ${up} acting ${shown(acting)}`);
+      const [raw, up] = [placement.pgToRaw(pg), placement.pgToUp(pg)].map(formatOsdSet);
+      dumps.stages.push(`${formatPgId(pg)} raw ${raw} up ${up} acting ${formatOsdSet(acting)}`);
       dumps.acting.push(`${formatPgId(pg)}\t[${acting.osds}]\t${acting.primary ?? -1}`);
     }
   }
   return dumps;
 }
 
-function shown({ osds, primary }: OsdSet): string {
+function formatOsdSet({ osds, primary }: OsdSet): string {
   return `([${osds}], p${primary ?? -1})`;
 }
 
 function compare(seed: number): void {
   const prng = createPrng(seed);
   const map = randomMap(prng);
-  tool.givePlacement(map);
+  tool.setPlacementMap(map);
   const placement = new Placement(map);
   const { stages, acting } = ourDumps(placement);
   const printed = (option: string, row: RegExp): string[] =>
@@ -167,8 +173,8 @@ function compare(seed: number): void {
     const name = randomPick(prng, ["a", "rbd_data.1234.00000000", "ÿ ü", `object-${index}`]);
     const pg = objectToPg(pool, name);
     const { osds } = placement.pgToActing(pg);
-    const answer = tool.run("--test-map-object", name, "--pool", String(pool.id));
-    expect(answer).toContain(` object '${name}' -> ${formatPgId(pg)} -> [${osds}]`);
+    const output = tool.run("--test-map-object", name, "--pool", String(pool.id));
+    expect(output).toContain(` object '${name}' -> ${formatPgId(pg)} -> [${osds}]`);
   }
 }
 
@@ -176,7 +182,7 @@ const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 
 interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmaptool", () => {
   test.each([...Array(FIXED_SEEDS).keys(), RANDOM_SEED])(
-    "PGs and objects of the map of seed %i are at the same place",
+    "PG and object mappings match for seed %i",
     compare,
   );
 });

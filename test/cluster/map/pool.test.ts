@@ -1,13 +1,21 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { poolId } from "../../../cluster/base/ids.ts";
+import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import { objectToPg, placementSeed, ruleIdOf, stableMod } from "../../../cluster/map/pool.ts";
+import {
+  type PoolInfo,
+  type PoolSettings,
+  poolIdCodec,
+  poolInfo,
+  poolSettings,
+} from "../../../cluster/map/pool-info.ts";
+import { decode, encode, u53 } from "../../../cluster/wire/codec.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { hash2, linuxString, rjenkinsString, STRING_HASH } from "../../../crush/mapper/hash.ts";
-import { pool } from "./world.ts";
+import { pool } from "./placement-fixture.ts";
 
-describe("the stable modulus", () => {
+describe("stable_mod", () => {
   test.each([
     // value, count, result
     [0, 1, 0],
@@ -24,7 +32,7 @@ describe("the stable modulus", () => {
     expect(stableMod(value, count)).toBe(result);
   });
 
-  test("a new number takes values from one old one only", () => {
+  test("increasing the count by one splits only one residue class", () => {
     const values = fc.array(fc.nat({ max: 0xffffffff }), { minLength: 1, maxLength: 200 });
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 1000 }), values, (count, given) => {
@@ -45,15 +53,15 @@ describe("the PG of an object", () => {
   test.each([
     ["its name", {}, "name"],
     ["its key instead of its name", { key: "key" }, "key"],
-    ["an empty key is none", { key: "" }, "name"],
+    ["its name if the key is empty", { key: "" }, "name"],
     ["its namespace before its name", { namespace: "space" }, "space\u001fname"],
     ["its namespace before its key", { namespace: "space", key: "key" }, "space\u001fkey"],
-    ["an empty namespace is none", { namespace: "" }, "name"],
+    ["its name if the namespace is empty", { namespace: "" }, "name"],
   ])("comes from %s", (_, locator, text) => {
     expect(objectToPg(one, "name", locator)).toEqual({ pool: one.id, seed: hashed(text) });
   });
 
-  test("comes from a hash that is given", () => {
+  test("comes from an explicit hash", () => {
     expect(objectToPg(pool({ pgNum: 12 }), "name", { hash: 27 }).seed).toBe(11);
   });
 
@@ -63,12 +71,12 @@ describe("the PG of an object", () => {
   });
 });
 
-describe("the number that CRUSH maps for a PG", () => {
-  test("mixes the pool into it", () => {
+describe("the CRUSH input of a PG", () => {
+  test("is hashed with the pool ID", () => {
     expect(placementSeed(pool({ id: poolId(7), pgNum: 64 }), 5)).toBe(hash2(5, 7));
   });
 
-  test("is a sum in pools without hashpspool, and stays in 32 bits", () => {
+  test("is a 32-bit sum without hashpspool", () => {
     const summing = pool({ id: poolId(2 ** 32 - 2), pgNum: 64, hashpspool: false });
     expect(placementSeed(summing, 5)).toBe(3);
   });
@@ -109,4 +117,33 @@ describe("a pool's rule", () => {
   ] as const)("of ruleset %d for %s pools of size %d is %s", (ruleset, type, size, id) => {
     expect(ruleIdOf(shared, pool({ pgNum: 8, type, size, rule: ruleset }))).toBe(id);
   });
+});
+
+const INFO: PoolInfo = {
+  created: epoch(7),
+  type: "erasure",
+  pgNum: 64,
+  pgpNum: 32,
+  hashpspool: true,
+  objectHash: 2,
+  isQuotaFull: true,
+};
+const SETTINGS: PoolSettings = {
+  name: "größer",
+  size: 5,
+  minSize: 4,
+  rule: 3,
+  application: "s3",
+  nodelete: true,
+  quotaBytes: 2 ** 50,
+  quotaObjects: 10,
+};
+
+test("pool info and settings round-trip", () => {
+  expect(decode(poolInfo, encode(poolInfo, INFO))).toEqual(INFO);
+  expect(decode(poolSettings, encode(poolSettings, SETTINGS))).toEqual(SETTINGS);
+});
+
+test("a pool ID can be any safe integer", () => {
+  expect(decode(poolIdCodec, encode(u53, 2 ** 52))).toBe(2 ** 52);
 });

@@ -1,6 +1,6 @@
 /**
- * Random edits of a cluster map, some of every collection that it has. Each is a function of the map and a generator, so
- * that a chain of them is a list of names and seeds, which can be cut down to the steps that matter.
+ * Random edits that cover every section of the OSD map. Each edit is identified by a name and a
+ * seed, so fast-check can shrink a failing sequence.
  */
 import { epoch, type OsdId, osdId, type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import {
@@ -11,16 +11,17 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import { FULL_SHARE, FULLNESS, NEW_OSD } from "../../../cluster/map/osd-info.ts";
+import { DEFAULT_REWEIGHT, FULLNESS, NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import { MAP_FLAGS, type OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
-import { changedPgTable } from "../../../cluster/map/pg-table.ts";
-import type { OsdOrNone } from "../../../cluster/map/placement-map.ts";
+import { updatePgTable } from "../../../cluster/map/pg-table.ts";
+import type { OsdOrNone } from "../../../cluster/map/placement.ts";
 import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import {
   addBucket,
   addDevice,
+  addRule,
   moveItem,
   removeItem,
   renameItem,
@@ -29,11 +30,10 @@ import {
   swapBuckets,
 } from "../../../crush/map/builder.ts";
 import { CrushError } from "../../../crush/map/error.ts";
-import { addRule } from "../../../crush/map/rule-builder.ts";
 import { bucketOf, type CrushMap, DEFAULT_CHOOSE_ARGS, NONE } from "../../../crush/map/types.ts";
-import { randomWorld } from "../../crush/random-map.ts";
-import { osdMapWorld } from "./osd-map-world.ts";
-import { crushText } from "./world.ts";
+import { randomMap } from "../../crush/random-map.ts";
+import { buildOsdMap } from "./osd-map-fixture.ts";
+import { crushText } from "./placement-fixture.ts";
 
 type EditMap = (prng: Prng, map: OsdMap) => OsdMap;
 
@@ -41,7 +41,7 @@ const WEIGHTS = [0, 0x4000, 0x8000, 0x10000];
 
 /** A map with two pools, one of each type. */
 export function startMap(): OsdMap {
-  return osdMapWorld(
+  return buildOsdMap(
     { racks: 2, hosts: 3, osds: 2, classOf: (osd) => (osd % 2 === 0 ? "hdd" : "ssd") },
     { pools: [{ pgNum: 16 }, { pgNum: 8, type: "erasure", size: 4, minSize: 3 }] },
   );
@@ -61,12 +61,12 @@ function somePg(prng: Prng, map: OsdMap): PgId | undefined {
   return pool === undefined ? undefined : { pool, seed: randomInt(prng, pgNum) };
 }
 
-function someRow(prng: Prng, map: OsdMap): OsdId[] {
+function someOsds(prng: Prng, map: OsdMap): OsdId[] {
   return Array.from({ length: randomBetween(prng, 1, 4) }, () => someOsd(prng, map));
 }
 
-/** An edit of one of the collections by PG: the entry of some PG is set or taken away. */
-function ofPgs<F extends "pgUpmap" | "pgUpmapItems" | "pgTemp" | "primaryTemp" | "creating">(
+/** Sets or deletes the entry of a random PG in a per-PG table. */
+function pgTableEdit<F extends "pgUpmap" | "pgUpmapItems" | "pgTemp" | "primaryTemp" | "creating">(
   field: F,
   make: (
     prng: Prng,
@@ -81,7 +81,7 @@ function ofPgs<F extends "pgUpmap" | "pgUpmapItems" | "pgTemp" | "primaryTemp" |
     const pg = somePg(prng, map);
     if (pg === undefined) return map;
     const value = randomChance(prng, 0.3) ? undefined : make(prng, map);
-    return { ...map, [field]: changedPgTable<unknown>(map[field], [[pg, value]]) };
+    return { ...map, [field]: updatePgTable<unknown>(map[field], [[pg, value]]) };
   };
 }
 
@@ -91,12 +91,12 @@ function withSettings(map: OsdMap, id: PoolId, change: Partial<PoolSettings>): O
   return { ...map, poolSettings: new Map(map.poolSettings).set(id, { ...settings, ...change }) };
 }
 
-function ofCrush(change: (prng: Prng, crush: CrushMap) => CrushMap): EditMap {
+function crushEdit(change: (prng: Prng, crush: CrushMap) => CrushMap): EditMap {
   return (prng, map) => {
     try {
       return { ...map, crush: change(prng, map.crush) };
     } catch (error) {
-      // What cannot be done is not done.
+      // An invalid edit is a no-op.
       if (error instanceof CrushError) return map;
       throw error;
     }
@@ -112,12 +112,17 @@ function someBucket(prng: Prng, crush: CrushMap): string {
   return randomPick(prng, [...names.map(([, name]) => name), "default"]);
 }
 
-/** What people ask for. */
-export const INTENT_EDITS = {
+/** Edits of operator-set configuration, which can be undone. */
+export const CONFIG_EDITS = {
   reweight: (prng, map) => {
-    const share = { weight: randomPick(prng, WEIGHTS), primaryAffinity: randomPick(prng, WEIGHTS) };
+    const reweight = {
+      weight: randomPick(prng, WEIGHTS),
+      primaryAffinity: randomPick(prng, WEIGHTS),
+    };
     const id = someOsd(prng, map);
-    return map.shares.has(id) ? { ...map, shares: new Map(map.shares).set(id, share) } : map;
+    return map.reweights.has(id)
+      ? { ...map, reweights: new Map(map.reweights).set(id, reweight) }
+      : map;
   },
   setPool: (prng, map) => {
     const id = somePool(prng, map);
@@ -135,9 +140,9 @@ export const INTENT_EDITS = {
       ]),
     );
   },
-  upmap: ofPgs("pgUpmap", someRow),
-  upmapItems: ofPgs("pgUpmapItems", (prng, map) =>
-    someRow(prng, map).map((to) => ({ from: someOsd(prng, map), to })),
+  upmap: pgTableEdit("pgUpmap", someOsds),
+  upmapItems: pgTableEdit("pgUpmapItems", (prng, map) =>
+    someOsds(prng, map).map((to) => ({ from: someOsd(prng, map), to })),
   ),
   flag: (prng, map) => {
     const flags = new Set(map.flags);
@@ -149,35 +154,35 @@ export const INTENT_EDITS = {
     ...map,
     ratios: { ...map.ratios, nearfull: randomInt(prng, 100) / 100 },
   }),
-  crushReweight: ofCrush((prng, crush) =>
+  crushReweight: crushEdit((prng, crush) =>
     reweightItem(crush, { item: someItem(prng, crush), weight: randomPick(prng, WEIGHTS) }),
   ),
-  crushBucket: ofCrush((prng, crush) =>
+  crushBucket: crushEdit((prng, crush) =>
     addBucket(crush, { name: `host-${randomInt(prng, 9)}`, type: "host", parent: "default" }),
   ),
-  crushDevice: ofCrush((prng, crush) => {
+  crushDevice: crushEdit((prng, crush) => {
     const id = crush.maxDevices + randomInt(prng, 3);
     const parent = someBucket(prng, crush);
     const deviceClass = randomPick(prng, ["hdd", "ssd", "nvme"]);
     return addDevice(crush, { id, name: `osd.${id}`, weight: 0x10000, parent, deviceClass });
   }),
-  crushMove: ofCrush((prng, crush) =>
+  crushMove: crushEdit((prng, crush) =>
     moveItem(crush, { item: someItem(prng, crush), parent: someBucket(prng, crush) }),
   ),
-  crushRemove: ofCrush((prng, crush) => removeItem(crush, someItem(prng, crush))),
-  crushRename: ofCrush((prng, crush) =>
+  crushRemove: crushEdit((prng, crush) => removeItem(crush, someItem(prng, crush))),
+  crushRename: crushEdit((prng, crush) =>
     renameItem(crush, { from: someItem(prng, crush), to: `new-${randomInt(prng, 9)}` }),
   ),
-  crushClass: ofCrush((prng, crush) =>
+  crushClass: crushEdit((prng, crush) =>
     setDeviceClass(crush, {
       device: someItem(prng, crush),
       deviceClass: randomPick(prng, ["hdd", "ssd", "nvme"]),
     }),
   ),
-  crushSwap: ofCrush((prng, crush) =>
+  crushSwap: crushEdit((prng, crush) =>
     swapBuckets(crush, { first: someBucket(prng, crush), second: someBucket(prng, crush) }),
   ),
-  crushRule: ofCrush((prng, crush) =>
+  crushRule: crushEdit((prng, crush) =>
     addRule(crush, {
       name: `rule-${randomInt(prng, 4)}`,
       root: "default",
@@ -185,11 +190,11 @@ export const INTENT_EDITS = {
       type: randomPick(prng, ["replicated", "erasure"] as const),
     }),
   ),
-  crushTunables: ofCrush((prng, crush) => ({
+  crushTunables: crushEdit((prng, crush) => ({
     ...crush,
     tunables: { ...crush.tunables, chooseTotalTries: randomBetween(prng, 20, 60) },
   })),
-  crushWeightSet: ofCrush((prng, crush) => {
+  crushWeightSet: crushEdit((prng, crush) => {
     const chooseArgs = new Map(crush.chooseArgs);
     const key = randomPick(prng, [DEFAULT_CHOOSE_ARGS, 1, 2, 2 ** 40]);
     const buckets = crush.buckets.filter((bucket) => bucket?.alg === "straw2");
@@ -208,8 +213,8 @@ export const INTENT_EDITS = {
   },
 } satisfies Record<string, EditMap>;
 
-/** What is so. */
-export const FACT_EDITS = {
+/** Edits of cluster state. */
+export const STATE_EDITS = {
   osdState: (prng, map) => {
     const id = someOsd(prng, map);
     const info = map.osds.get(id);
@@ -224,11 +229,11 @@ export const FACT_EDITS = {
     };
     return { ...map, osds: new Map(map.osds).set(id, next) };
   },
-  pgTemp: ofPgs("pgTemp", (prng, map) =>
-    someRow(prng, map).map((osd): OsdOrNone => (randomChance(prng, 0.2) ? NONE : osd)),
+  pgTemp: pgTableEdit("pgTemp", (prng, map) =>
+    someOsds(prng, map).map((osd): OsdOrNone => (randomChance(prng, 0.2) ? NONE : osd)),
   ),
-  primaryTemp: ofPgs("primaryTemp", someOsd),
-  creating: ofPgs("creating", (prng) => epoch(randomInt(prng, 9))),
+  primaryTemp: pgTableEdit("primaryTemp", someOsd),
+  creating: pgTableEdit("creating", (prng) => epoch(randomInt(prng, 9))),
   blocklist: (prng, map) => {
     const blocklist = new Map(map.blocklist);
     const address = `10.0.0.${randomInt(prng, 3)}:0`;
@@ -237,49 +242,52 @@ export const FACT_EDITS = {
   },
   poolQuotaFull: (prng, map) => {
     const id = somePool(prng, map);
-    const facts = id === undefined ? undefined : map.pools.get(id);
-    if (id === undefined || facts === undefined) return map;
+    const info = id === undefined ? undefined : map.pools.get(id);
+    if (id === undefined || info === undefined) return map;
     return {
       ...map,
-      pools: new Map(map.pools).set(id, { ...facts, isQuotaFull: !facts.isQuotaFull }),
+      pools: new Map(map.pools).set(id, { ...info, isQuotaFull: !info.isQuotaFull }),
     };
   },
   poolIdSkipped: (_, map) => ({ ...map, poolIdMax: map.poolIdMax + 1 }),
 } satisfies Record<string, EditMap>;
 
-/** What makes OSDs and pools be there or not, with the settings that they bring or take along. */
-export const LIFE_EDITS = {
+/** Edits that create or remove OSDs and pools. */
+export const LIFECYCLE_EDITS = {
   osdCreated: (prng, map) => {
     const id = osdId(randomInt(prng, 20));
     if (map.osds.has(id)) return map;
     return {
       ...map,
       osds: new Map(map.osds).set(id, NEW_OSD),
-      shares: new Map(map.shares).set(id, FULL_SHARE),
+      reweights: new Map(map.reweights).set(id, DEFAULT_REWEIGHT),
     };
   },
   osdPurged: (prng, map) => {
     const id = someOsd(prng, map);
-    const [osds, shares] = [new Map(map.osds), new Map(map.shares)];
+    const [osds, reweights] = [new Map(map.osds), new Map(map.reweights)];
     osds.delete(id);
-    shares.delete(id);
-    return { ...map, osds, shares };
+    reweights.delete(id);
+    return { ...map, osds, reweights };
   },
   poolCreated: (prng, map) => {
     const id = poolId(map.poolIdMax + 1);
     const pgNum = randomBetween(prng, 1, 8);
-    const { pools, poolSettings } = osdMapWorld(
+    const { pools, poolSettings } = buildOsdMap(
       { racks: 1, hosts: 1, osds: 1 },
       { pools: [{ id, pgNum }] },
     );
-    const born = epoch(map.epoch + 1);
-    const pgs = Array.from({ length: pgNum }, (_, seed) => [{ pool: id, seed }, born] as const);
+    const createdEpoch = epoch(map.epoch + 1);
+    const pgs = Array.from(
+      { length: pgNum },
+      (_, seed) => [{ pool: id, seed }, createdEpoch] as const,
+    );
     return {
       ...map,
       pools: new Map([...map.pools, ...pools]),
       poolSettings: new Map([...map.poolSettings, ...poolSettings]),
       poolIdMax: id,
-      creating: changedPgTable(map.creating, pgs),
+      creating: updatePgTable(map.creating, pgs),
     };
   },
   poolDeleted: (prng, map) => {
@@ -301,10 +309,10 @@ export const LIFE_EDITS = {
   },
 } satisfies Record<string, EditMap>;
 
-/** Of a CRUSH map that has some of everything, whether or not the pools can use it. */
-export const STRANGE_EDITS = {
+/** Extreme edits, which may leave the map invalid. */
+const EXTREME_EDITS = {
   crushStrange: (prng, map) => {
-    const { map: crush, chooseArgs } = randomWorld(randomInt(prng, 2 ** 31));
+    const { map: crush, chooseArgs } = randomMap(randomInt(prng, 2 ** 31));
     const sets = new Map(
       chooseArgs === undefined ? [] : [[randomBetween(prng, -1, 2), chooseArgs]],
     );
@@ -313,7 +321,7 @@ export const STRANGE_EDITS = {
   everythingGone: (_, map) => ({
     ...map,
     osds: new Map(),
-    shares: new Map(),
+    reweights: new Map(),
     pools: new Map(),
     poolSettings: new Map(),
     pgUpmap: new Map(),
@@ -325,10 +333,10 @@ export const STRANGE_EDITS = {
 } satisfies Record<string, EditMap>;
 
 const ALL: Readonly<Record<string, EditMap>> = {
-  ...INTENT_EDITS,
-  ...FACT_EDITS,
-  ...LIFE_EDITS,
-  ...STRANGE_EDITS,
+  ...CONFIG_EDITS,
+  ...STATE_EDITS,
+  ...LIFECYCLE_EDITS,
+  ...EXTREME_EDITS,
 };
 export const EDIT_NAMES = Object.keys(ALL);
 
@@ -337,7 +345,7 @@ export interface Step {
   readonly seed: number;
 }
 
-/** The map itself if the edit finds nothing that it could change. */
-export function edited(map: OsdMap, { edit, seed }: Step): OsdMap {
+/** Returns the same map if the edit does not apply. */
+export function applyStep(map: OsdMap, { edit, seed }: Step): OsdMap {
   return ALL[edit]?.(createPrng(seed), map) ?? map;
 }

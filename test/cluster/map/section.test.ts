@@ -1,15 +1,28 @@
-import { expect, test } from "vitest";
-import { epoch } from "../../../cluster/base/ids.ts";
+import { describe, expect, test } from "vitest";
+import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
+import { applyIncremental, EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
-import { mapTable, singleTable } from "../../../cluster/map/row-table.ts";
-import { section } from "../../../cluster/map/section.ts";
-import { encode, str, u53 } from "../../../cluster/wire/codec.ts";
+import { SECTIONS } from "../../../cluster/map/osd-map-sections.ts";
+import { pgTable } from "../../../cluster/map/pg-table.ts";
+import {
+  byPgTable,
+  type KeyChanges,
+  mapTable,
+  nestedTable,
+  type RowTable,
+  section,
+  setTable,
+  singleTable,
+  slotTable,
+} from "../../../cluster/map/section.ts";
+import { encode, record, str, u32, u53 } from "../../../cluster/wire/codec.ts";
+import { NONE } from "../../../crush/map/types.ts";
+import { startMap } from "./random-edits.ts";
 
 const blocklist = section({
   id: 77,
   name: "blocked",
-  isIntent: false,
+  isUndoable: false,
   table: mapTable<string, number>(),
   key: str,
   value: u53,
@@ -20,7 +33,7 @@ const blocklist = section({
 const last = section({
   id: 78,
   name: "last id",
-  isIntent: false,
+  isUndoable: false,
   table: singleTable<number>(),
   key: { encode: () => {}, decode: () => undefined },
   value: u53,
@@ -36,14 +49,14 @@ const blocking = (...entries: [string, number][]): OsdMap => ({
   blocklist: new Map(entries),
 });
 
-test("each entry is a row under the section's number", () => {
+test("each map entry is encoded as a row with the section's ID", () => {
   expect([...blocklist.rows(blocking(["a", 1], ["b", 2]))]).toEqual([
     { section: 77, key: key("a"), value: value(1) },
     { section: 77, key: key("b"), value: value(2) },
   ]);
 });
 
-test("changes are the rows that came, went or differ, and no others", () => {
+test("changes are exactly the added, removed and modified rows", () => {
   const before = blocking(["same", 1], ["other", 2], ["gone", 3]);
   const after = blocking(["same", 1], ["other", 5], ["new", 4]);
   expect([...blocklist.changes(before, after)]).toEqual([
@@ -54,7 +67,7 @@ test("changes are the rows that came, went or differ, and no others", () => {
   expect([...blocklist.changes(before, { ...before, epoch: epoch(9) })]).toEqual([]);
 });
 
-test("rows are applied to a map of their own", () => {
+test("applying rows returns a copy", () => {
   const before = blocking(["a", 1], ["b", 2]);
   const after = blocklist.apply(before, [
     { key: key("a"), value: undefined },
@@ -71,22 +84,236 @@ test("a row is found by its key", () => {
 
 test.each([
   ["a key", { key: Uint8Array.of(1), value: value(1) }],
-  ["the key of what goes away", { key: Uint8Array.of(1) }],
+  ["the key of a deletion", { key: Uint8Array.of(1) }],
   ["a value", { key: key("a"), value: Uint8Array.of(1) }],
   ["bytes after the value", { key: key("a"), value: Uint8Array.of(...value(1), 0) }],
-])("%s that is none of the section is refused", (_, row) => {
+])("rejects invalid bytes in %s", (_, row) => {
   expect(() => blocklist.apply(EMPTY_MAP, [row])).toThrow(
     expect.objectContaining({ name: "CodecError" }),
   );
 });
 
-test("a value that is always there can be replaced but not removed", () => {
+test("a required value can be replaced but not deleted", () => {
   const none = new Uint8Array();
   expect(last.apply(EMPTY_MAP, [{ key: none, value: value(6) }]).poolIdMax).toBe(6);
-  expect(() => last.apply(EMPTY_MAP, [{ key: none }])).toThrow("last id cannot go away");
+  expect(() => last.apply(EMPTY_MAP, [{ key: none }])).toThrow("last id cannot be deleted");
 });
 
-test("a key is described as the section says, or as it is", () => {
+test("keys use the section's formatter, or String by default", () => {
   expect(blocklist.describe(key("10.0.0.1:0"))).toBe("10.0.0.1:0");
   expect(last.describe(new Uint8Array())).toBe("here");
+});
+
+interface Case<C, K, V> {
+  readonly table: RowTable<C, K, V>;
+  readonly collection: C;
+  readonly changes: KeyChanges<K, V>;
+  readonly changed: C;
+}
+
+const pg = (seed: number) => ({ pool: poolId(1), seed });
+
+const CASES = {
+  "a map": {
+    table: mapTable<number, string>(),
+    collection: new Map([
+      [1, "a"],
+      [2, "b"],
+    ]),
+    changes: [
+      [1, undefined],
+      [2, "c"],
+      [3, "d"],
+    ],
+    changed: new Map([
+      [2, "c"],
+      [3, "d"],
+    ]),
+  } satisfies Case<ReadonlyMap<number, string>, number, string>,
+  "a set": {
+    table: setTable<string>(),
+    collection: new Set(["a", "b"]),
+    changes: [
+      ["a", undefined],
+      ["c", true],
+    ],
+    changed: new Set(["b", "c"]),
+  } satisfies Case<ReadonlySet<string>, string, true>,
+  "a table by PG": {
+    table: byPgTable<string>(),
+    collection: pgTable([
+      [pg(0), "a"],
+      [pg(1), "b"],
+    ]),
+    changes: [
+      [pg(0), undefined],
+      [pg(2), "c"],
+    ],
+    changed: pgTable([
+      [pg(1), "b"],
+      [pg(2), "c"],
+    ]),
+  },
+  slots: {
+    table: slotTable<string>(),
+    collection: ["a", undefined, "b"],
+    changes: [
+      [0, undefined],
+      [4, "c"],
+    ],
+    changed: [undefined, undefined, "b", undefined, "c"],
+  },
+  "nested maps": {
+    table: nestedTable<string>(),
+    collection: new Map([[1, new Map([[-1, "a"]])]]),
+    changes: [
+      [{ outer: 1, inner: -1 }, undefined],
+      [{ outer: 2, inner: -3 }, "b"],
+    ],
+    changed: new Map([[2, new Map([[-3, "b"]])]]),
+  },
+  "a single value": {
+    table: singleTable<string>(),
+    collection: "a",
+    changes: [[undefined, "b"]],
+    changed: "b",
+  },
+};
+
+describe.each(Object.entries(CASES))("%s", (_, given) => {
+  const { table, collection, changes, changed } = given as unknown as Case<
+    unknown,
+    unknown,
+    unknown
+  >;
+
+  test("with() returns a changed copy", () => {
+    const before = [...table.entries(collection)];
+    expect(table.with(collection, changes)).toEqual(changed);
+    expect([...table.entries(collection)]).toEqual(before);
+  });
+
+  test("get() finds existing keys and not deleted ones", () => {
+    for (const [key, value] of table.entries(changed)) expect(table.get(changed, key)).toBe(value);
+    for (const [key, value] of changes) expect(table.get(changed, key)).toBe(value);
+  });
+
+  test("can be rebuilt from its entries", () => {
+    const empty = table.with(
+      collection,
+      table.isRequired ? [] : [...table.entries(collection)].map(([key]) => [key, undefined]),
+    );
+    const all = [...table.entries(changed)];
+    expect([...table.entries(table.with(empty, all))]).toEqual(all);
+  });
+});
+
+test("only a single value cannot be deleted", () => {
+  const required = Object.entries(CASES).filter(([, { table }]) => table.isRequired);
+  expect(required.map(([name]) => name)).toEqual(["a single value"]);
+  expect(() => singleTable<string>().with("a", [[undefined, undefined]])).toThrow(
+    "cannot be deleted",
+  );
+});
+
+describe("the sections of the OSD map", () => {
+  // Section IDs are part of the disk format.
+  test("section IDs and their undoable flags never change", () => {
+    expect(SECTIONS.filter(({ isUndoable: isIntent }) => isIntent).map(({ id }) => id)).toEqual([
+      2, 4, 6, 7, 8, 9, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41,
+    ]);
+    expect(SECTIONS.filter(({ isUndoable: isIntent }) => !isIntent).map(({ id }) => id)).toEqual([
+      1, 3, 5, 10, 11, 12, 13,
+    ]);
+  });
+
+  test("every field of the map and of its CRUSH map is in a section", () => {
+    const pg = { pool: poolId(1), seed: 3 };
+    const map: OsdMap = {
+      ...startMap(),
+      flags: new Set(["pause"]),
+      pgUpmap: pgTable([[pg, [osdId(1)]]]),
+      pgUpmapItems: pgTable([[pg, [{ from: osdId(1), to: osdId(2) }]]]),
+      pgTemp: pgTable([[pg, [osdId(1), NONE]]]),
+      primaryTemp: pgTable([[pg, osdId(1)]]),
+      creating: pgTable([[pg, epoch(1)]]),
+      blocklist: new Map([["10.0.0.1:0", 5]]),
+    };
+    for (const name of Object.keys(map) as (keyof OsdMap)[]) {
+      if (name === "epoch" || name === "digest" || name === "crush") continue;
+      const other = { ...map, [name]: EMPTY_MAP[name] };
+      if (name === "ratios") Object.assign(other, { ratios: { ...map.ratios, full: 0.99 } });
+      expect([name, changedSections(map, other).length]).toEqual([name, 1]);
+    }
+    for (const name of Object.keys(map.crush) as (keyof OsdMap["crush"])[]) {
+      const chooseArgs = new Map([[1, new Map([[-1, { weightSets: [], ids: [] }]])]]);
+      const others = { tunables: { ...map.crush.tunables, chooseTotalTries: 1 }, chooseArgs };
+      const crush = { ...map.crush, [name]: { ...EMPTY_MAP.crush, ...others }[name] };
+      expect([name, changedSections(map, { ...map, crush }).length > 0]).toEqual([name, true]);
+    }
+  });
+
+  function changedSections(before: OsdMap, after: OsdMap): string[] {
+    const changed = SECTIONS.filter((section) => [...section.changes(before, after)].length > 0);
+    return changed.map(({ name }) => name);
+  }
+
+  const slotKey = record({ slot: u32 });
+  const longRow = encode(record({ count: u32 }), { count: 65 });
+
+  test.each<[string, number, Uint8Array, Uint8Array | undefined]>([
+    ["an oversized OSD ID", 2, encode(u32, 2 ** 20), new Uint8Array(8)],
+    ["an oversized bucket slot", 32, encode(slotKey, { slot: 2 ** 32 - 1 }), undefined],
+    ["an oversized rule ID", 33, encode(u32, 256), undefined],
+    ["an unknown flag", 6, Uint8Array.of(200), new Uint8Array()],
+    ["an oversized OSD list", 8, new Uint8Array(12), longRow],
+    ["deleting the last pool ID", 5, new Uint8Array(), undefined],
+    ["deleting the full ratios", 7, new Uint8Array(), undefined],
+    ["deleting the tunables", 41, new Uint8Array(), undefined],
+    ["a key in a keyless section", 5, encode(u32, 1), encode(u53, 1)],
+  ])("rejects %s", (_, section, key, value) => {
+    expect(() => applyIncremental(EMPTY_MAP, [{ section, key, value }])).toThrow(
+      expect.objectContaining({ name: "CodecError" }),
+    );
+  });
+
+  test.each<[string, (map: OsdMap) => OsdMap, string]>([
+    ["an OSD", (map) => ({ ...map, osds: new Map([...map.osds].slice(1)) }), "osd 0"],
+    [
+      "an OSD's weight",
+      (map) => ({ ...map, reweights: new Map([...map.reweights].slice(1)) }),
+      "weight of osd 0",
+    ],
+    ["a flag", (map) => ({ ...map, flags: new Set(["noout"]) }), "flag noout"],
+    ["the last pool id", (map) => ({ ...map, poolIdMax: 9 }), "last pool id "],
+    [
+      "an upmap",
+      (map) => ({ ...map, pgUpmap: pgTable([[{ pool: poolId(1), seed: 10 }, [osdId(1)]]]) }),
+      "upmap of PG 1.a",
+    ],
+    [
+      "a bucket",
+      (map) => ({
+        ...map,
+        crush: { ...map.crush, buckets: [undefined, ...map.crush.buckets.slice(1)] },
+      }),
+      "CRUSH bucket -1",
+    ],
+    [
+      "a weight set",
+      (map) => {
+        const args = new Map([[-3, { weightSets: [], ids: [] }]]);
+        return { ...map, crush: { ...map.crush, chooseArgs: new Map([[1, args]]) } };
+      },
+      "CRUSH weight set 1 of bucket -3",
+    ],
+  ])("describes the row of %s", (_, change, expected) => {
+    const map = startMap();
+    const described = SECTIONS.flatMap((section) =>
+      [...section.changes(map, change(map))].map(
+        ({ key }) => `${section.name} ${section.describe(key)}`,
+      ),
+    );
+    expect(described).toEqual([expected]);
+  });
 });

@@ -1,32 +1,32 @@
 import { expect, test } from "vitest";
 import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
-import { FULL_SHARE, NEW_OSD } from "../../../cluster/map/osd-info.ts";
+import { diffMaps } from "../../../cluster/map/incremental.ts";
+import { DEFAULT_REWEIGHT, NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { editOf } from "../../../cluster/map/osd-map-delta.ts";
-import { changedPgTable, pgTable } from "../../../cluster/map/pg-table.ts";
-import { type Inverse, inverseOf, undo } from "../../../cluster/map/undo.ts";
+import { pgTable, updatePgTable } from "../../../cluster/map/pg-table.ts";
+import { selectUndoRows, type UndoRows, undo } from "../../../cluster/map/undo.ts";
 import { addBucket, reweightItem } from "../../../crush/map/builder.ts";
-import { osdMapWorld, published } from "./osd-map-world.ts";
+import { buildOsdMap, published } from "./osd-map-fixture.ts";
 
 const TREE = { racks: 1, hosts: 4, osds: 2 };
 const POOL = poolId(1);
-const map = osdMapWorld(TREE, { pools: [{ pgNum: 8 }] });
+const map = buildOsdMap(TREE, { pools: [{ pgNum: 8 }] });
 
 interface Change {
   readonly after: OsdMap;
-  readonly inverse: Inverse;
+  readonly undoRows: UndoRows;
 }
 
 function make(before: OsdMap, change: (map: OsdMap) => OsdMap): Change {
-  const edit = editOf(before, change(before));
-  return { after: edit?.map ?? before, inverse: inverseOf(edit?.changes ?? []) };
+  const edit = diffMaps(before, change(before));
+  return { after: edit?.map ?? before, undoRows: selectUndoRows(edit?.changes ?? []) };
 }
 
 const out =
   (id: number, weight = 0) =>
   (from: OsdMap): OsdMap => ({
     ...from,
-    shares: new Map(from.shares).set(osdId(id), { ...FULL_SHARE, weight }),
+    reweights: new Map(from.reweights).set(osdId(id), { ...DEFAULT_REWEIGHT, weight }),
   });
 
 const down =
@@ -39,10 +39,10 @@ const down =
 const purged =
   (id: number) =>
   (from: OsdMap): OsdMap => {
-    const [osds, shares] = [new Map(from.osds), new Map(from.shares)];
+    const [osds, reweights] = [new Map(from.osds), new Map(from.reweights)];
     osds.delete(osdId(id));
-    shares.delete(osdId(id));
-    return { ...from, osds, shares };
+    reweights.delete(osdId(id));
+    return { ...from, osds, reweights };
   };
 
 const created =
@@ -50,7 +50,7 @@ const created =
   (from: OsdMap): OsdMap => ({
     ...from,
     osds: new Map(from.osds).set(osdId(id), NEW_OSD),
-    shares: new Map(from.shares).set(osdId(id), FULL_SHARE),
+    reweights: new Map(from.reweights).set(osdId(id), DEFAULT_REWEIGHT),
   });
 
 const poolDeleted = (from: OsdMap): OsdMap => ({
@@ -71,107 +71,107 @@ const upmapped = (from: OsdMap): OsdMap => ({
   pgUpmapItems: pgTable([[{ pool: POOL, seed: 5 }, [{ from: osdId(0), to: osdId(7) }]]]),
 });
 
-function refusal(now: OsdMap, inverse: Inverse): readonly string[] {
-  const result = undo(now, inverse);
+function rejection(now: OsdMap, undoRows: UndoRows): readonly string[] {
+  const result = undo(now, undoRows);
   return result.type === "refused" ? result.conflicts : [];
 }
 
-test("the inverse of an edit holds its intent and no fact", () => {
-  const { inverse } = make(map, (from) => down(3)(out(3)(from)));
-  expect(inverse.map(({ section }) => section)).toEqual([2]);
-  expect(make(map, down(3)).inverse).toEqual([]);
+test("undo records contain configuration but no cluster state", () => {
+  const { undoRows } = make(map, (from) => down(3)(out(3)(from)));
+  expect(undoRows.map(({ section }) => section)).toEqual([2]);
+  expect(make(map, down(3)).undoRows).toEqual([]);
 });
 
-test("intent goes back, and facts that changed in the same epoch or since stay", () => {
-  const { after, inverse } = make(map, (from) => down(3)(out(3)(from)));
+test("undo reverts configuration and keeps state changes from the same and later epochs", () => {
+  const { after, undoRows } = make(map, (from) => down(3)(out(3)(from)));
   const now = published(after, down(4)(after));
-  const result = undo(now, inverse);
-  expect(result).toEqual({ type: "undone", map: { ...now, shares: map.shares } });
+  const result = undo(now, undoRows);
+  expect(result).toEqual({ type: "undone", map: { ...now, reweights: map.reweights } });
 });
 
-test("undoing nothing gives the map itself", () => {
+test("an empty undo record changes nothing", () => {
   expect(undo(map, [])).toEqual({ type: "undone", map });
 });
 
-test("what other people changed elsewhere stays", () => {
-  const { after, inverse } = make(map, out(3));
+test("unrelated later changes are kept", () => {
+  const { after, undoRows } = make(map, out(3));
   const now = published(after, out(4, 0x8000)(after));
-  const result = undo(now, inverse);
-  const shares = new Map(map.shares).set(osdId(4), { ...FULL_SHARE, weight: 0x8000 });
-  expect(result).toEqual({ type: "undone", map: { ...now, shares } });
+  const result = undo(now, undoRows);
+  const reweights = new Map(map.reweights).set(osdId(4), { ...DEFAULT_REWEIGHT, weight: 0x8000 });
+  expect(result).toEqual({ type: "undone", map: { ...now, reweights } });
 });
 
-test("whatever the map has become, undone twice is refused", () => {
-  const { after, inverse } = make(map, out(3));
-  const result = undo(after, inverse);
+test("an epoch cannot be undone twice", () => {
+  const { after, undoRows } = make(map, out(3));
+  const result = undo(after, undoRows);
   const back = result.type === "undone" ? published(after, result.map) : after;
-  expect(refusal(back, inverse)).toEqual(["weight of osd 3 was changed since"]);
+  expect(rejection(back, undoRows)).toEqual(["weight of osd 3 has changed since"]);
 });
 
-test("an undo is an edit like any other: it can be undone", () => {
-  const { after, inverse } = make(map, out(3));
-  const result = undo(after, inverse);
+test("an undo can itself be undone", () => {
+  const { after, undoRows } = make(map, out(3));
+  const result = undo(after, undoRows);
   const again = make(after, () => (result.type === "undone" ? result.map : after));
-  const twice = undo(again.after, again.inverse);
-  expect(twice.type === "undone" && twice.map.shares).toEqual(after.shares);
+  const twice = undo(again.after, again.undoRows);
+  expect(twice.type === "undone" && twice.map.reweights).toEqual(after.reweights);
 });
 
 test.each<[string, (map: OsdMap) => OsdMap, (map: OsdMap) => OsdMap, string[]]>([
-  ["a weight that was set again", out(3), out(3, 0x8000), ["weight of osd 3 was changed since"]],
-  ["the creation of an OSD", created(9), (now) => now, ["osd.9 has no weight"]],
-  ["the purge of an OSD", purged(3), (now) => now, ["there is no osd.3 to have a weight"]],
+  [
+    "a reweight that was changed again",
+    out(3),
+    out(3, 0x8000),
+    ["weight of osd 3 has changed since"],
+  ],
+  ["the creation of an OSD", created(9), (now) => now, ["osd.9 has no reweight"]],
+  ["the purge of an OSD", purged(3), (now) => now, ["reweight for nonexistent osd.3"]],
   [
     "the deletion of a pool",
     poolDeleted,
     (now) => now,
-    ["there is no pool 1 to have settings", "there is no PG 1.5 to have an upmap"],
+    ["settings for nonexistent pool 1", "upmap for nonexistent PG 1.5"],
   ],
+  ["a rename of a deleted pool", renamed, poolDeleted, ["settings of pool 1 has changed since"]],
   [
-    "settings of a pool that is gone",
-    renamed,
-    poolDeleted,
-    ["settings of pool 1 was changed since"],
-  ],
-  [
-    "an upmap that leads to an OSD that went away",
+    "the removal of an upmap to a purged OSD",
     (from) => ({ ...from, pgUpmapItems: new Map() }),
     purged(7),
-    ["PG 1.5 would be mapped to osd.7, which is not there any more"],
+    ["PG 1.5 would be mapped to osd.7, which no longer exists"],
   ],
   [
-    "a bucket that holds something now",
+    "an added bucket whose parent has changed",
     (from) => ({
       ...from,
       crush: addBucket(from.crush, { name: "new", type: "host", parent: "rack0" }),
     }),
     (now) => ({ ...now, crush: reweightItem(now.crush, { item: "osd.0", weight: 0x8000 }) }),
-    ["CRUSH bucket -5 was changed since"],
+    ["CRUSH bucket -5 has changed since"],
   ],
-])("%s is not undone", (_, change, since, conflicts) => {
+])("cannot undo %s", (_, change, since, conflicts) => {
   const start = published(map, upmapped(map));
-  const { after, inverse } = make(start, change);
+  const { after, undoRows } = make(start, change);
   const now = published(after, since(after));
-  expect(refusal(now, inverse)).toEqual(conflicts);
+  expect(rejection(now, undoRows)).toEqual(conflicts);
 });
 
-test("the creation of a pool is not undone", () => {
-  const { pools, poolSettings } = osdMapWorld(TREE, { pools: [{ id: 2, pgNum: 4 }] });
-  const { after, inverse } = make(map, (from) => ({
+test("cannot undo a pool creation", () => {
+  const { pools, poolSettings } = buildOsdMap(TREE, { pools: [{ id: 2, pgNum: 4 }] });
+  const { after, undoRows } = make(map, (from) => ({
     ...from,
     pools: new Map([...from.pools, ...pools]),
     poolSettings: new Map([...from.poolSettings, ...poolSettings]),
     poolIdMax: 2,
   }));
-  expect(refusal(after, inverse)).toEqual(["pool 2 has no settings"]);
+  expect(rejection(after, undoRows)).toEqual(["pool 2 has no settings"]);
 });
 
-test("many rows are undone in one go", () => {
+test("undoes many map entries at once", () => {
   const rows = Array.from({ length: 8 }, (_, seed) => [{ pool: POOL, seed }, [osdId(1)]] as const);
-  const { after, inverse } = make(map, (from) => ({
+  const { after, undoRows } = make(map, (from) => ({
     ...from,
-    pgUpmap: changedPgTable(from.pgUpmap, rows),
+    pgUpmap: updatePgTable(from.pgUpmap, rows),
   }));
-  expect(inverse).toHaveLength(8);
-  const result = undo(after, inverse);
+  expect(undoRows).toHaveLength(8);
+  const result = undo(after, undoRows);
   expect(result.type === "undone" && result.map.pgUpmap.size).toBe(0);
 });

@@ -4,11 +4,11 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
 import {
   COMMAND_MESSAGES,
-  COMMAND_NAME_LENGTH_MAX,
   type Command,
   commandCodec,
+  MAX_COMMAND_NAME_LENGTH,
 } from "../../../cluster/message/command.ts";
-import { CONTROLLER_ANSWERS, OSD_REPORTS } from "../../../cluster/message/osd-report.ts";
+import { CONTROLLER_RESPONSES, OSD_REPORTS } from "../../../cluster/message/osd-report.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { createRegistry } from "../../../cluster/wire/registry.ts";
@@ -90,11 +90,11 @@ const EXAMPLES: Command[] = [
   { type: "undo", epoch: epoch(12) },
 ];
 
-test.each(EXAMPLES)("$type comes back from its bytes", (command) => {
+test.each(EXAMPLES)("$type round-trips", (command) => {
   expect(decode(commandCodec, encode(commandCodec, command))).toEqual(command);
 });
 
-test("there is an example of every command, each with another number", () => {
+test("the examples cover every command ID", () => {
   const numbers = EXAMPLES.map((command) => encode(commandCodec, command)[0] as number);
   expect(new Set(numbers).size).toBe(EXAMPLES.length);
   const used = Array.from({ length: 256 }, (_, number) => number).filter((number) => {
@@ -109,15 +109,15 @@ test("there is an example of every command, each with another number", () => {
   expect(used).toEqual(numbers.toSorted((left, right) => left - right));
 });
 
-test("what is not given comes back as not given", () => {
+test("omitted fields decode as undefined", () => {
   const command: Command = { type: "poolSet", name: "rbd", confirm: false };
   const back = decode(commandCodec, encode(commandCodec, command));
   expect(back).toMatchObject({ size: undefined, rule: undefined, quotaBytes: undefined });
 });
 
-const registry = createRegistry({ ...OSD_REPORTS, ...CONTROLLER_ANSWERS, ...COMMAND_MESSAGES });
+const registry = createRegistry({ ...OSD_REPORTS, ...CONTROLLER_RESPONSES, ...COMMAND_MESSAGES });
 
-test("a command and its answer are messages beside the reports of OSDs", () => {
+test("command messages share a registry with OSD reports", () => {
   const messages = [
     { type: "command", requestId: "r1", author: "client.admin", command: EXAMPLES[0] as Command },
     { type: "commandDone", epoch: epoch(4), text: "set noout", json: "{}" },
@@ -131,8 +131,8 @@ test("a command and its answer are messages beside the reports of OSDs", () => {
   expect(ids).toEqual([0x0340, 0x0341]);
 });
 
-test("the names that stay in the history are short", () => {
-  const author = "x".repeat(COMMAND_NAME_LENGTH_MAX + 1);
+test("author names are bounded", () => {
+  const author = "x".repeat(MAX_COMMAND_NAME_LENGTH + 1);
   const command = { type: "undo", epoch: epoch(1) } as const;
   const message = { type: "command", requestId: "r", author, command } as const;
   expect(() => registry.encode(new Writer(64), message)).toThrow(AssertionError);

@@ -2,6 +2,13 @@ import { expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import {
+  compareVersions,
+  formatVersion,
+  isSameVersion,
+  type ObjectVersion,
+  VERSION_ZERO,
+} from "../../../cluster/message/object-version.ts";
+import {
   type ClientMessage,
   clientRegistry,
   type Failure,
@@ -9,13 +16,13 @@ import {
 } from "../../../cluster/message/osd-op.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
 
-function sent(message: ClientMessage): ClientMessage {
+function roundTrip(message: ClientMessage): ClientMessage {
   const out = new Writer();
   const id = clientRegistry.encode(out, message);
   return clientRegistry.decode(id, out.finish());
 }
 
-test("an operation and what can come of it arrive as they were sent", () => {
+test("operations and their errors round-trip", () => {
   const operation: ClientMessage = {
     type: "operate",
     pg: { pool: poolId(1), seed: 3 },
@@ -29,9 +36,20 @@ test("an operation and what can come of it arrive as they were sent", () => {
       { type: "call", class: "lock", method: "lock", input: utf8("i") },
     ],
   };
-  expect(sent(operation)).toEqual(operation);
+  expect(roundTrip(operation)).toEqual(operation);
   for (const code of Object.keys(OPERATION_FAILURES) as Failure["code"][]) {
     const failed: ClientMessage = { type: "failed", code, step: 2, detail: "why" };
-    expect(sent(failed)).toEqual(failed);
+    expect(roundTrip(failed)).toEqual(failed);
   }
+});
+
+const version = (of: number, number: number): ObjectVersion => ({ epoch: epoch(of), number });
+
+test("versions are ordered by epoch, then by counter", () => {
+  const sorted = [VERSION_ZERO, version(3, 8), version(3, 9), version(4, 8), version(12, 1)];
+  expect([...sorted].reverse().sort(compareVersions)).toEqual(sorted);
+  expect(sorted.map(formatVersion)).toEqual(["0'0", "3'8", "3'9", "4'8", "12'1"]);
+  expect(isSameVersion(version(3, 8), version(3, 8))).toBe(true);
+  expect(isSameVersion(version(3, 8), version(4, 8))).toBe(false);
+  expect(isSameVersion(version(3, 8), version(3, 9))).toBe(false);
 });

@@ -1,28 +1,28 @@
 import { describe, expect, test } from "vitest";
 import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
-import { CONTROLLER_ANSWERS, OSD_REPORTS } from "../../../cluster/message/osd-report.ts";
+import { CONTROLLER_RESPONSES, OSD_REPORTS } from "../../../cluster/message/osd-report.ts";
 import {
   type ClusterStatus,
   type HealthCheck,
-  PG_PAGE_MAX,
+  MAX_PG_PAGE_SIZE,
   type PgRow,
   type PoolDfRow,
   type ProgressEvent,
   QUERIES,
-  QUERY_ANSWERS,
+  QUERY_RESPONSES,
 } from "../../../cluster/message/query.ts";
 import { createRegistry, type MessageOf } from "../../../cluster/wire/registry.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
 
 const registry = createRegistry({
   ...OSD_REPORTS,
-  ...CONTROLLER_ANSWERS,
+  ...CONTROLLER_RESPONSES,
   ...QUERIES,
-  ...QUERY_ANSWERS,
+  ...QUERY_RESPONSES,
 });
 type Message = MessageOf<typeof registry>;
 
-function trip(message: Message): Message {
+function roundTrip(message: Message): Message {
   const out = new Writer();
   const id = registry.encode(out, message);
   return registry.decode(id, out.finish());
@@ -31,7 +31,7 @@ function trip(message: Message): Message {
 const check: HealthCheck = {
   code: "OSD_DOWN",
   severity: "HEALTH_WARN",
-  summary: "1 osds down",
+  summary: "1 osd down",
   explanation: "It is.",
   command: "kelp osd tree",
   count: 1,
@@ -118,14 +118,19 @@ const filter = { pool: undefined, osd: osdId(3), states: 5, unknown: false };
 const stuck = { trouble: "stale", sinceMs: 60_000 } as const;
 
 test.each<Message>([
-  { type: "askStatus" },
-  { type: "askHealth" },
-  { type: "askPgs", filter: { ...filter, stuck }, after: { pool: poolId(1), seed: 2 }, limit: 10 },
-  { type: "askPgs", filter: { ...filter, stuck: undefined }, after: undefined, limit: 0 },
-  { type: "askOsdDf" },
-  { type: "askPoolDf" },
-  { type: "askProgress" },
-  { type: "askQuorum" },
+  { type: "queryStatus" },
+  { type: "queryHealth" },
+  {
+    type: "queryPgs",
+    filter: { ...filter, stuck },
+    after: { pool: poolId(1), seed: 2 },
+    limit: 10,
+  },
+  { type: "queryPgs", filter: { ...filter, stuck: undefined }, after: undefined, limit: 0 },
+  { type: "queryOsdDf" },
+  { type: "queryPoolDf" },
+  { type: "queryProgress" },
+  { type: "queryQuorum" },
   { type: "status", status },
   { type: "health", health: status.health },
   { type: "pgs", rows: [row], next: { pool: poolId(1), seed: 3 } },
@@ -161,12 +166,12 @@ test.each<Message>([
       deviation: 0,
     },
   },
-])("$type comes out as it went in", (message) => {
-  expect(trip(message)).toEqual(message);
+])("$type round-trips", (message) => {
+  expect(roundTrip(message)).toEqual(message);
 });
 
 describe("a page", () => {
-  test("of as many rows as there may be fits into a frame with room to spare", () => {
+  test("of maximum size fits in 1 MiB", () => {
     const full = {
       ...row,
       up: new Array<number>(64).fill(1),
@@ -175,7 +180,7 @@ describe("a page", () => {
     const out = new Writer();
     registry.encode(out, {
       type: "pgs",
-      rows: new Array<PgRow>(PG_PAGE_MAX).fill(full),
+      rows: new Array<PgRow>(MAX_PG_PAGE_SIZE).fill(full),
       next: undefined,
     });
     expect(out.finish().length).toBeLessThan(1 << 20);

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { FramedStream, KEEPALIVE_MS, SILENCE_MS } from "../../../cluster/net/framed-stream.ts";
+import { FramedStream, IDLE_TIMEOUT_MS, KEEPALIVE_MS } from "../../../cluster/net/framed-stream.ts";
 import type { ByteStream, StreamHandler } from "../../../cluster/net/stream.ts";
 import { encodeFrame, type Frame, TRANSPORT_FRAMES } from "../../../cluster/wire/frame.ts";
-import { Incarnation } from "../../sim/incarnation.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
+import { Incarnation } from "../../sim/engine/incarnation.ts";
+import { Scheduler } from "../../sim/engine/scheduler.ts";
 
-const LIMITS = { controlSizeMax: 100, payloadSizeMax: 100 };
+const LIMITS = { maxControlSize: 100, maxPayloadSize: 100 };
 
 class FakeStream implements ByteStream {
   readonly remoteAddress = "peer:1";
@@ -38,13 +38,13 @@ function frameOf(type: number): Uint8Array {
   return chunks[0] as Uint8Array;
 }
 
-/** `latenessShare` of the time by which a timer may come later, it does. */
+/** Timers fire late by the fraction `latenessShare` of their allowed slack. */
 function setUp({ latenessShare = 0 } = {}) {
   const scheduler = new Scheduler();
   const clock = new Incarnation({
     scheduler,
     skew: { startMs: 0, driftPpm: 0, wallOffsetMs: 0 },
-    bug: (error) => {
+    onError: (error) => {
       throw error;
     },
   });
@@ -67,7 +67,7 @@ function setUp({ latenessShare = 0 } = {}) {
   return { clock, stream, framed, frames, closed, passMs, arrive };
 }
 
-test("what is written in one turn leaves in one write", async () => {
+test("batches the frames of one event loop iteration into one write", async () => {
   const { framed, stream, passMs } = setUp();
   framed.write([frameOf(300)]);
   framed.write([frameOf(301), frameOf(302)]);
@@ -78,7 +78,7 @@ test("what is written in one turn leaves in one write", async () => {
   expect(framed.queuedBytes).toBe(0);
 });
 
-test("of many frames of a turn, the first leave before the others are written", async () => {
+test("flushes early when many frames are pending", async () => {
   const { framed, stream, passMs } = setUp();
   for (let count = 0; count < 10; count++) framed.write([frameOf(300)]);
   expect(stream.log).toEqual(["write 8"]);
@@ -86,7 +86,7 @@ test("of many frames of a turn, the first leave before the others are written", 
   expect(stream.log).toEqual(["write 8", "write 2"]);
 });
 
-test("frames arrive one by one, pings do not", () => {
+test("delivers frames individually and hides pings", () => {
   const { frames, arrive } = setUp();
   const bytes = new Uint8Array([
     ...frameOf(300),
@@ -98,7 +98,7 @@ test("frames arrive one by one, pings do not", () => {
   expect(frames.map((frame) => frame.type)).toEqual([300, 301]);
 });
 
-test("a side with nothing to say gives a sign of life often enough", async () => {
+test("sends keepalives when idle", async () => {
   const { stream, arrive, passMs } = setUp();
   for (let count = 0; count < 20; count++) {
     await passMs(KEEPALIVE_MS);
@@ -107,9 +107,9 @@ test("a side with nothing to say gives a sign of life often enough", async () =>
   }
 });
 
-test("a sign of life follows what was said last in time, though timers come as late as they may", async () => {
+test("sends a keepalive in time even if timers use all their slack", async () => {
   const { framed, stream, passMs } = setUp({ latenessShare: 1 });
-  // Less than half of that before the next look.
+  // The next check is less than half a keepalive interval away.
   await passMs(KEEPALIVE_MS + 10);
   framed.write([frameOf(300)]);
   await passMs(1);
@@ -118,7 +118,7 @@ test("a sign of life follows what was said last in time, though timers come as l
   expect(stream.log.length).toBe(sentCount + 1);
 });
 
-test("no sign of life is added to what already waits to leave", async () => {
+test("sends no keepalive while output is queued", async () => {
   const { stream, arrive, passMs } = setUp();
   stream.queuedBytes = 10;
   for (let count = 0; count < 5; count++) {
@@ -128,27 +128,27 @@ test("no sign of life is added to what already waits to leave", async () => {
   expect(stream.log).toEqual([]);
 });
 
-test("a peer of which nothing is heard is given up", async () => {
+test("times out a silent peer", async () => {
   const { closed, stream, passMs } = setUp();
-  await passMs(SILENCE_MS - 10);
+  await passMs(IDLE_TIMEOUT_MS - 10);
   expect(closed).toEqual([]);
   await passMs(KEEPALIVE_MS);
-  expect(closed).toEqual([`the peer sent nothing for ${SILENCE_MS} ms`]);
+  expect(closed).toEqual([`the peer sent nothing for ${IDLE_TIMEOUT_MS} ms`]);
   expect(stream.log.at(-1)).toBe("destroy");
 });
 
-test("a peer is given up as well where timers come as late as they may", async () => {
+test("times out a silent peer even if timers use all their slack", async () => {
   const { closed, passMs } = setUp({ latenessShare: 1 });
-  await passMs(SILENCE_MS + KEEPALIVE_MS);
+  await passMs(IDLE_TIMEOUT_MS + KEEPALIVE_MS);
   expect(closed.length).toBe(1);
 });
 
-test("who does not read judges nobody, and gives the peer its time again afterwards", async () => {
+test("suspends the idle timeout while reading is paused, and restarts it afterwards", async () => {
   const { framed, closed, stream, passMs } = setUp();
   framed.setReading(false);
-  await passMs(10 * SILENCE_MS);
+  await passMs(10 * IDLE_TIMEOUT_MS);
   framed.setReading(true);
-  await passMs(SILENCE_MS - 10);
+  await passMs(IDLE_TIMEOUT_MS - 10);
   expect(closed).toEqual([]);
   await passMs(KEEPALIVE_MS);
   expect(closed.length).toBe(1);
@@ -158,21 +158,21 @@ test("who does not read judges nobody, and gives the peer its time again afterwa
   ]);
 });
 
-test("while it does not read, a peer that takes nothing is given up", async () => {
+test("while paused, times out a peer that consumes no output", async () => {
   const { framed, closed, stream, passMs } = setUp();
   framed.setReading(false);
   framed.write([frameOf(300)]);
   await passMs(1);
   stream.queuedBytes = 48;
-  await passMs(SILENCE_MS - 100);
-  stream.queuedBytes = 40; // It took something.
-  await passMs(SILENCE_MS - 100);
+  await passMs(IDLE_TIMEOUT_MS - 100);
+  stream.queuedBytes = 40; // The peer made progress.
+  await passMs(IDLE_TIMEOUT_MS - 100);
   expect(closed).toEqual([]);
   await passMs(2 * KEEPALIVE_MS);
-  expect(closed).toEqual([`the peer took nothing for ${SILENCE_MS} ms`]);
+  expect(closed).toEqual([`the peer read nothing for ${IDLE_TIMEOUT_MS} ms`]);
 });
 
-test("frames wait while it does not read, also those that have arrived", async () => {
+test("holds back buffered frames while paused", async () => {
   const { framed, frames, arrive, passMs } = setUp();
   framed.setReading(false);
   arrive(new Uint8Array([...frameOf(300), ...frameOf(301)]));
@@ -183,7 +183,7 @@ test("frames wait while it does not read, also those that have arrived", async (
   expect(frames.map((frame) => frame.type)).toEqual([300, 301]);
 });
 
-test("nothing is written behind the end", async () => {
+test("ignores writes after end", async () => {
   const { framed, stream, passMs } = setUp();
   framed.write([frameOf(300)]);
   framed.end();
@@ -193,7 +193,7 @@ test("nothing is written behind the end", async () => {
   expect(stream.log.filter((line) => line !== "destroy")).toEqual(["write 1", "end"]);
 });
 
-test("a process that was stopped judges nobody by the time it slept", async () => {
+test("does not count a local stall against the peer", async () => {
   const { clock, closed, arrive, passMs } = setUp();
   await passMs(1_000);
   clock.stop();
@@ -202,17 +202,17 @@ test("a process that was stopped judges nobody by the time it slept", async () =
   await passMs(1_000);
   expect(closed).toEqual([]);
   arrive(frameOf(TRANSPORT_FRAMES.PING));
-  await passMs(SILENCE_MS + KEEPALIVE_MS);
+  await passMs(IDLE_TIMEOUT_MS + KEEPALIVE_MS);
   expect(closed.length).toBe(1);
 });
 
-test("bytes that make no sense end it, with what is wrong", () => {
+test("closes with a protocol error on garbage", () => {
   const { closed, arrive } = setUp();
   arrive(new Uint8Array(48));
-  expect(closed).toEqual([expect.stringMatching(/makes no sense: .*another protocol/)]);
+  expect(closed).toEqual([expect.stringMatching(/protocol error: bad magic number/)]);
 });
 
-test("closing says what was still to be said, and is told once", () => {
+test("close flushes pending frames and notifies once", () => {
   const { framed, closed, stream } = setUp();
   framed.write([frameOf(300)]);
   framed.close("enough");
@@ -222,12 +222,12 @@ test("closing says what was still to be said, and is told once", () => {
   expect(closed).toEqual(["enough"]);
 });
 
-test("frames after a close by their handler are not delivered", () => {
+test("delivers no more frames after the handler closes the stream", () => {
   const scheduler = new Scheduler();
   const clock = new Incarnation({
     scheduler,
     skew: { startMs: 0, driftPpm: 0, wallOffsetMs: 0 },
-    bug: () => {},
+    onError: () => {},
   });
   const stream = new FakeStream();
   let count = 0;

@@ -1,256 +1,391 @@
-import { expect, test } from "vitest";
-import { peerName } from "../../../cluster/base/ids.ts";
+import { randomBytes } from "node:crypto";
+import { describe, expect, test } from "vitest";
+import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { KEEPALIVE_MS } from "../../../cluster/net/framed-stream.ts";
-import { UNPROVEN_MAX } from "../../../cluster/net/messenger.ts";
-import { RUNNING_MAX } from "../../../cluster/net/request-server.ts";
-import { A, B, B_ADDRESS, MessengerWorld, note } from "../runtime/messenger-world.ts";
+import { MAX_UNAUTHENTICATED_CONNECTIONS } from "../../../cluster/net/messenger.ts";
+import { MAX_CONCURRENT_REQUESTS } from "../../../cluster/net/request-server.ts";
+import {
+  assertWithinLimits,
+  MESSAGE_LIMITS,
+  MESSAGE_OVERHEAD,
+  messageSize,
+  payloadSize,
+  type TransportHandler,
+} from "../../../cluster/net/transport.ts";
+import {
+  createDeferredMessenger,
+  type DeferredMessenger,
+} from "../../../cluster/runtime/deferred-messenger.ts";
+import type { MessageOf, Registry } from "../../../cluster/wire/registry.ts";
+import { A, B, B_ADDRESS, MessengerFixture, note, noteRegistry } from "./messenger-fixture.ts";
 
-test("a request is answered by the peer", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
-  expect(await world.ask(a, B, "hello")).toBe("HELLO");
+test("a request gets the peer's response", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
+  expect(await fixture.request(a, B, "hello")).toBe("HELLO");
   expect(a.events).toEqual(["connected osd.2"]);
   expect(b.events).toEqual(["connected osd.1"]);
 });
 
-test("payloads arrive whole, however the bytes were cut on the way", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
+test("payloads arrive intact across chunk boundaries", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
   const parts = [new Uint8Array(30_000).fill(1), new Uint8Array(70_000).fill(2)];
-  b.answer = async ({ payload }) => note(`${payload.length} ${payload[29_999]} ${payload[30_000]}`);
-  const answer = await world.settle(
+  b.handleRequest = async ({ payload }) =>
+    note(`${payload.length} ${payload[29_999]} ${payload[30_000]}`);
+  const response = await fixture.runUntilSettled(
     a.messenger.request(B, { ...note("x"), payload: parts }, { timeoutMs: 1000 }),
   );
-  expect(answer).toMatchObject({ message: { text: "100000 1 2" } });
+  expect(response).toMatchObject({ message: { text: "100000 1 2" } });
 });
 
-test("one-way messages arrive in the order in which they were sent, also those before the connection", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
+test("one-way messages arrive in order, including those sent before connecting", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
   for (const text of ["1", "2", "3"]) expect(a.messenger.send(B, note(text))).toBe(true);
-  await world.passMs(10);
+  await fixture.advanceClock(10);
   for (const text of ["4", "5"]) expect(a.messenger.send(B, note(text))).toBe(true);
-  await world.passMs(10);
+  await fixture.advanceClock(10);
   const notes = b.events.filter((event) => event.startsWith("note"));
   expect(notes).toEqual(["1", "2", "3", "4", "5"].map((text) => `note osd.1: ${text}`));
 });
 
-test("a peer without a known address is reached on the connection that it dialled", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
+test("a peer without a route is reached over its inbound connection", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
   expect(b.messenger.send(A, note("too early"))).toBe(false);
-  expect(await world.ask(b, A, "too early")).toBe("UNREACHABLE");
-  await world.ask(a, B, "hello");
+  expect(await fixture.request(b, A, "too early")).toBe("UNREACHABLE");
+  await fixture.request(a, B, "hello");
   expect(b.messenger.send(A, note("pushed"))).toBe(true);
-  expect(await world.ask(b, A, "asked back")).toBe("ASKED BACK");
+  expect(await fixture.request(b, A, "reverse")).toBe("REVERSE");
   expect(a.events).toContain("note osd.2: pushed");
 });
 
-test("a peer with another cluster key is refused, and no handler hears of it", async () => {
-  const world = new MessengerWorld();
-  const b = world.member(B);
-  const stranger = world.member(A, { clusterKey: new Uint8Array(32).fill(9) });
-  await world.settle(b.messenger.listen(B_ADDRESS));
-  stranger.messenger.route(B, B_ADDRESS);
-  expect(await world.ask(stranger, B, "let me in")).toBe("UNREACHABLE");
-  expect([...b.events, ...stranger.events]).toEqual([]);
+test("rejects a peer with a different cluster key before any handler runs", async () => {
+  const fixture = new MessengerFixture();
+  const b = fixture.member(B);
+  const intruder = fixture.member(A, { clusterKey: new Uint8Array(32).fill(9) });
+  await fixture.runUntilSettled(b.messenger.listen(B_ADDRESS));
+  intruder.messenger.route(B, B_ADDRESS);
+  expect(await fixture.request(intruder, B, "let me in")).toBe("UNREACHABLE");
+  expect([...b.events, ...intruder.events]).toEqual([]);
 });
 
-test("another process at the peer's address is refused", async () => {
-  const world = new MessengerWorld();
-  const { a } = await world.pair();
+test("rejects a different peer at the expected address", async () => {
+  const fixture = new MessengerFixture();
+  const { a } = await fixture.pair();
   const other = peerName("osd.7");
   a.messenger.route(other, B_ADDRESS);
-  expect(await world.ask(a, other, "are you osd.7?")).toBe("UNREACHABLE");
+  expect(await fixture.request(a, other, "are you osd.7?")).toBe("UNREACHABLE");
 });
 
-test("a changed address ends the old connection and is used from then on", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
-  await world.ask(a, B, "hello");
-  const waiting = a.messenger.request(B, note("never answered"));
-  b.answer = () => new Promise(() => {});
-  await world.settle(b.messenger.listen("b:6900"));
+test("changing a route closes the old connection and uses the new address", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
+  await fixture.request(a, B, "hello");
+  const waiting = a.messenger.request(B, note("no response"));
+  b.handleRequest = () => new Promise(() => {});
+  await fixture.runUntilSettled(b.messenger.listen("b:6900"));
   a.messenger.route(B, "b:6900");
-  expect(await world.settle(waiting)).toBe("CONNECTION_LOST");
-  b.answer = async () => note("at the new address");
-  expect(await world.ask(a, B, "hello")).toBe("at the new address");
+  expect(await fixture.runUntilSettled(waiting)).toBe("CONNECTION_LOST");
+  b.handleRequest = async () => note("at the new address");
+  expect(await fixture.request(a, B, "hello")).toBe("at the new address");
 });
 
-test("a forgotten peer is unreachable", async () => {
-  const world = new MessengerWorld();
-  const { a } = await world.pair();
-  await world.ask(a, B, "hello");
+test("a peer whose route was removed is unreachable", async () => {
+  const fixture = new MessengerFixture();
+  const { a } = await fixture.pair();
+  await fixture.request(a, B, "hello");
   a.messenger.route(B, undefined);
-  await world.passMs(10);
-  expect(await world.ask(a, B, "hello")).toBe("UNREACHABLE");
+  await fixture.advanceClock(10);
+  expect(await fixture.request(a, B, "hello")).toBe("UNREACHABLE");
   expect(a.messenger.send(B, note("x"))).toBe(false);
 });
 
-test("closing lets running requests be answered and refuses new ones", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
+test("close finishes running requests and rejects new ones", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
   let finish = (): void => {};
-  b.answer = () =>
+  b.handleRequest = () =>
     new Promise((resolve) => {
       finish = () => resolve(note("in time"));
     });
   const running = a.messenger.request(B, note("slow"));
-  await world.passMs(10);
+  await fixture.advanceClock(10);
   const closed = b.messenger.close();
-  expect(await world.ask(a, B, "too late")).toBe("INTERRUPTED");
+  expect(await fixture.request(a, B, "too late")).toBe("INTERRUPTED");
   finish();
-  expect(await world.settle(running)).toMatchObject({ message: { text: "in time" } });
-  expect(await world.settle(closed)).toBeUndefined();
+  expect(await fixture.runUntilSettled(running)).toMatchObject({ message: { text: "in time" } });
+  expect(await fixture.runUntilSettled(closed)).toBeUndefined();
   expect(a.events.at(-1)).toBe("lost osd.2");
 });
 
-test("closing lets a handler ask others before it answers", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
-  const client = world.member(peerName("client.1"));
-  await world.settle(a.messenger.listen("a:6800"));
+test("a running handler can still send requests during close", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
+  const client = fixture.member(peerName("client.1"));
+  await fixture.runUntilSettled(a.messenger.listen("a:6800"));
   client.messenger.route(A, "a:6800");
-  a.answer = async ({ message }) => {
-    const answer = await a.messenger.request(B, note(message.text));
-    return note(`B said ${answer.message.text}`);
+  a.handleRequest = async ({ message }) => {
+    const response = await a.messenger.request(B, note(message.text));
+    return note(`B said ${response.message.text}`);
   };
   let finish = (): void => {};
-  b.answer = () =>
+  b.handleRequest = () =>
     new Promise((resolve) => {
       finish = () => resolve(note("yes"));
     });
-  const asked = client.messenger.request(A, note("is B there?"));
-  await world.passMs(50);
+  const pending = client.messenger.request(A, note("is B there?"));
+  await fixture.advanceClock(50);
   const closed = a.messenger.close();
-  await world.passMs(50);
+  await fixture.advanceClock(50);
   finish();
-  expect(await world.settle(asked)).toMatchObject({ message: { text: "B said yes" } });
-  expect(await world.settle(closed)).toBeUndefined();
+  expect(await fixture.runUntilSettled(pending)).toMatchObject({ message: { text: "B said yes" } });
+  expect(await fixture.runUntilSettled(closed)).toBeUndefined();
 });
 
-test("closing sends a large answer to its end, also if another request comes meanwhile", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
-  await world.ask(a, B, "hello");
+test("close flushes a large response, even if another request arrives", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
+  await fixture.request(a, B, "hello");
   const payload = new Uint8Array(12 << 20);
-  b.answer = async () => ({ ...note("large"), payload });
+  b.handleRequest = async () => ({ ...note("large"), payload });
   const large = a.messenger.request(B, note("give me much"));
-  await world.passMs(1);
+  await fixture.advanceClock(1);
   const closed = b.messenger.close();
-  const late = world.settle(a.messenger.request(B, note("too late")));
-  expect(await world.settle(large)).toMatchObject({ message: { text: "large" } });
+  const late = fixture.runUntilSettled(a.messenger.request(B, note("too late")));
+  expect(await fixture.runUntilSettled(large)).toMatchObject({ message: { text: "large" } });
   expect(await late).toMatch(/INTERRUPTED|CONNECTION_LOST|UNREACHABLE/);
-  expect(await world.settle(closed)).toBeUndefined();
+  expect(await fixture.runUntilSettled(closed)).toBeUndefined();
 });
 
-test("closing does not wait for a handshake that is under way", async () => {
-  const world = new MessengerWorld();
-  const { a } = await world.pair();
+test("close does not wait for a handshake in progress", async () => {
+  const fixture = new MessengerFixture();
+  const { a } = await fixture.pair();
   a.messenger.send(B, note("x"));
-  await world.passMs(0.6); // Connected, and not yet answered.
-  world.network.partition([[A], [B]], "symmetric");
-  const startMs = world.scheduler.nowMs;
+  await fixture.advanceClock(0.6); // Connected, but the handshake is not complete.
+  fixture.network.partition([[A], [B]], "symmetric");
+  const startMs = fixture.scheduler.nowMs;
   const closed = a.messenger.close(300);
-  world.scheduler.after(100, () => world.network.heal());
-  expect(await world.settle(closed)).toBeUndefined();
-  expect(world.scheduler.nowMs - startMs).toBeLessThan(301);
+  fixture.scheduler.after(100, () => fixture.network.heal());
+  expect(await fixture.runUntilSettled(closed)).toBeUndefined();
+  expect(fixture.scheduler.nowMs - startMs).toBeLessThan(301);
   expect(a.events).toEqual([]);
 });
 
-test("closing twice is closing once", async () => {
-  const world = new MessengerWorld();
-  const { a } = await world.pair();
-  await world.ask(a, B, "hello");
+test("close is idempotent", async () => {
+  const fixture = new MessengerFixture();
+  const { a } = await fixture.pair();
+  await fixture.request(a, B, "hello");
   const both = [a.messenger.close(), a.messenger.close()];
-  expect(await world.settle(Promise.all(both))).toEqual([undefined, undefined]);
+  expect(await fixture.runUntilSettled(Promise.all(both))).toEqual([undefined, undefined]);
 });
 
-test("strangers that sit and wait lock nobody out", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
-  const stranger = world.network.host(peerName("client.bad"));
+test("idle unauthenticated connections do not lock out peers", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
+  const intruder = fixture.network.host(peerName("client.bad"));
   const closed: number[] = [];
-  for (let count = 0; count < UNPROVEN_MAX + 50; count++) {
-    const stream = await world.settle(stranger.connect(B_ADDRESS, new AbortController().signal));
+  for (let count = 0; count < MAX_UNAUTHENTICATED_CONNECTIONS + 50; count++) {
+    const stream = await fixture.runUntilSettled(
+      intruder.connect(B_ADDRESS, new AbortController().signal),
+    );
     if (typeof stream === "string") throw new Error(stream);
     stream.start({ data: () => {}, drain: () => {}, close: () => closed.push(count) });
   }
   expect(closed.slice(0, 3)).toEqual([0, 1, 2]);
-  expect(await world.ask(a, B, "hello")).toBe("HELLO");
+  expect(await fixture.request(a, B, "hello")).toBe("HELLO");
   expect(b.events).toEqual(["connected osd.1"]);
 });
 
-test("what is too large is refused to its sender and costs nobody else anything", async () => {
-  const world = new MessengerWorld();
-  const { a } = await world.pair();
-  await world.ask(a, B, "hello");
+test("an oversized message throws in the sender without affecting other requests", async () => {
+  const fixture = new MessengerFixture();
+  const { a } = await fixture.pair();
+  await fixture.request(a, B, "hello");
   const other = a.messenger.request(B, note("small"));
   const payload = new Uint8Array((16 << 20) + 1);
-  expect(() => a.messenger.send(B, { ...note("large"), payload })).toThrow(/16777216 fit/);
-  expect(() => a.messenger.send(B, note("x".repeat((4 << 20) + 1)))).toThrow(/4194304 fit/);
-  expect(await world.settle(other)).toMatchObject({ message: { text: "SMALL" } });
+  expect(() => a.messenger.send(B, { ...note("large"), payload })).toThrow(
+    /exceeds the limit of 16777216/,
+  );
+  expect(() => a.messenger.send(B, note("x".repeat((4 << 20) + 1)))).toThrow(
+    /exceeds the limit of 4194304/,
+  );
+  expect(await fixture.runUntilSettled(other)).toMatchObject({ message: { text: "SMALL" } });
 });
 
 test.each([0, -5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 33])(
-  "a request that waits %d ms is a bug of the caller",
+  "a request timeout of %d ms fails an assertion",
   async (timeoutMs) => {
-    const world = new MessengerWorld();
-    const { a } = await world.pair();
-    expect(() => a.messenger.request(B, note("x"), { timeoutMs })).toThrow(/a request waits/);
+    const fixture = new MessengerFixture();
+    const { a } = await fixture.pair();
+    expect(() => a.messenger.request(B, note("x"), { timeoutMs })).toThrow(
+      /request timeout must be/,
+    );
   },
 );
 
-test("closing waits no longer than its grace for a request that hangs", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
-  b.answer = () => new Promise(() => {});
+test("close abandons a hung request after the grace period", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
+  b.handleRequest = () => new Promise(() => {});
   const hanging = a.messenger.request(B, note("slow"));
-  await world.passMs(10);
-  const startMs = world.scheduler.nowMs;
-  await world.settle(b.messenger.close(300));
-  expect(world.scheduler.nowMs - startMs).toBeCloseTo(300, 0);
-  expect(await world.settle(hanging)).toBe("CONNECTION_LOST");
+  await fixture.advanceClock(10);
+  const startMs = fixture.scheduler.nowMs;
+  await fixture.runUntilSettled(b.messenger.close(300));
+  expect(fixture.scheduler.nowMs - startMs).toBeCloseTo(300, 0);
+  expect(await fixture.runUntilSettled(hanging)).toBe("CONNECTION_LOST");
 });
 
-test("a handler that throws what is no ClusterError ends the process", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
-  b.answer = async () => {
+test("an unexpected handler error terminates the process", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
+  b.handleRequest = async () => {
     throw new TypeError("oops");
   };
-  void world.settle(a.messenger.request(B, note("x")));
-  await world.passMs(10);
+  void fixture.runUntilSettled(a.messenger.request(B, note("x")));
+  await fixture.advanceClock(10);
   expect(b.events.at(-1)).toBe("bug: TypeError: oops");
 });
 
-test("keepConnected keeps hearing a back-pressured peer that reads no requests", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
+test("keepConnected receives keepalives from a peer that has paused reading", async () => {
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
   let started = 0;
-  b.answer = () =>
+  b.handleRequest = () =>
     new Promise(() => {
       started += 1;
     });
   expect(a.messenger.keepConnected(B)).toBeUndefined();
-  for (let index = 0; index < 2 * RUNNING_MAX; index++) {
+  for (let index = 0; index < 2 * MAX_CONCURRENT_REQUESTS; index++) {
     a.messenger.request(B, note("stuck"), { timeoutMs: 120_000 }).catch(() => {});
   }
   for (let second = 0; second < 60; second++) {
-    await world.passMs(1_000);
-    expect(a.messenger.keepConnected(B)).toBeGreaterThan(world.scheduler.nowMs - KEEPALIVE_MS);
+    await fixture.advanceClock(1_000);
+    expect(a.messenger.keepConnected(B)).toBeGreaterThan(fixture.scheduler.nowMs - KEEPALIVE_MS);
   }
-  expect(started).toBe(RUNNING_MAX);
+  expect(started).toBe(MAX_CONCURRENT_REQUESTS);
 });
 
 test("canConnect requires a handshake with the named peer and closes its connection", async () => {
-  const world = new MessengerWorld();
-  const { a, b } = await world.pair();
-  expect(await world.settle(a.messenger.canConnect(B, B_ADDRESS, 1_000))).toBe(true);
-  await world.passMs(100);
+  const fixture = new MessengerFixture();
+  const { a, b } = await fixture.pair();
+  expect(await fixture.runUntilSettled(a.messenger.canConnect(B, B_ADDRESS, 1_000))).toBe(true);
+  await fixture.advanceClock(100);
   expect(b.messenger.send(A, note("no connection is left"))).toBe(false);
-  expect(await world.settle(a.messenger.canConnect(B, "b:1", 1_000))).toBe(false);
-  expect(await world.settle(a.messenger.canConnect(peerName("osd.7"), B_ADDRESS, 1_000))).toBe(
-    false,
-  );
+  expect(await fixture.runUntilSettled(a.messenger.canConnect(B, "b:1", 1_000))).toBe(false);
+  expect(
+    await fixture.runUntilSettled(a.messenger.canConnect(peerName("osd.7"), B_ADDRESS, 1_000)),
+  ).toBe(false);
+});
+
+const bytes = (size: number): Uint8Array => new Uint8Array(size);
+
+test.each([
+  [note("x"), 0],
+  [{ ...note("x"), payload: bytes(5) }, 5],
+  [{ ...note("x"), payload: [bytes(5), bytes(0), bytes(7)] }, 12],
+])("payloadSize sums all chunks", (outgoing, size) => {
+  expect(payloadSize(outgoing)).toBe(size);
+});
+
+test("messageSize counts the encoded message, the payload and a fixed overhead", () => {
+  const empty = messageSize(noteRegistry, note(""));
+  expect(empty).toBeGreaterThan(MESSAGE_OVERHEAD);
+  expect(messageSize(noteRegistry, { ...note("abc"), payload: bytes(100) })).toBe(empty + 103);
+});
+
+test("message size limits are inclusive", () => {
+  const { maxControlSize, maxPayloadSize } = MESSAGE_LIMITS;
+  expect(() => assertWithinLimits(maxControlSize, maxPayloadSize)).not.toThrow();
+  expect(() => assertWithinLimits(maxControlSize + 1, 0)).toThrow(/message of 4194305 bytes/);
+  expect(() => assertWithinLimits(0, maxPayloadSize + 1)).toThrow(/payload of 16777217 bytes/);
+});
+
+describe("a deferred messenger", () => {
+  type Message = MessageOf<typeof controllerRegistry>;
+
+  const KEY = new Uint8Array(randomBytes(32));
+
+  interface ObservedMessenger extends DeferredMessenger<Message> {
+    /** Resolves when the first message has been decoded. */
+    readonly arrival: Promise<void>;
+  }
+
+  function createMessenger(name: PeerName): ObservedMessenger {
+    const fail = (error: unknown): never => {
+      throw error;
+    };
+    let arrived = (): void => {};
+    const arrival = new Promise<void>((resolve) => {
+      arrived = resolve;
+    });
+    const registry: Registry<Message> = {
+      ...controllerRegistry,
+      decode: (id, control) => {
+        arrived();
+        return controllerRegistry.decode(id, control);
+      },
+    };
+    const made = createDeferredMessenger({
+      name,
+      clusterKey: KEY,
+      registry,
+      log: SILENT_LOG,
+      fail,
+    });
+    return { ...made, arrival };
+  }
+
+  test("a request that arrives before attach waits for the handler", async () => {
+    const osd = peerName("osd.1");
+    const [server, client] = [createMessenger(osd), createMessenger(peerName("client.a"))];
+    try {
+      client.messenger.route(osd, await server.messenger.listen("127.0.0.1:0"));
+      const request = () => client.messenger.request(osd, { message: { type: "queryStatus" } });
+      const first = request();
+      await server.arrival;
+      const seen: string[] = [];
+      const handler: TransportHandler<Message> = {
+        receive: () => {},
+        handleRequest: async ({ message }) => {
+          seen.push(message.type);
+          return { message: { type: "notController" } };
+        },
+      };
+      expect(server.attach(handler)).toBe(server.messenger);
+      expect((await first).message.type).toBe("notController");
+      expect((await request()).message.type).toBe("notController");
+      expect(seen).toEqual(["queryStatus", "queryStatus"]);
+    } finally {
+      await Promise.all([server.messenger.close(0), client.messenger.close(0)]);
+    }
+  });
+
+  test("one-way messages are handled once, before or after attach", async () => {
+    const osd = peerName("osd.1");
+    const [receiver, sender] = [createMessenger(osd), createMessenger(peerName("client.a"))];
+    try {
+      sender.messenger.route(osd, await receiver.messenger.listen("127.0.0.1:0"));
+      const send = () => sender.messenger.send(osd, { message: { type: "queryHealth" } });
+      let count = 0;
+      send();
+      await receiver.arrival;
+      const both = new Promise<void>((resolve) => {
+        receiver.attach({
+          receive: () => {
+            count += 1;
+            if (count === 1) send();
+            else resolve();
+          },
+          handleRequest: () => Promise.reject(new Error("unexpected request")),
+        });
+      });
+      await both;
+      expect(count).toBe(2);
+    } finally {
+      await Promise.all([receiver.messenger.close(0), sender.messenger.close(0)]);
+    }
+  });
 });

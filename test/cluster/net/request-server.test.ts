@@ -1,107 +1,118 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
-import { INBOUND_BYTES_MAX, RUNNING_MAX, Serving } from "../../../cluster/net/request-server.ts";
+import {
+  MAX_CONCURRENT_REQUESTS,
+  MAX_INBOUND_BYTES,
+  RequestServer,
+  RunningRequest,
+} from "../../../cluster/net/request-server.ts";
+import { RequestTable } from "../../../cluster/net/request-table.ts";
 import type { RequestContext, TransportHandler } from "../../../cluster/net/transport.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
+import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
 
-type Handler = Pick<TransportHandler<string>, "receive" | "answer">;
+type Handler = Pick<TransportHandler<string>, "receive" | "handleRequest">;
 
 const NEVER: Handler = {
   receive: () => new Promise(() => {}),
-  answer: () => new Promise(() => {}),
+  handleRequest: () => new Promise(() => {}),
 };
 const received = { from: peerName("osd.1"), message: "m", payload: new Uint8Array() };
 
 function setUp(handler: Partial<Handler>) {
   const scheduler = new Scheduler();
-  const told: string[] = [];
-  const serving = new Serving<string>({
+  const events: string[] = [];
+  const server = new RequestServer<string>({
     clock: virtualClock(scheduler),
     handler: { ...NEVER, ...handler },
-    respond: (correlation, { message }) => told.push(`${correlation}: ${message}`),
-    refuse: (correlation, error) => told.push(`${correlation}: ${error.code} ${error.message}`),
+    respond: (correlation, { message }) => events.push(`${correlation}: ${message}`),
+    respondWithError: (correlation, error) =>
+      events.push(`${correlation}: ${error.code} ${error.message}`),
     changed: () => {},
-    close: (reason) => told.push(`close: ${reason}`),
-    fail: (error) => told.push(`fail: ${String(error)}`),
+    close: (reason) => events.push(`close: ${reason}`),
+    fail: (error) => events.push(`fail: ${String(error)}`),
   });
-  const ask = (correlation: number): void =>
-    serving.answer(received, { correlation, timeoutMs: 1000, bytes: 1 });
+  const sendRequest = (correlation: number): void =>
+    server.handleRequest(received, { correlation, timeoutMs: 1000, bytes: 1 });
   const settle = () => scheduler.run(() => false, scheduler.nowMs + 1);
-  return { serving, told, ask, settle };
+  return { server, events, sendRequest, settle };
 }
 
-test("answers go out under the number of their request", async () => {
-  const { serving, told, ask, settle } = setUp({ answer: async () => ({ message: "yes" }) });
-  ask(7);
-  expect(serving.isIdle).toBe(false);
+test("a response carries the correlation ID of its request", async () => {
+  const { server, events, sendRequest, settle } = setUp({
+    handleRequest: async () => ({ message: "yes" }),
+  });
+  sendRequest(7);
+  expect(server.isIdle).toBe(false);
   await settle();
-  expect(told).toEqual(["7: yes"]);
-  expect(serving.isIdle).toBe(true);
+  expect(events).toEqual(["7: yes"]);
+  expect(server.isIdle).toBe(true);
 });
 
-test("there is room for so many requests at once, and again when they are answered", async () => {
+test("limits concurrent requests", async () => {
   let finish = (): void => {};
   const gate = new Promise<void>((resolve) => {
     finish = resolve;
   });
-  const { serving, ask, settle } = setUp({ answer: () => gate.then(() => ({ message: "yes" })) });
-  for (let correlation = 1; correlation <= RUNNING_MAX; correlation++) {
-    expect(serving.hasRoom).toBe(true);
-    ask(correlation);
+  const { server, sendRequest, settle } = setUp({
+    handleRequest: () => gate.then(() => ({ message: "yes" })),
+  });
+  for (let correlation = 1; correlation <= MAX_CONCURRENT_REQUESTS; correlation++) {
+    expect(server.hasCapacity).toBe(true);
+    sendRequest(correlation);
   }
-  expect(serving.hasRoom).toBe(false);
+  expect(server.hasCapacity).toBe(false);
   finish();
   await settle();
-  expect(serving.hasRoom).toBe(true);
+  expect(server.hasCapacity).toBe(true);
 });
 
-test("there is room for so many bytes of unfinished messages", async () => {
+test("limits the bytes of unfinished messages", async () => {
   let finish = (): void => {};
   const gate = new Promise<void>((resolve) => {
     finish = resolve;
   });
-  const { serving, settle } = setUp({ receive: () => gate });
-  serving.receive(received, INBOUND_BYTES_MAX);
-  expect(serving.hasRoom).toBe(true);
-  serving.receive(received, 1);
-  expect(serving.hasRoom).toBe(false);
+  const { server, settle } = setUp({ receive: () => gate });
+  server.receive(received, MAX_INBOUND_BYTES);
+  expect(server.hasCapacity).toBe(true);
+  server.receive(received, 1);
+  expect(server.hasCapacity).toBe(false);
   finish();
   await settle();
-  expect(serving.hasRoom).toBe(true);
+  expect(server.hasCapacity).toBe(true);
 });
 
-test("a message that is handled at once takes no room", () => {
-  const { serving } = setUp({ receive: () => undefined });
-  serving.receive(received, 2 * INBOUND_BYTES_MAX);
-  expect(serving.hasRoom).toBe(true);
+test("a message that is handled synchronously uses no capacity", () => {
+  const { server } = setUp({ receive: () => undefined });
+  server.receive(received, 2 * MAX_INBOUND_BYTES);
+  expect(server.hasCapacity).toBe(true);
 });
 
-test("a cancelled request is not answered, and its handler knows", async () => {
+test("a cancelled request aborts its handler and gets no response", async () => {
   let context: RequestContext | undefined;
   let finish = (): void => {};
-  const { serving, told, ask, settle } = setUp({
-    answer: (_, given) => {
+  const { server, events, sendRequest, settle } = setUp({
+    handleRequest: (_, given) => {
       context = given;
       return new Promise((resolve) => {
         finish = () => resolve({ message: "unwanted" });
       });
     },
   });
-  ask(7);
-  serving.cancel(7);
-  serving.cancel(8);
+  sendRequest(7);
+  server.cancel(7);
+  server.cancel(8);
   expect(context?.signal.aborted).toBe(true);
   finish();
   await settle();
-  expect(told).toEqual([]);
-  expect(serving.isIdle).toBe(true);
+  expect(events).toEqual([]);
+  expect(server.isIdle).toBe(true);
 });
 
-describe("what a handler throws", () => {
-  const clusterError = new ClusterError("STORE_FULL", "no room");
+describe("handler errors", () => {
+  const clusterError = new ClusterError("STORE_FULL", "disk full");
   const codecError = new CodecError("TRUNCATED", "4 bytes expected", 0);
   const bug = new TypeError("oops");
   const thrown = (error: Error, how: "now" | "later") => (): Promise<never> => {
@@ -110,30 +121,154 @@ describe("what a handler throws", () => {
   };
 
   test.each([
-    ["now", clusterError, "7: STORE_FULL no room"],
-    ["later", clusterError, "7: STORE_FULL no room"],
-    ["now", codecError, "7: REMOTE_FAILED a payload that makes no sense: 4 bytes"],
-    ["later", codecError, "7: REMOTE_FAILED a payload that makes no sense: 4 bytes"],
+    ["now", clusterError, "7: STORE_FULL disk full"],
+    ["later", clusterError, "7: STORE_FULL disk full"],
+    ["now", codecError, "7: REMOTE_FAILED malformed payload: 4 bytes"],
+    ["later", codecError, "7: REMOTE_FAILED malformed payload: 4 bytes"],
     ["now", bug, "fail: TypeError: oops"],
     ["later", bug, "fail: TypeError: oops"],
-  ] as const)("while answering, %s: %s", async (how, error, expected) => {
-    const { told, ask, settle } = setUp({ answer: thrown(error, how) });
-    ask(7);
+  ] as const)("in a request, thrown %s: %s", async (how, error, expected) => {
+    const { events, sendRequest, settle } = setUp({ handleRequest: thrown(error, how) });
+    sendRequest(7);
     await settle();
-    expect(told).toEqual([expect.stringContaining(expected)]);
+    expect(events).toEqual([expect.stringContaining(expected)]);
   });
 
   test.each([
-    ["now", clusterError, "close: a message could not be handled: no room"],
-    ["later", clusterError, "close: a message could not be handled: no room"],
-    ["now", codecError, "close: a message could not be handled: a payload that makes no sense"],
-    ["later", codecError, "close: a message could not be handled: a payload that makes no sense"],
+    ["now", clusterError, "close: message handler failed: disk full"],
+    ["later", clusterError, "close: message handler failed: disk full"],
+    ["now", codecError, "close: message handler failed: malformed payload"],
+    ["later", codecError, "close: message handler failed: malformed payload"],
     ["now", bug, "fail: TypeError: oops"],
     ["later", bug, "fail: TypeError: oops"],
-  ] as const)("while receiving, %s: %s", async (how, error, expected) => {
-    const { told, serving, settle } = setUp({ receive: thrown(error, how) });
-    serving.receive(received, 1);
+  ] as const)("in a one-way message, thrown %s: %s", async (how, error, expected) => {
+    const { events, server, settle } = setUp({ receive: thrown(error, how) });
+    server.receive(received, 1);
     await settle();
-    expect(told).toEqual([expect.stringContaining(expected)]);
+    expect(events).toEqual([expect.stringContaining(expected)]);
+  });
+});
+
+test("RunningRequest aborts its signal on cancellation", () => {
+  const running = new RunningRequest(virtualClock(new Scheduler()), 100);
+  const { signal } = running;
+  expect(signal.aborted).toBe(false);
+  running.abort();
+  expect([signal.aborted, running.isAborted]).toEqual([true, true]);
+});
+
+test("RunningRequest returns an aborted signal if it was cancelled earlier", () => {
+  const running = new RunningRequest(virtualClock(new Scheduler()), 100);
+  running.abort();
+  expect(running.signal.aborted).toBe(true);
+});
+
+test("RunningRequest aborts its signal at the deadline", async () => {
+  const scheduler = new Scheduler();
+  const running = new RunningRequest(virtualClock(scheduler), 100);
+  expect(running.deadlineMs).toBe(100);
+  const { signal } = running;
+  await scheduler.run(() => false, 99);
+  expect(signal.aborted).toBe(false);
+  await scheduler.run(() => false, 101);
+  expect([signal.aborted, running.isAborted]).toEqual([true, true]);
+});
+
+test("a finished RunningRequest does not abort later", async () => {
+  const scheduler = new Scheduler();
+  const running = new RunningRequest(virtualClock(scheduler), 100);
+  const { signal } = running;
+  running.finish();
+  await scheduler.run(() => false, 1000);
+  expect(signal.aborted).toBe(false);
+});
+
+describe("RequestTable", () => {
+  function setUp() {
+    const scheduler = new Scheduler();
+    const table = new RequestTable<string>(virtualClock(scheduler));
+    const outcomes: string[] = [];
+    const open = (name: string, timeoutMs = 1000, signal?: AbortSignal): number => {
+      const correlation = table.nextCorrelation();
+      const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
+      table
+        .wait(correlation, options, () => outcomes.push(`${name}: cancel sent`))
+        .then(
+          ({ message }) => outcomes.push(`${name}: ${message}`),
+          (error: ClusterError) => outcomes.push(`${name}: ${error.code}`),
+        );
+      return correlation;
+    };
+    const respond = (correlation: number, message: string): boolean =>
+      table.resolve(correlation, { from: peerName("osd.1"), message, payload: new Uint8Array() });
+    const passMs = (ms: number) => scheduler.run(() => false, scheduler.nowMs + ms);
+    return { table, outcomes, open, respond, passMs };
+  }
+
+  test("matches responses to requests in any order", async () => {
+    const { table, outcomes, open, respond, passMs } = setUp();
+    const first = open("a");
+    const second = open("b");
+    expect(respond(second, "two")).toBe(true);
+    expect(respond(first, "one")).toBe(true);
+    await passMs(1);
+    expect(outcomes).toEqual(["b: two", "a: one"]);
+    expect(table.size).toBe(0);
+  });
+
+  test("ignores a duplicate response and a late timeout", async () => {
+    const { outcomes, open, respond, passMs } = setUp();
+    const correlation = open("a", 100);
+    respond(correlation, "one");
+    expect(respond(correlation, "again")).toBe(false);
+    await passMs(200);
+    expect(outcomes).toEqual(["a: one"]);
+  });
+
+  test("a timeout rejects the request and notifies the peer", async () => {
+    const { outcomes, open, respond, passMs } = setUp();
+    const correlation = open("a", 100);
+    await passMs(99);
+    expect(outcomes).toEqual([]);
+    await passMs(2);
+    expect(outcomes).toEqual(["a: cancel sent", "a: TIMEOUT"]);
+    expect(respond(correlation, "late")).toBe(false);
+  });
+
+  test("a lost connection rejects every request", async () => {
+    const { table, outcomes, open, passMs } = setUp();
+    open("a");
+    open("b");
+    table.rejectAll(new ClusterError("CONNECTION_LOST", "gone"));
+    await passMs(1);
+    expect(outcomes).toEqual(["a: CONNECTION_LOST", "b: CONNECTION_LOST"]);
+    expect(table.size).toBe(0);
+  });
+
+  test("removes its abort listener when a request settles", async () => {
+    const { open, respond, passMs } = setUp();
+    const { signal } = new AbortController();
+    const add = vi.spyOn(signal, "addEventListener");
+    const remove = vi.spyOn(signal, "removeEventListener");
+    respond(open("a", 1000, signal), "one");
+    open("b", 100, signal);
+    await passMs(200);
+    expect(add).toHaveBeenCalledTimes(2);
+    expect(remove.mock.calls.map(([, listener]) => listener)).toEqual(
+      add.mock.calls.map(([, listener]) => listener),
+    );
+  });
+
+  test("skips correlation IDs in use after wrapping around", () => {
+    const table = new RequestTable<string>(virtualClock(new Scheduler()), undefined, 3);
+    table.nextCorrelation();
+    const waiting = table.nextCorrelation();
+    table.wait(waiting, { timeoutMs: 1000 }, () => {}).catch(() => {});
+    expect([3, 4, 5, 6].map(() => table.nextCorrelation())).toEqual([3, 1, 3, 1]);
+  });
+
+  test("never allocates correlation ID 0", () => {
+    const { open } = setUp();
+    expect(Array.from({ length: 3 }, () => open("a"))).toEqual([1, 2, 3]);
   });
 });

@@ -1,15 +1,23 @@
-import { expect, test } from "vitest";
-import { textOf, utf8 } from "../../../cluster/base/bytes.ts";
-import type { ByteStream, Listener } from "../../../cluster/net/stream.ts";
+import { describe, expect, test } from "vitest";
+import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { peerName } from "../../../cluster/base/ids.ts";
+import {
+  type ByteStream,
+  CONNECTION_REFUSED,
+  isConnectionRefused,
+  type Listener,
+} from "../../../cluster/net/stream.ts";
 import { formatAddress, parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { MessengerFixture } from "./messenger-fixture.ts";
 
 const NEVER = new AbortController().signal;
 
-/** One end of a connection, with what it was told and a way to wait for more. */
-class End {
+/** One end of a connection. Records its events and lets a test wait for them. */
+class Endpoint {
   readonly stream: ByteStream;
   received = "";
-  room: Uint8Array | undefined;
+  buffer: Uint8Array | undefined;
   closeReason: string | undefined;
   drainCount = 0;
   #changed: () => void = () => {};
@@ -18,10 +26,10 @@ class End {
     this.stream = stream;
     stream.start({
       data: (chunk) => {
-        this.received += textOf(chunk);
+        this.received += decodeUtf8(chunk);
         this.#changed();
       },
-      room: () => this.room,
+      receiveBuffer: () => this.buffer,
       drain: () => {
         this.drainCount += 1;
         this.#changed();
@@ -33,8 +41,8 @@ class End {
     });
   }
 
-  async until(holds: (end: this) => boolean): Promise<void> {
-    while (!holds(this)) {
+  async until(predicate: (end: this) => boolean): Promise<void> {
+    while (!predicate(this)) {
       await new Promise<void>((resolve) => {
         this.#changed = resolve;
       });
@@ -42,17 +50,21 @@ class End {
   }
 }
 
-async function connectPair(): Promise<{ dialled: End; accepted: End; listener: Listener }> {
+async function connectPair(): Promise<{
+  dialled: Endpoint;
+  accepted: Endpoint;
+  listener: Listener;
+}> {
   let accept: (stream: ByteStream) => void = () => {};
   const acceptedStream = new Promise<ByteStream>((resolve) => {
     accept = resolve;
   });
   const listener = await tcpNetwork.listen("127.0.0.1:0", (stream) => accept(stream));
-  const dialled = new End(await tcpNetwork.connect(listener.address, NEVER));
-  return { dialled, accepted: new End(await acceptedStream), listener };
+  const dialled = new Endpoint(await tcpNetwork.connect(listener.address, NEVER));
+  return { dialled, accepted: new Endpoint(await acceptedStream), listener };
 }
 
-test("bytes arrive in order, chunks of one write included", async () => {
+test("delivers bytes in order", async () => {
   const { dialled, accepted, listener } = await connectPair();
   dialled.stream.write([utf8("one "), utf8("two "), utf8("three")]);
   await accepted.until((end) => end.received.length >= 13);
@@ -64,26 +76,26 @@ test("bytes arrive in order, chunks of one write included", async () => {
   await listener.close();
 });
 
-test("who connects is given what comes next where it said that it belongs", async () => {
+test("an outbound connection reads directly into receiveBuffer", async () => {
   const { dialled, accepted, listener } = await connectPair();
-  const room = new Uint8Array(8);
-  dialled.room = room;
-  accepted.stream.write([utf8("a ")]); // After it, the stream asks for the first time.
+  const buffer = new Uint8Array(8);
+  dialled.buffer = buffer;
+  accepted.stream.write([utf8("a ")]); // The stream first calls receiveBuffer after this chunk.
   await dialled.until((end) => end.received === "a ");
   accepted.stream.write([utf8("one two ")]);
   await dialled.until((end) => end.received === "a one two ");
-  expect(textOf(room)).toBe("one two ");
-  dialled.room = undefined;
+  expect(decodeUtf8(buffer)).toBe("one two ");
+  dialled.buffer = undefined;
   accepted.stream.write([utf8("3 ")]);
   await dialled.until((end) => end.received.endsWith("3 "));
   accepted.stream.write([utf8("four")]);
   await dialled.until((end) => end.received === "a one two 3 four");
-  expect(textOf(room)).toBe("3 e two ");
+  expect(decodeUtf8(buffer)).toBe("3 e two ");
   dialled.stream.destroy();
   await listener.close();
 });
 
-test("end sends what was written, then both sides are closed", async () => {
+test("end flushes pending data, then closes both sides", async () => {
   const { dialled, accepted, listener } = await connectPair();
   dialled.stream.write([utf8("last words")]);
   dialled.stream.end();
@@ -107,7 +119,7 @@ test("a paused reader makes the writer's queue grow; resuming drains it", async 
   await listener.close();
 });
 
-test("a closed listener takes no more connections and leaves those it has", async () => {
+test("closing a listener keeps existing connections open", async () => {
   const { dialled, accepted, listener } = await connectPair();
   await listener.close();
   await expect(tcpNetwork.connect(listener.address, NEVER)).rejects.toMatchObject({
@@ -119,38 +131,80 @@ test("a closed listener takes no more connections and leaves those it has", asyn
   await accepted.until((end) => end.closeReason !== undefined);
 });
 
-test("a port in use is refused with its address", async () => {
+test("listening on a port in use fails with the address in the message", async () => {
   const listener = await tcpNetwork.listen("127.0.0.1:0", () => {});
   await expect(tcpNetwork.listen(listener.address, () => {})).rejects.toMatchObject({
     code: "CANNOT_LISTEN",
-    message: expect.stringContaining(`${listener.address}: another process uses this port`),
+    message: expect.stringContaining(`${listener.address}: address already in use`),
   });
   await listener.close();
 });
 
-test("connecting gives up when the signal aborts, before and during the attempt", async () => {
+test("connect fails if the signal aborts before or during the attempt", async () => {
   await expect(tcpNetwork.connect("127.0.0.1:9", AbortSignal.abort())).rejects.toMatchObject({
     code: "UNREACHABLE",
   });
   const controller = new AbortController();
   const attempt = tcpNetwork.connect("127.0.0.1:9", controller.signal);
   controller.abort();
-  await expect(attempt).rejects.toMatchObject({ message: expect.stringContaining("gave up") });
+  await expect(attempt).rejects.toMatchObject({
+    message: expect.stringContaining("timed out or cancelled"),
+  });
 });
 
 test.each([
   ["127.0.0.1:6789", { host: "127.0.0.1", port: 6789 }],
   ["localhost:0", { host: "localhost", port: 0 }],
   ["[::1]:6789", { host: "::1", port: 6789 }],
-])("%s is an address", (text, expected) => {
+])("parses the address %s", (text, expected) => {
   expect(parseAddress(text)).toEqual(expected);
   expect(formatAddress(expected.host, expected.port)).toBe(text);
 });
 
 test.each(["", "localhost", ":80", "host:", "host:65536", "host:1x", "::1:80", "a b:80"])(
-  "%j is refused as an address",
+  "rejects the address %j",
   async (text) => {
     expect(() => parseAddress(text)).toThrow(expect.objectContaining({ code: "CONFIG_INVALID" }));
     await expect(tcpNetwork.connect(text, NEVER)).rejects.toMatchObject({ code: "CONFIG_INVALID" });
   },
 );
+
+const unreachable = (cause?: unknown) =>
+  new ClusterError("UNREACHABLE", "x", cause === undefined ? undefined : { cause });
+
+describe("isConnectionRefused", () => {
+  test.each([
+    ["CONNECTION_REFUSED", unreachable(CONNECTION_REFUSED), true],
+    [
+      "ECONNREFUSED from node:net",
+      unreachable(Object.assign(new Error("x"), { code: "ECONNREFUSED" })),
+      true,
+    ],
+    ["a timeout", unreachable(Object.assign(new Error("x"), { code: "ETIMEDOUT" })), false],
+    ["without a cause", unreachable(), false],
+    ["with a string as the cause", unreachable("ECONNREFUSED"), false],
+    ["the cause alone", CONNECTION_REFUSED, false],
+    ["undefined", undefined, false],
+  ])("classifies: %s", (_, error, is) => {
+    expect(isConnectionRefused(error)).toBe(is);
+  });
+
+  test("is true for a closed TCP port", async () => {
+    const listener = await tcpNetwork.listen("127.0.0.1:0", (stream) => stream.destroy());
+    await listener.close();
+    const error = await tcpNetwork
+      .connect(listener.address, new AbortController().signal)
+      .catch((caught: unknown) => caught);
+    expect(isConnectionRefused(error)).toBe(true);
+  });
+
+  test("is true for a closed port in the simulator", async () => {
+    const fixture = new MessengerFixture();
+    const host = fixture.network.host(peerName("client.1"));
+    const connecting = host
+      .connect("nobody:1", new AbortController().signal)
+      .catch((caught: unknown) => caught);
+    await fixture.runUntilSettled(connecting);
+    expect(isConnectionRefused(await connecting)).toBe(true);
+  });
+});

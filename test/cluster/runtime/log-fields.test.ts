@@ -3,14 +3,14 @@ import { describe, expect, test } from "vitest";
 import { ClusterError, combineErrors } from "../../../cluster/base/error.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import {
-  BYTES_SHOWN_MAX,
-  boundText,
-  DEPTH_MAX,
-  ITEM_COUNT_MAX,
-  printFields,
+  MAX_BYTES_SHOWN,
+  MAX_DEPTH,
+  MAX_ITEMS,
+  MAX_TEXT_LENGTH,
+  MAX_VALUES,
   REDACTED,
-  TEXT_LENGTH_MAX,
-  VALUE_COUNT_MAX,
+  sanitizeFields,
+  truncateText,
 } from "../../../cluster/runtime/log-fields.ts";
 
 const SECRET_NAMES = [
@@ -73,7 +73,7 @@ const HARMLESS_NAMES = [
 ];
 
 function print(value: unknown): unknown {
-  const { value: printed } = printFields({ value });
+  const { value: printed } = sanitizeFields({ value });
   return printed;
 }
 
@@ -89,7 +89,7 @@ describe("values", () => {
     ["nothing", null, null],
     ["function", () => 1, "[function]"],
     ["date", new Date(0), "1970-01-01T00:00:00.000Z"],
-    ["no date", new Date(Number.NaN), null],
+    ["invalid date", new Date(Number.NaN), null],
     ["secret", new Secret("hunter2"), "[secret]"],
     ["bytes", new Uint8Array([1, 255]), "01ff (2 bytes)"],
     ["part of a buffer", Buffer.from([1, 2, 3]).subarray(1, 2), "02 (1 bytes)"],
@@ -103,7 +103,7 @@ describe("values", () => {
     expect(print(value)).toEqual(printed);
   });
 
-  test("a getter that throws costs only its own field", () => {
+  test("a throwing getter affects only its own field", () => {
     const hostile = {
       pg: "1.2",
       get size(): number {
@@ -115,7 +115,7 @@ describe("values", () => {
 });
 
 describe("errors", () => {
-  test("are printed with code, own fields and every cause", () => {
+  test("include their code, own fields and causes", () => {
     const disk = Object.assign(new Error("EIO: i/o error"), { code: "EIO", syscall: "fsync" });
     const error = new ClusterError("STORE_FAILED", "osd.3 cannot write", { cause: disk });
     expect(print(error)).toMatchObject({
@@ -127,7 +127,7 @@ describe("errors", () => {
     });
   });
 
-  test("are all printed where several were combined", () => {
+  test("include all members of an AggregateError", () => {
     const combined = combineErrors([new Error("first"), "second"], "both failed");
     expect(print(combined)).toMatchObject({
       type: "AggregateError",
@@ -135,7 +135,7 @@ describe("errors", () => {
     });
   });
 
-  test("carry no secret, in none of their causes", () => {
+  test("are redacted at every level of causes", () => {
     const inner = Object.assign(new Error("refused"), { password: "hunter2" });
     const request = { headers: { authorization: "hunter2", host: "a" } };
     const outer = Object.assign(new Error("failed", { cause: inner }), { request });
@@ -146,46 +146,46 @@ describe("errors", () => {
 });
 
 describe("bounds", () => {
-  test("long text and bytes are cut and say how long they were", () => {
-    const long = "x".repeat(TEXT_LENGTH_MAX + 1);
-    expect(boundText(long.slice(1))).toBe(long.slice(1));
+  test("truncates long strings and bytes, noting their length", () => {
+    const long = "x".repeat(MAX_TEXT_LENGTH + 1);
+    expect(truncateText(long.slice(1))).toBe(long.slice(1));
     expect(print(long)).toBe(`${long.slice(1)}... (${long.length} characters)`);
-    const bytes = new Uint8Array(BYTES_SHOWN_MAX + 1);
-    expect(print(bytes)).toBe(`${"00".repeat(BYTES_SHOWN_MAX)}... (${bytes.byteLength} bytes)`);
+    const bytes = new Uint8Array(MAX_BYTES_SHOWN + 1);
+    expect(print(bytes)).toBe(`${"00".repeat(MAX_BYTES_SHOWN)}... (${bytes.byteLength} bytes)`);
   });
 
-  test("many items and fields are cut and counted", () => {
-    const items = Array.from({ length: ITEM_COUNT_MAX + 1 }, (_, index) => index);
+  test("truncates large arrays and objects, noting their size", () => {
+    const items = Array.from({ length: MAX_ITEMS + 1 }, (_, index) => index);
     expect(print(items)).toEqual([...items.slice(0, -1), `... (${items.length} items)`]);
     const fields = Object.fromEntries(items.map((index) => [`field${index}`, index]));
-    expect(Object.keys(printFields(fields))).toHaveLength(ITEM_COUNT_MAX + 1);
-    expect(printFields(fields)["..."]).toBe(`${items.length} fields`);
+    expect(Object.keys(sanitizeFields(fields))).toHaveLength(MAX_ITEMS + 1);
+    expect(sanitizeFields(fields)["..."]).toBe(`${items.length} fields`);
   });
 
-  test("depth ends, also in a chain of causes", () => {
+  test("limits depth, including chains of causes", () => {
     let error = new Error("the deepest");
-    for (let depth = 0; depth < 2 * DEPTH_MAX; depth++) {
+    for (let depth = 0; depth < 2 * MAX_DEPTH; depth++) {
       error = new Error(`level ${depth}`, { cause: error });
     }
     expect(JSON.stringify(print(error))).not.toContain("the deepest");
   });
 
-  test("a line has so many values and no more", () => {
-    const row = Array(ITEM_COUNT_MAX).fill(7);
-    const wide = Array(ITEM_COUNT_MAX).fill(row);
+  test("limits the number of values per line", () => {
+    const row = Array(MAX_ITEMS).fill(7);
+    const wide = Array(MAX_ITEMS).fill(row);
     const shown = JSON.stringify(print(wide)).split("7").length - 1;
-    expect(shown).toBeGreaterThan(VALUE_COUNT_MAX / 2);
-    expect(shown).toBeLessThanOrEqual(VALUE_COUNT_MAX);
+    expect(shown).toBeGreaterThan(MAX_VALUES / 2);
+    expect(shown).toBeLessThanOrEqual(MAX_VALUES);
   });
 });
 
 test.each(SECRET_NAMES)("%s is redacted, as a field and before its value in a list", (name) => {
-  expect(printFields({ [name]: "hunter2" })).toEqual({ [name]: REDACTED });
+  expect(sanitizeFields({ [name]: "hunter2" })).toEqual({ [name]: REDACTED });
   expect(print([name, "hunter2", "Host", "a"])).toEqual([name, REDACTED, "Host", "a"]);
 });
 
-test.each(HARMLESS_NAMES)("%s only sounds like a secret and is printed", (name) => {
-  expect(printFields({ [name]: "a" })).toEqual({ [name]: "a" });
+test.each(HARMLESS_NAMES)("%s is not redacted", (name) => {
+  expect(sanitizeFields({ [name]: "a" })).toEqual({ [name]: "a" });
   expect(print([name, "a"])).toEqual([name, "a"]);
 });
 
@@ -197,12 +197,12 @@ test.each([
   ["arguments", ["--password", "x", "-v"], ["--password", REDACTED, "-v"]],
   ["prose", ["bad password", "x"], ["bad password", "x"]],
   ["a name at the end", ["x", "cookie"], ["x", "cookie"]],
-])("in a list, what follows a secret's name is hidden: %s", (_what, list, printed) => {
+])("redacts the list item after a secret-like name: %s", (_what, list, printed) => {
   expect(print(list)).toEqual(printed);
 });
 
-test("whatever surrounds it, what stands under or after a secret's name is never printed", () => {
-  // Wraps a value once more: as a field, item, cause, entry.
+test("redacts secrets under any nesting", () => {
+  // Each wraps a value in one more container.
   const wraps: ((inner: unknown) => unknown)[] = [
     (inner) => ({ request: inner, size: 1 }),
     (inner) => [0, inner],
@@ -213,23 +213,23 @@ test("whatever surrounds it, what stands under or after a secret's name is never
     (inner) => new Set([inner]),
     (inner) => ({ toJSON: () => inner }),
   ];
-  const paths = fc.array(fc.constantFrom(...wraps), { maxLength: DEPTH_MAX + 2 });
+  const paths = fc.array(fc.constantFrom(...wraps), { maxLength: MAX_DEPTH + 2 });
   const value = fc.constantFrom<unknown>("hunter2", ["hunter2"], { a: "hunter2" });
   fc.assert(
     fc.property(fc.constantFrom(...SECRET_NAMES), value, paths, (name, hidden, path) => {
       for (const secret of [{ [name]: hidden }, ["Host", "a", name, hidden]]) {
         const fields = path.reduce<unknown>((inner, wrap) => wrap(inner), secret);
-        expect(JSON.stringify(printFields({ fields }))).not.toContain("hunter2");
+        expect(JSON.stringify(sanitizeFields({ fields }))).not.toContain("hunter2");
       }
     }),
   );
 });
 
-test("anything becomes JSON", () => {
+test("any value becomes valid JSON", () => {
   const anything = fc.anything({ withBigInt: true, withDate: true, withMap: true, withSet: true });
   fc.assert(
     fc.property(anything, (value) => {
-      const printed = printFields({ value });
+      const printed = sanitizeFields({ value });
       expect(JSON.parse(JSON.stringify(printed))).toBeTypeOf("object");
     }),
   );

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { Persist } from "../../../cluster/runtime/core.ts";
 import { persist, type Say, type Script, say, startedLoop } from "../../support/scripted-loop.ts";
 
-/** The shape of an effect, before its parts have names. */
+/** The structure of a generated effect, before names are assigned. */
 type Shape = "say" | { readonly writeCount: number; readonly then: readonly Shape[] };
 
 const { shape } = fc.letrec<{ shape: Shape }>((tie) => ({
@@ -24,12 +24,12 @@ const action = fc.oneof(
   { weight: 1, arbitrary: fc.constant("50 ms" as const) },
 );
 
-/** Names the parts of events, and knows which writes must be durable before an effect may leave. */
+/** Assigns names to generated effects, and records the writes that each must wait for. */
 class Ledger {
   readonly requiredKeys = new Map<string, readonly string[]>();
   /** Effects outside any `then`, in the order of their events. */
   readonly immediate: string[] = [];
-  /** Effects in the `then` of an outermost persist, in the order of those. */
+  /** Effects in the `then` of a top-level persist, in order. */
   readonly afterOutermost: string[] = [];
   readonly #persistedKeys: string[] = [];
   #count = 0;
@@ -46,7 +46,7 @@ class Ledger {
     return this.#persist(keys, part.then, [...this.#persistedKeys], this.afterOutermost);
   }
 
-  /** `required` holds the keys of this persist and of all that were there before it. */
+  /** `required` holds the keys of this persist and of all earlier ones. */
   #persist(
     keys: readonly string[],
     then: readonly Shape[],
@@ -73,28 +73,28 @@ class Ledger {
   }
 }
 
-test("on any schedule effects leave once, in order, after what they wait for", async () => {
+test("under any schedule, effects run once, in order, and only after their writes are durable", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(action, { maxLength: 60 }), async (actions) => {
       const ledger = new Ledger();
-      const said: string[] = [];
+      const performed: string[] = [];
       const early: string[] = [];
       const { loop, clock, store } = startedLoop({
         onPerform: (name) => {
           const required = ledger.requiredKeys.get(name) ?? [];
           if (!required.every((key) => store.durableKeys.has(key))) early.push(name);
-          said.push(name);
+          performed.push(name);
         },
       });
       for (const next of actions) {
         if (next === "turn") {
           clock.turn();
-          // Nothing that may leave at once waits for a disk, however long that takes.
-          expect(said).toEqual(expect.arrayContaining(ledger.immediate));
+          // Immediate effects never wait for the disk.
+          expect(performed).toEqual(expect.arrayContaining(ledger.immediate));
         } else if (next === "durable") {
           if (store.isBusy) await store.finish();
         } else if (next === "50 ms") {
-          clock.passMs(50);
+          clock.advance(50);
           clock.fireTimers();
         } else {
           expect(loop.submit(ledger.event(next))).toBe(true);
@@ -103,9 +103,9 @@ test("on any schedule effects leave once, in order, after what they wait for", a
       clock.turn();
       while (store.isBusy) await store.finish();
       expect(early).toEqual([]);
-      expect([...said].sort()).toEqual([...ledger.requiredKeys.keys()].sort());
-      expect(said.filter((name) => ledger.immediate.includes(name))).toEqual(ledger.immediate);
-      expect(said.filter((name) => ledger.afterOutermost.includes(name))).toEqual(
+      expect([...performed].sort()).toEqual([...ledger.requiredKeys.keys()].sort());
+      expect(performed.filter((name) => ledger.immediate.includes(name))).toEqual(ledger.immediate);
+      expect(performed.filter((name) => ledger.afterOutermost.includes(name))).toEqual(
         ledger.afterOutermost,
       );
     }),

@@ -1,11 +1,13 @@
-import { describe, expect, expectTypeOf, test } from "vitest";
+import { afterEach, describe, expect, expectTypeOf, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import { HttpPort } from "../../../cluster/runtime/http-port.ts";
 import {
   type Counter,
   counter,
   gauge,
   histogram,
-  LABEL_LENGTH_MAX,
+  MAX_LABEL_LENGTH,
   Metrics,
   OTHER,
 } from "../../../cluster/runtime/metrics.ts";
@@ -15,11 +17,11 @@ const table = {
     name: "operations_total",
     help: "Client operations by kind and outcome.",
     labels: ["operation", "status"],
-    seriesMax: 3,
+    maxSeries: 3,
   }),
   restarts: counter({ name: "restarts_total", help: "Restarts." }),
   latency: histogram({ name: "latency_seconds", help: "Latency.", buckets: [0.01, 0.1, 1] }),
-  queue: gauge({ name: "queue_bytes", help: "Bytes that wait.", labels: ["peer"], seriesMax: 2 }),
+  queue: gauge({ name: "queue_bytes", help: "Queued bytes.", labels: ["peer"], maxSeries: 2 }),
   epoch: gauge({ name: "map_epoch", help: "Epoch of the map." }),
 };
 
@@ -75,7 +77,7 @@ test("histograms count into every bucket at or above the value", async () => {
 });
 
 describe("gauges", () => {
-  test("are asked at every scrape", async () => {
+  test("are read at every scrape", async () => {
     const metrics = new Metrics();
     let epoch = 7;
     metrics.add(table).epoch.read((set) => set(epoch));
@@ -84,7 +86,7 @@ describe("gauges", () => {
     expect(await samples(metrics)).toMatchObject({ kelp_map_epoch: 8 });
   });
 
-  test("forget what is no longer there", async () => {
+  test("drop series that are no longer set", async () => {
     const metrics = new Metrics();
     const queues = new Map([
       ["osd.1", 10],
@@ -98,7 +100,7 @@ describe("gauges", () => {
     expect(await samples(metrics)).not.toHaveProperty(['kelp_queue_bytes{peer="osd.2"}']);
   });
 
-  test("show the last value that a scrape sets for a series, not the sum", async () => {
+  test("expose the last value set for a series, not the sum", async () => {
     const metrics = new Metrics();
     const { queue, epoch } = metrics.add(table);
     epoch.read((set) => {
@@ -115,7 +117,7 @@ describe("gauges", () => {
     });
   });
 
-  test("that nobody sets are not exposed, with labels or without", async () => {
+  test("are not exposed until they are set", async () => {
     const metrics = new Metrics();
     metrics.add({ epoch: table.epoch, queue: table.queue });
     expect(await samples(metrics)).toEqual({});
@@ -125,7 +127,7 @@ describe("gauges", () => {
     [Number.NaN, "NaN"],
     [Number.POSITIVE_INFINITY, "+Inf"],
     [Number.NEGATIVE_INFINITY, "-Inf"],
-  ])("spell %d as Prometheus does", async (value, spelt) => {
+  ])("format %d as Prometheus does", async (value, spelt) => {
     const metrics = new Metrics();
     const help = "What is not a number is Nan";
     const odd = gauge({ name: "odd", help, labels: ["of"] });
@@ -135,7 +137,7 @@ describe("gauges", () => {
     expect(text).toContain(`\nkelp_odd{of="a Nan"} ${spelt}\n`);
   });
 
-  test("beyond their bound show the sum of the rest, anew at every scrape", async () => {
+  test('sum the series beyond the limit under the label "other", separately for each scrape', async () => {
     const metrics = new Metrics();
     let peers = ["a", "b", "c", "d"];
     metrics.add(table).queue.read((set) => {
@@ -151,8 +153,8 @@ describe("gauges", () => {
   });
 });
 
-describe("labels that a client chooses", () => {
-  test("make no more series than the bound, and lose no count", async () => {
+describe("client-controlled labels", () => {
+  test("are limited in cardinality without losing counts", async () => {
     const metrics = new Metrics();
     const { operations } = metrics.add(table);
     for (let index = 0; index < 1_000; index++) {
@@ -169,10 +171,10 @@ describe("labels that a client chooses", () => {
     });
   });
 
-  test("are cut", async () => {
+  test("are truncated", async () => {
     const metrics = new Metrics();
     metrics.add(table).operations.add(1, { operation: "x".repeat(100_000), status: "ok" });
-    const cut = "x".repeat(LABEL_LENGTH_MAX);
+    const cut = "x".repeat(MAX_LABEL_LENGTH);
     expect(await samples(metrics)).toHaveProperty([
       `kelp_operations_total{operation="${cut}",status="ok"}`,
     ]);
@@ -188,21 +190,103 @@ test("two registries of one process share nothing", async () => {
   expect(await samples(second)).toMatchObject({ kelp_restarts_total: 5 });
 });
 
-test("the same name twice in one registry is refused", () => {
+test("rejects a duplicate metric name", () => {
   const metrics = new Metrics();
   metrics.add(table);
   expect(() => metrics.add(table)).toThrow();
 });
 
-test("the process's own metrics come only on request", async () => {
+test("process metrics are opt-in", async () => {
   const metrics = new Metrics();
   expect(await samples(metrics)).toEqual({});
   metrics.addProcessMetrics();
   expect(await samples(metrics)).toHaveProperty(["kelp_process_resident_memory_bytes"]);
 });
 
-test("labels are demanded by the types", () => {
+test("labels are required by the types", () => {
   const { operations, restarts } = new Metrics().add(table);
   expectTypeOf(operations).toEqualTypeOf<Counter<"operation" | "status">>();
   expectTypeOf(restarts.add).parameters.toEqualTypeOf<[amount: number]>();
+});
+
+describe("HttpPort", () => {
+  const ports: HttpPort[] = [];
+
+  async function start(whyNotReady: () => string | undefined = () => undefined) {
+    const metrics = new Metrics();
+    const { seen } = metrics.add({ seen: gauge({ name: "seen", help: "Number of scrapes." }) });
+    let collected = 0;
+    seen.read((set) => set(collected));
+    const port = new HttpPort({
+      metrics,
+      whyNotReady,
+      collect: () => {
+        collected += 1;
+      },
+      pages: { "/slow": () => ({ slowest: [] }) },
+    });
+    ports.push(port);
+    const address = await port.listen("127.0.0.1:0");
+    return async (path: string, method = "GET") => {
+      const response = await fetch(`http://${address}${path}`, { method });
+      return { status: response.status, text: await response.text(), headers: response.headers };
+    };
+  }
+
+  afterEach(async () => {
+    await Promise.all(ports.splice(0).map((port) => port.close()));
+  });
+
+  test("metrics are collected for each scrape", async () => {
+    const get = await start();
+    await get("/metrics");
+    const { status, text, headers } = await get("/metrics?x=1");
+    expect([status, headers.get("content-type")]).toEqual([
+      200,
+      expect.stringContaining("text/plain; version=0.0.4"),
+    ]);
+    expect(text).toContain("kelp_seen 2");
+  });
+
+  test("/healthz always succeeds, and /readyz reflects readiness", async () => {
+    let why: string | undefined = "there is no quorum";
+    const get = await start(() => why);
+    expect(await get("/healthz")).toMatchObject({ status: 200, text: "ok\n" });
+    expect(await get("/readyz")).toMatchObject({ status: 503, text: "there is no quorum\n" });
+    why = undefined;
+    expect(await get("/readyz")).toMatchObject({ status: 200, text: "ok\n" });
+    expect(await get("/readyz", "HEAD")).toMatchObject({ status: 200, text: "" });
+  });
+
+  test("serves additional pages as JSON", async () => {
+    const get = await start();
+    const { status, text, headers } = await get("/slow");
+    expect([status, headers.get("content-type")]).toEqual([200, "application/json"]);
+    expect(JSON.parse(text)).toEqual({ slowest: [] });
+  });
+
+  test("rejects unknown paths and methods", async () => {
+    const get = await start();
+    expect(await get("/commands/stat")).toMatchObject({
+      status: 404,
+      text: "not found; available paths: /metrics, /healthz, /readyz, /slow\n",
+    });
+    expect((await get("/toString")).status).toBe(404);
+    expect((await get("/metrics", "POST")).status).toBe(405);
+  });
+
+  test("fails with CANNOT_LISTEN if the address is in use", async () => {
+    const first = new HttpPort({
+      metrics: new Metrics(),
+      whyNotReady: () => undefined,
+    });
+    ports.push(first);
+    const address = await first.listen("127.0.0.1:0");
+    const second = new HttpPort({
+      metrics: new Metrics(),
+      whyNotReady: () => undefined,
+    });
+    const error = await second.listen(address).catch((cause: unknown) => cause);
+    expect(isClusterError(error, "CANNOT_LISTEN")).toBe(true);
+  });
 });

@@ -39,34 +39,23 @@ test("a line is one JSON object with time, level, process, message and fields", 
 });
 
 describe("the level", () => {
-  test.each(LOG_LEVELS)("%s lets pass what is at least as urgent", (level) => {
+  test.each(LOG_LEVELS)("%s passes messages that are at least as severe", (level) => {
     const { log, lines } = capture(level);
     for (const each of LOG_LEVELS) log[each](each);
     expect(lines().map((line) => line.level)).toEqual(
       LOG_LEVELS.slice(0, LOG_LEVELS.indexOf(level) + 1),
     );
   });
-
-  test("can change at run time, for children that exist already too", () => {
-    const { log, lines } = capture("info");
-    const child = log.child({ pg: "1.2" }).child({ peer: "osd.4" });
-    child.debug("unseen");
-    log.setLevel("debug");
-    child.debug("seen");
-    log.setLevel("error");
-    child.warn("unseen");
-    expect(lines()).toEqual([expect.objectContaining({ msg: "seen", pg: "1.2", peer: "osd.4" })]);
-  });
 });
 
-test("a child's fields stand in each of its lines, once, the nearest winning", () => {
+test("a child's fields appear once per line, and the innermost value wins", () => {
   const { log, written, lines } = capture();
   log.child({ pg: "1.2", peer: "osd.4" }).info("pushed", { peer: "osd.5" });
   expect(lines()[0]).toMatchObject({ pg: "1.2", peer: "osd.5" });
   expect(written[0]?.split('"peer"')).toHaveLength(2);
 });
 
-test("fields cannot forge what the log itself puts into a line", () => {
+test("fields cannot override the logger's own keys", () => {
   const { log, written, lines } = capture();
   log.info("real", { level: "error", time: "never", name: "osd.9", msg: "forged", pid: 1 });
   expect(lines()[0]).toMatchObject({ level: "info", name: "osd.3", msg: "real", msg_: "forged" });
@@ -75,10 +64,10 @@ test("fields cannot forge what the log itself puts into a line", () => {
   }
 });
 
-test("no secret is written: in fields, in a child's fields, in an error's causes", () => {
+test("redacts secrets in fields, child fields and error causes", () => {
   const { log, written } = capture();
   const cause = Object.assign(new Error("refused"), { headers: { Authorization: "hunter2" } });
-  const error = new ClusterError("UNREACHABLE", "no way to osd.4", { cause });
+  const error = new ClusterError("UNREACHABLE", "no route to osd.4", { cause });
   const child = log.child({ session: { token: "hunter2" } });
   child.error("failed", { error, user: { name: "ada", secretKey: "hunter2" } });
   expect(written.join()).not.toContain("hunter2");
@@ -87,7 +76,7 @@ test("no secret is written: in fields, in a child's fields, in an error's causes
 
 test("an error is written with its code and causes", () => {
   const { log, lines } = capture();
-  const error = new ClusterError("TIMEOUT", "no answer", { cause: new Error("silence") });
+  const error = new ClusterError("TIMEOUT", "no response", { cause: new Error("silence") });
   log.error("cannot peer", { error });
   expect(lines()[0]?.error).toMatchObject({
     type: "ClusterError",
@@ -96,7 +85,7 @@ test("an error is written with its code and causes", () => {
   });
 });
 
-test("a message is one line of bounded length, whatever is in it", () => {
+test("a message is always one line of bounded length", () => {
   const { log, written } = capture();
   log.info(`first\nsecond %s ${"x".repeat(1_000_000)}`, { value: 1 });
   expect(written[0]?.indexOf("\n")).toBe((written[0]?.length ?? 0) - 1);

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { afterMicrotasks } from "../../../cluster/runtime/after-microtasks.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 
 const DAY_MS = 86_400_000;
@@ -11,7 +12,7 @@ describe("timers", () => {
     vi.useRealTimers();
   });
 
-  // delay, then a moment at which it must not have called back, then one at which it must.
+  // The delay, a time that is too early, and the time by which it must fire.
   test.each([
     [0, -1, 0],
     [1, 0, 1],
@@ -31,7 +32,7 @@ describe("timers", () => {
     expect(callback).toHaveBeenCalledTimes(1);
   });
 
-  test("timers that have time come together", () => {
+  test("timers with slack are coalesced", () => {
     const comeMs: number[] = [];
     const startMs = realClock.nowMs();
     for (const delayMs of [50, 51, 52, 53, 54]) {
@@ -41,11 +42,11 @@ describe("timers", () => {
     expect(comeMs).toHaveLength(5);
     expect(Math.min(...comeMs)).toBeGreaterThanOrEqual(50);
     expect(Math.max(...comeMs)).toBeLessThanOrEqual(156);
-    // Two if the best moment for the first is gone when the last may come.
+    // Two wakeups if the first timer's aligned time is before the last timer is due.
     expect(new Set(comeMs).size).toBeLessThanOrEqual(2);
   });
 
-  test("an endless delay never calls back", () => {
+  test("an infinite delay never fires", () => {
     const callback = vi.fn();
     realClock.after(Number.POSITIVE_INFINITY, callback);
     vi.advanceTimersByTime(100 * DAY_MS);
@@ -66,8 +67,8 @@ describe("timers", () => {
   });
 });
 
-describe("the machine's time", () => {
-  test("never goes back and lets a timer be measured", async () => {
+describe("real time", () => {
+  test("nowMs advances by at least a timer's delay", async () => {
     const startMs = realClock.nowMs();
     await new Promise<void>((resolve) => {
       realClock.after(3, resolve);
@@ -75,14 +76,7 @@ describe("the machine's time", () => {
     expect(realClock.nowMs() - startMs).toBeGreaterThanOrEqual(3);
   });
 
-  test("the wall clock agrees with Date", () => {
-    const beforeMs = Date.now();
-    const wallMs = realClock.wallMs();
-    expect(wallMs).toBeGreaterThanOrEqual(beforeMs);
-    expect(wallMs).toBeLessThanOrEqual(Date.now());
-  });
-
-  test("soon calls back in a later turn, after promises that are already settled", async () => {
+  test("soon runs after pending microtasks", async () => {
     const order: string[] = [];
     const done = new Promise<void>((resolve) => {
       realClock.soon(() => {
@@ -94,5 +88,28 @@ describe("the machine's time", () => {
     order.push("this turn");
     await Promise.all([done, settled]);
     expect(order).toEqual(["this turn", "promise", "soon"]);
+  });
+});
+
+describe("afterMicrotasks", () => {
+  test("runs after all microtasks and before the next event loop iteration", async () => {
+    const events: string[] = [];
+    const chain = async (): Promise<void> => {
+      for (let step = 0; step < 10; step++) await undefined;
+      events.push("promises");
+    };
+    const turn = (): void => {
+      setImmediate(() => events.push("next turn"));
+      afterMicrotasks(() => events.push("end"));
+      void chain();
+    };
+    const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+    // Once from a macrotask, and once from a microtask.
+    setImmediate(turn);
+    for (let count = 0; count < 3; count++) await nextTurn();
+    turn();
+    for (let count = 0; count < 3; count++) await nextTurn();
+    const once = ["promises", "end", "next turn"];
+    expect(events).toEqual([...once, ...once]);
   });
 });

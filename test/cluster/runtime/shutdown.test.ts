@@ -6,17 +6,17 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import {
   EXIT_BUG,
   EXIT_FAILED,
-  endOnSignals,
+  exitOnSignals,
   type Phase,
   type ProcessEvent,
   type ProcessLike,
   Shutdown,
 } from "../../../cluster/runtime/shutdown.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
+import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
 
 describe("closing", () => {
-  const part = (name: string, phase: Phase, closed: string[]) => ({
+  const component = (name: string, phase: Phase, closed: string[]) => ({
     name,
     phase,
     close: async () => {
@@ -25,34 +25,34 @@ describe("closing", () => {
     },
   });
 
-  test("runs phase by phase, in each the newest part first, one after the other", async () => {
+  test("runs the phases in order, closing the newest component first", async () => {
     const closed: string[] = [];
     const shutdown = new Shutdown(SILENT_LOG);
-    shutdown.register(part("meta", "close stores", closed));
-    shutdown.register(part("extent", "close stores", closed));
-    shutdown.register(part("http", "stop accepting", closed));
-    shutdown.register(part("loop", "finish running", closed));
-    shutdown.register(part("wire", "stop accepting", closed));
+    shutdown.register(component("meta", "close stores", closed));
+    shutdown.register(component("extent", "close stores", closed));
+    shutdown.register(component("http", "stop accepting", closed));
+    shutdown.register(component("loop", "drain", closed));
+    shutdown.register(component("wire", "stop accepting", closed));
     expect(shutdown.open).toEqual(["meta", "extent", "http", "loop", "wire"]);
     await shutdown.close();
     expect(closed).toEqual(["wire", "http", "loop", "extent", "meta"]);
     expect(shutdown.open).toEqual([]);
   });
 
-  test("happens once, however often it is asked for", async () => {
+  test("is idempotent", async () => {
     const closed: string[] = [];
     const shutdown = new Shutdown(SILENT_LOG);
-    shutdown.register(part("store", "close stores", closed));
+    shutdown.register(component("store", "close stores", closed));
     await Promise.all([shutdown.close(), shutdown.close()]);
     await shutdown.close();
     expect(closed).toEqual(["store"]);
   });
 
-  test("goes on after a part that fails and tells of every failure", async () => {
+  test("continues after a failure and reports all failures", async () => {
     const closed: string[] = [];
     const shutdown = new Shutdown(SILENT_LOG);
     const failures = [new Error("store"), new Error("loop")];
-    shutdown.register(part("first", "close stores", closed));
+    shutdown.register(component("first", "close stores", closed));
     shutdown.register({
       name: "store",
       phase: "close stores",
@@ -60,7 +60,7 @@ describe("closing", () => {
     });
     shutdown.register({
       name: "loop",
-      phase: "finish running",
+      phase: "drain",
       close: () => {
         throw failures[1];
       },
@@ -70,20 +70,20 @@ describe("closing", () => {
     expect(closed).toEqual(["first"]);
   });
 
-  test("lets nothing start any more", async () => {
+  test("rejects later registrations", async () => {
     const shutdown = new Shutdown(SILENT_LOG);
     await shutdown.close();
-    let refusal: unknown;
+    let thrown: unknown;
     try {
-      shutdown.register(part("late", "close stores", []));
+      shutdown.register(component("late", "close stores", []));
     } catch (error) {
-      refusal = error;
+      thrown = error;
     }
-    expect(isClusterError(refusal, "INTERRUPTED")).toBe(true);
+    expect(isClusterError(thrown, "INTERRUPTED")).toBe(true);
   });
 });
 
-/** A process that cannot end: it notes the codes with which it was asked to. */
+/** Records exit codes instead of exiting. */
 class FakeProcess implements ProcessLike {
   readonly listeners = new Map<ProcessEvent, (argument: unknown) => void>();
   readonly exits: number[] = [];
@@ -105,7 +105,7 @@ class FakeProcess implements ProcessLike {
   }
 }
 
-function world() {
+function setUp() {
   const scheduler = new Scheduler();
   const process = new FakeProcess();
   const lines: string[] = [];
@@ -123,23 +123,23 @@ function world() {
   };
   const shutdown = new Shutdown(log);
   const clock = virtualClock(scheduler);
-  const stop = endOnSignals({ shutdown, process, clock, log, deadlineMs: 5_000 });
+  const stop = exitOnSignals({ shutdown, process, clock, log, deadlineMs: 5_000 });
   return { scheduler, process, lines, shutdown, stop, flushed: () => flushedLines };
 }
 
-/** A part that closes when the test says so. */
-function slowPart(name: string) {
+/** A component that finishes closing when the test calls `finish`. */
+function slowComponent(name: string) {
   let finish = (): void => {};
   const closed = new Promise<void>((resolve) => {
     finish = resolve;
   });
-  const part = { name, phase: "close stores" as const, close: () => closed };
-  return { part, finish };
+  const component = { name, phase: "close stores" as const, close: () => closed };
+  return { component, finish };
 }
 
 describe("a process", () => {
   test.each(["SIGINT", "SIGTERM"] as const)("closes on %s and exits with 0", async (signal) => {
-    const { process, shutdown } = world();
+    const { process, shutdown } = setUp();
     process.emit(signal);
     await shutdown.close();
     await settled();
@@ -150,8 +150,8 @@ describe("a process", () => {
     ["SIGINT", 130],
     ["SIGTERM", 143],
   ] as const)("exits at once on a second signal, %s with %d", async (second, code) => {
-    const { process, shutdown } = world();
-    shutdown.register(slowPart("store").part);
+    const { process, shutdown } = setUp();
+    shutdown.register(slowComponent("store").component);
     process.emit("SIGTERM");
     await settled();
     expect(process.exits).toEqual([]);
@@ -159,10 +159,10 @@ describe("a process", () => {
     expect(process.exits).toEqual([code]);
   });
 
-  test("says at the deadline which parts hang, and exits with failure", async () => {
-    const { scheduler, process, lines, shutdown, flushed } = world();
-    shutdown.register({ name: "behind it", phase: "close stores", close: () => {} });
-    shutdown.register(slowPart("store").part);
+  test("logs the hung components at the deadline and exits with failure", async () => {
+    const { scheduler, process, lines, shutdown, flushed } = setUp();
+    shutdown.register({ name: "journal", phase: "close stores", close: () => {} });
+    shutdown.register(slowComponent("store").component);
     shutdown.register({ name: "http", phase: "stop accepting", close: () => {} });
     process.emit("SIGTERM");
     await settled();
@@ -170,14 +170,14 @@ describe("a process", () => {
     expect(process.exits).toEqual([]);
     await scheduler.run(() => false, 5_000);
     expect(process.exits).toEqual([EXIT_FAILED]);
-    expect(lines.at(-1)).toBe("not closed after 5000 ms: behind it, store");
+    expect(lines.at(-1)).toBe("shutdown timed out after 5000 ms; still open: journal, store");
     expect(flushed()).toBe(lines.length);
   });
 
-  test("that closed in time is not ended again by the deadline", async () => {
-    const { scheduler, process, shutdown } = world();
-    const { part, finish } = slowPart("store");
-    shutdown.register(part);
+  test("cancels the deadline after a clean shutdown", async () => {
+    const { scheduler, process, shutdown } = setUp();
+    const { component, finish } = slowComponent("store");
+    shutdown.register(component);
     process.emit("SIGTERM");
     finish();
     await settled();
@@ -185,8 +185,8 @@ describe("a process", () => {
     expect(process.exits).toEqual([0]);
   });
 
-  test("exits with failure if a part fails to close", async () => {
-    const { process, shutdown } = world();
+  test("exits with failure if a component fails to close", async () => {
+    const { process, shutdown } = setUp();
     const close = () => Promise.reject(new Error("disk"));
     shutdown.register({ name: "store", phase: "close stores", close });
     process.emit("SIGTERM");
@@ -195,10 +195,10 @@ describe("a process", () => {
   });
 
   test.each(["uncaughtException", "unhandledRejection"] as const)(
-    "stops at once on %s, closing nothing, with everything logged",
+    "logs %s and exits immediately without closing anything",
     (event) => {
-      const { process, lines, shutdown, flushed } = world();
-      shutdown.register(slowPart("store").part);
+      const { process, lines, shutdown, flushed } = setUp();
+      shutdown.register(slowComponent("store").component);
       process.emit(event, new Error("bug"));
       expect(process.exits).toEqual([EXIT_BUG]);
       expect(shutdown.open).toEqual(["store"]);
@@ -207,8 +207,8 @@ describe("a process", () => {
     },
   );
 
-  test("is left alone after listening was stopped", () => {
-    const { process, stop } = world();
+  test("has its handlers removed by the returned function", () => {
+    const { process, stop } = setUp();
     expect(process.listeners.size).toBe(4);
     stop();
     expect(process.listeners.size).toBe(0);
@@ -222,7 +222,7 @@ describe("a real process", () => {
     children.clear();
   });
 
-  /** Starts it; `onLine` is called with each line that it prints. Resolves when it has ended. */
+  /** Runs the child, calling `onLine` for each line of output. Resolves when it exits. */
   function run(how: string, onLine: (line: string, child: ChildProcess) => void) {
     const script = new URL(
       "../../../dist/test/cluster/runtime/shutdown-process.js",
@@ -249,7 +249,7 @@ describe("a real process", () => {
     });
   }
 
-  test("told to end closes in order and exits with 0", async () => {
+  test("closes in order on SIGTERM and exits with 0", async () => {
     const { code, lines, log } = await run("close", (line, child) => {
       if (line === "ready") child.kill("SIGTERM");
     });
@@ -257,13 +257,13 @@ describe("a real process", () => {
     expect(lines).toEqual([
       "ready",
       "closed stop accepting",
-      "closed finish running",
+      "closed drain",
       "closed close stores",
     ]);
-    expect(JSON.parse(log.at(-1) ?? "")).toMatchObject({ msg: "ended", code: 0 });
+    expect(JSON.parse(log.at(-1) ?? "")).toMatchObject({ msg: "shutdown complete", code: 0 });
   });
 
-  test("that hangs while closing ends at once on a second signal", async () => {
+  test("that hangs while closing exits on a second signal", async () => {
     const { code } = await run("hang", (line, child) => {
       if (line === "ready") child.kill("SIGTERM");
       if (line === "hanging") child.kill("SIGINT");
@@ -272,8 +272,8 @@ describe("a real process", () => {
   });
 
   test.each([
-    ["throw", "thrown where nobody catches"],
-    ["reject", "rejected where nobody handles"],
+    ["throw", "test exception"],
+    ["reject", "test rejection"],
   ])("with a bug (%s) logs it with its stack and exits with 70", async (how, message) => {
     const { code, log } = await run(how, (line, child) => {
       if (line === "ready") child.kill("SIGUSR2");
@@ -286,7 +286,7 @@ describe("a real process", () => {
   });
 });
 
-/** After everything that is already on its way. */
+/** Waits for pending microtasks. */
 function settled(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);

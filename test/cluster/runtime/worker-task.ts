@@ -1,11 +1,11 @@
-/** What the threads in the tests of the worker pool do. */
+/** The `work` function for the worker pool tests. */
 import { threadId } from "node:worker_threads";
 
 export type Task =
   | { readonly what: "double"; readonly value: number }
   | { readonly what: "throw" }
   | { readonly what: "exit" }
-  /** Waits until the shared word is not 0. */
+  /** Waits until the shared integer is not 0. */
   | { readonly what: "wait"; readonly word: Int32Array };
 
 export interface Done {

@@ -5,10 +5,10 @@ import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { encodeFrame, type Frame, FrameDecoder, HEADER_SIZE } from "../../../cluster/wire/frame.ts";
 
-const LIMITS = { controlSizeMax: 1000, payloadSizeMax: 100_000 };
+const LIMITS = { maxControlSize: 1000, maxPayloadSize: 100_000 };
 const HEADER = { flags: 0x0203, correlation: 0x04050607, timeoutMs: 30_000 };
 
-/** A frame of type 0x0101 in one piece. */
+/** Encodes a frame of type 0x0101 as one buffer. */
 function frameOf(control: Uint8Array, payload: Uint8Array = EMPTY_BYTES): Uint8Array {
   const chunks = encodeFrame(
     HEADER,
@@ -43,14 +43,14 @@ function codeOf(act: () => unknown): string {
   return "none";
 }
 
-/** Cuts at these positions, given as shares of the whole. */
-function cutAt(bytes: Uint8Array, shares: readonly number[]): Uint8Array[] {
-  const cuts = shares.map((share) => Math.floor(share * bytes.byteLength));
-  const borders = [0, ...cuts.sort((left, right) => left - right), bytes.byteLength];
-  return borders.slice(1).map((to, index) => bytes.subarray(borders[index], to));
+/** Splits `bytes` at the given fractions of its length. */
+function cutAt(bytes: Uint8Array, fractions: readonly number[]): Uint8Array[] {
+  const cuts = fractions.map((share) => Math.floor(share * bytes.byteLength));
+  const bounds = [0, ...cuts.sort((left, right) => left - right), bytes.byteLength];
+  return bounds.slice(1).map((to, index) => bytes.subarray(bounds[index], to));
 }
 
-describe("the format", () => {
+describe("the frame format", () => {
   const golden = [
     "4b4c5031 0101 0302 07060504 02000000", // magic, type, flags, correlation, controlSize
     "03000000 30750000", // payloadSize, timeoutMs
@@ -60,12 +60,12 @@ describe("the format", () => {
     "aabb 010203",
   ].join("");
 
-  test("is exactly this", () => {
+  test("matches the golden bytes", () => {
     const bytes = frameOf(Uint8Array.of(0xaa, 0xbb), Uint8Array.of(1, 2, 3));
     expect(toHex(bytes)).toBe(golden.replaceAll(" ", ""));
   });
 
-  test("says 0 for the checksum of a payload that is not there", () => {
+  test("uses checksum 0 for an empty payload", () => {
     const bytes = frameOf(Uint8Array.of(1));
     expect(toHex(bytes.subarray(32, 40))).toBe("0000000000000000");
     expect(decodeAll([bytes])[0]?.payload).toBe(EMPTY_BYTES);
@@ -76,7 +76,7 @@ describe("encodeFrame", () => {
   const send = (size: number): Uint8Array[] =>
     encodeFrame(HEADER, () => 0x0101, new Uint8Array(size));
 
-  test("makes one chunk of a small frame, so that it costs the socket one write", () => {
+  test("returns a small frame as one chunk", () => {
     expect(send(512)).toHaveLength(1);
   });
 
@@ -89,7 +89,7 @@ describe("encodeFrame", () => {
     expect(equalBytes(payload, Buffer.concat(parts))).toBe(true);
   });
 
-  test("hands out chunks that later frames do not change", () => {
+  test("returns chunks that later frames do not overwrite", () => {
     const frames = Array.from({ length: 100 }, (_, index) => frameBytes(index));
     const sent = frames.map((bytes) => encodeFrame(HEADER, () => 0x0101, bytes));
     const received = decodeAll(sent.flat());
@@ -99,7 +99,7 @@ describe("encodeFrame", () => {
     expect(same).toEqual(frames.map(() => true));
   });
 
-  test("recovers from a control part that could not be encoded", () => {
+  test("recovers after the control encoder throws", () => {
     const fail = (): never => {
       throw new RangeError("half way");
     };
@@ -114,7 +114,7 @@ describe("encodeFrame", () => {
 });
 
 describe("FrameDecoder", () => {
-  test("gives back what was encoded", () => {
+  test("decodes an encoded frame", () => {
     const payload = Uint8Array.of(1, 2, 3);
     expect(decodeAll([frameOf(Uint8Array.of(9), payload)])).toEqual([
       {
@@ -133,7 +133,7 @@ describe("FrameDecoder", () => {
     expect(frame?.payload.buffer).toBe(bytes.buffer);
   });
 
-  test("gathers a payload of many chunks in one buffer of its exact size", () => {
+  test("reassembles a multi-chunk payload in a buffer of its exact size", () => {
     const payload = randomBytes(createPrng(1), 90_000);
     const bytes = frameOf(Uint8Array.of(9), payload);
     const [frame] = decodeAll(cutAt(bytes, [0.1, 0.3, 0.4, 0.9]));
@@ -141,7 +141,7 @@ describe("FrameDecoder", () => {
     expect(frame?.payload.buffer.byteLength).toBe(90_000);
   });
 
-  test("says where the rest of a long payload belongs, and takes it there", () => {
+  test("receives the rest of a large payload directly into receiveBuffer", () => {
     const payload = randomBytes(createPrng(1), 99_000);
     const stream = Buffer.concat([frameOf(Uint8Array.of(9), payload), frameOf(EMPTY_BYTES)]);
     const decoder = new FrameDecoder(LIMITS);
@@ -149,53 +149,53 @@ describe("FrameDecoder", () => {
     const arrive = (count: number): Frame | undefined => {
       const chunk = stream.subarray(at, at + count);
       at += count;
-      const room = decoder.room();
-      room?.set(chunk);
-      decoder.push(room?.subarray(0, count) ?? chunk);
+      const buffer = decoder.receiveBuffer();
+      buffer?.set(chunk);
+      decoder.push(buffer?.subarray(0, count) ?? chunk);
       return decoder.next();
     };
-    expect([decoder.room(), arrive(1_000)]).toEqual([undefined, undefined]);
-    const room = decoder.room();
+    expect([decoder.receiveBuffer(), arrive(1_000)]).toEqual([undefined, undefined]);
+    const buffer = decoder.receiveBuffer();
     expect(arrive(30_000)).toBeUndefined();
-    expect(decoder.room()?.byteOffset).toBe((room?.byteOffset ?? 0) + 30_000);
+    expect(decoder.receiveBuffer()?.byteOffset).toBe((buffer?.byteOffset ?? 0) + 30_000);
     expect(arrive(10_000)).toBeUndefined();
-    expect(decoder.room()).toBeUndefined();
+    expect(decoder.receiveBuffer()).toBeUndefined();
     const frame = arrive(stream.byteLength - at);
-    expect(frame?.payload.buffer).toBe(room?.buffer);
+    expect(frame?.payload.buffer).toBe(buffer?.buffer);
     expect(equalBytes(frame?.payload ?? EMPTY_BYTES, payload)).toBe(true);
     expect(decoder.next()?.payload).toBe(EMPTY_BYTES);
   });
 
   test.each([
     ["both at their limits", 1000, 100_000, "none"],
-    ["a control part one over", 1001, 0, "TOO_LARGE"],
-    ["a payload one over", 0, 100_001, "TOO_LARGE"],
+    ["a control part one byte too large", 1001, 0, "TOO_LARGE"],
+    ["a payload one byte too large", 0, 100_001, "TOO_LARGE"],
   ])("with %s", (_what, controlSize, payloadSize, code) => {
     const bytes = frameOf(new Uint8Array(controlSize), new Uint8Array(payloadSize));
     expect(codeOf(() => decodeAll([bytes]))).toBe(code);
   });
 
-  test("refuses what is too large when only the header has arrived", () => {
+  test("rejects an oversized frame from its header alone", () => {
     const header = frameOf(EMPTY_BYTES, new Uint8Array(100_001)).subarray(0, HEADER_SIZE);
     expect(codeOf(() => decodeAll([header]))).toBe("TOO_LARGE");
   });
 
-  test("obeys new limits from the next frame of the same chunk on", () => {
-    const decoder = new FrameDecoder({ controlSizeMax: 1, payloadSizeMax: 0 });
+  test("applies new limits to the next frame of the same chunk", () => {
+    const decoder = new FrameDecoder({ maxControlSize: 1, maxPayloadSize: 0 });
     decoder.push(Buffer.concat([frameOf(Uint8Array.of(1)), frameOf(Uint8Array.of(1, 2))]));
     expect(decoder.next()?.control.byteLength).toBe(1);
-    decoder.setLimits({ controlSizeMax: 2, payloadSizeMax: 0 });
+    decoder.setLimits({ maxControlSize: 2, maxPayloadSize: 0 });
     expect(decoder.next()?.control.byteLength).toBe(2);
     decoder.push(frameOf(Uint8Array.of(1, 2, 3)));
     expect(codeOf(() => decoder.next())).toBe("TOO_LARGE");
   });
 
-  test("says so when the other end speaks something else", () => {
+  test("reports BAD_MAGIC for another protocol", () => {
     const http = Buffer.from("GET / HTTP/1.1\r\nHost: localhost:6800\r\nAccept: */*\r\n\r\n");
     expect(codeOf(() => decodeAll([http]))).toBe("BAD_MAGIC");
   });
 
-  test("says where in the stream the bad frame begins", () => {
+  test("reports the stream offset of a bad frame", () => {
     const good = frameOf(Uint8Array.of(1));
     const bad = frameOf(Uint8Array.of(1));
     bad[HEADER_SIZE] = 2;
@@ -204,7 +204,7 @@ describe("FrameDecoder", () => {
     );
   });
 
-  test("is dead after an error, whatever comes", () => {
+  test("rejects all input after an error", () => {
     const decoder = new FrameDecoder(LIMITS);
     decoder.push(new Uint8Array(HEADER_SIZE));
     expect(codeOf(() => decoder.next())).toBe("BAD_MAGIC");
@@ -212,7 +212,7 @@ describe("FrameDecoder", () => {
     expect(codeOf(() => decoder.next())).toBe("BAD_STATE");
   });
 
-  test("returns nothing, and no error, for a frame that is cut short", () => {
+  test("waits for more input on an incomplete frame", () => {
     const bytes = frameOf(Uint8Array.of(1, 2), Uint8Array.of(3));
     for (let size = 0; size < bytes.byteLength; size++) {
       expect(decodeAll([bytes.subarray(0, size)])).toEqual([]);
@@ -223,19 +223,19 @@ describe("FrameDecoder", () => {
 test("one flipped bit anywhere in a frame is detected", () => {
   const bytes = frameOf(Uint8Array.of(1, 2, 3), Uint8Array.of(4, 5));
   for (let bit = 0; bit < bytes.byteLength * 8; bit++) {
-    const damaged = bytes.slice();
-    damaged[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-    const code = codeOf(() => decodeAll([damaged]));
+    const corrupted = bytes.slice();
+    corrupted[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
+    const code = codeOf(() => decodeAll([corrupted]));
     expect(code, `bit ${bit}`).toBe(bit < 32 ? "BAD_MAGIC" : "BAD_CHECKSUM");
   }
 });
 
-test("frames are the same wherever the stream is cut", () => {
+test("decoding does not depend on chunk boundaries", () => {
   const part = fc.uint8Array({ maxLength: 200 });
   const frames = fc.array(fc.tuple(part, part), { minLength: 1, maxLength: 5 });
-  const shares = fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 12 });
+  const fractions = fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 12 });
   fc.assert(
-    fc.property(frames, shares, (parts, cuts) => {
+    fc.property(frames, fractions, (parts, cuts) => {
       const stream = Buffer.concat(parts.map(([control, payload]) => frameOf(control, payload)));
       const found = decodeAll(cutAt(stream, cuts));
       expect(found.map(({ control, payload }) => [control, payload])).toEqual(parts);
@@ -243,7 +243,7 @@ test("frames are the same wherever the stream is cut", () => {
   );
 });
 
-test("frames are the same byte by byte", () => {
+test("decodes a stream delivered one byte at a time", () => {
   const stream = Buffer.concat([
     frameOf(Uint8Array.of(1), Uint8Array.of(2, 3)),
     frameOf(EMPTY_BYTES),
@@ -254,7 +254,7 @@ test("frames are the same byte by byte", () => {
   expect(decodeAll(single)).toHaveLength(3);
 });
 
-/** Some above and some below the size up to which a frame is one chunk. */
+/** Returns payloads both above and below the single-chunk threshold. */
 function frameBytes(index: number): Uint8Array {
   return randomBytes(createPrng(index), (index * 199) % 4000);
 }

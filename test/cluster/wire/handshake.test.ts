@@ -18,8 +18,8 @@ const KEY = new Uint8Array(32).fill(0x4b);
 const OSD: HandshakeIdentity = {
   name: peerName("osd.3"),
   clusterKey: KEY,
-  versionMin: 1,
-  versionMax: 2,
+  minVersion: 1,
+  maxVersion: 2,
   features: ["crc", "zip"],
   requiredFeatures: [],
 };
@@ -46,20 +46,20 @@ function frameOf(chunks: readonly Uint8Array[]): Frame {
   return frame;
 }
 
-/** What somebody between the two may do to a frame. */
+/** A man-in-the-middle modification of a frame. */
 type Tamper = (frame: Frame) => Frame;
 
-interface Talk {
+interface Exchange {
   readonly frames: Frame[];
   readonly initiated?: HandshakeSession | undefined;
   readonly accepted?: HandshakeSession | undefined;
 }
 
-function talk(
+function runHandshake(
   left: HandshakeInitiator,
   right: HandshakeAcceptor,
   tamper: Tamper = (frame) => frame,
-): Talk {
+): Exchange {
   const frames: Frame[] = [];
   const carry = (chunks: readonly Uint8Array[]): Frame => {
     const frame = tamper(frameOf(chunks));
@@ -81,10 +81,10 @@ function failureOf(act: () => unknown): HandshakeError {
     if (error instanceof HandshakeError) return error;
     throw error;
   }
-  throw new Error("it succeeded");
+  throw new Error("expected a HandshakeError");
 }
 
-/** What the peer reads in the refusal, if one is sent. */
+/** Returns the reason in the REFUSED frame, as the peer reads it. */
 function reasonSent(error: HandshakeError): string {
   const { type, control } = frameOf(error.send ?? []);
   expect(type).toBe(TRANSPORT_FRAMES.REFUSED);
@@ -106,19 +106,19 @@ function frameWith(type: number, control: Uint8Array = EMPTY_BYTES): Frame {
   return { ...header, type, control, payload: EMPTY_BYTES };
 }
 
-describe("two members of the cluster", () => {
-  test("learn who the other is, and agree on the highest version and the common features", () => {
-    const { initiated, accepted } = talk(
-      initiator({ versionMax: 5 }, "mon.0"),
-      acceptor({ versionMin: 2, versionMax: 3 }),
+describe("two peers", () => {
+  test("authenticate each other and agree on the highest version and the common features", () => {
+    const { initiated, accepted } = runHandshake(
+      initiator({ maxVersion: 5 }, "mon.0"),
+      acceptor({ minVersion: 2, maxVersion: 3 }),
     );
     const agreed = { version: 3, features: new Set(["crc"]) };
     expect(initiated).toEqual({ peer: "mon.0", ...agreed });
     expect(accepted).toEqual({ peer: "osd.3", ...agreed });
   });
 
-  test("say exactly this, which is not to change", () => {
-    const { frames } = talk(initiator({ features: ["a"] }), acceptor({ features: [] }));
+  test("exchange the golden bytes", () => {
+    const { frames } = runHandshake(initiator({ features: ["a"] }), acceptor({ features: [] }));
     expect(frames.map(({ type, control }) => [type, toHex(control)])).toEqual([
       [1, `01${"050000006f73642e33"}01000200${"010000000100000061"}00000000${hello(1)}`],
       [2, `01${"050000006d6f6e2e30"}01000200${"00000000"}00000000${hello(2)}0200`],
@@ -127,134 +127,140 @@ describe("two members of the cluster", () => {
     ]);
   });
 
-  test("need not be asked for a name", () => {
-    expect(talk(initiator(), acceptor()).initiated?.peer).toBe("mon.0");
+  test("connect without an expected peer name", () => {
+    expect(runHandshake(initiator(), acceptor()).initiated?.peer).toBe("mon.0");
   });
 
-  test("fit the most features that are allowed into their frames", () => {
+  test("can advertise the maximum number of features", () => {
     const features = Array.from({ length: 64 }, (_, index) => `feature-${index}`);
-    const { initiated } = talk(initiator({ features }), acceptor({ features }));
+    const { initiated } = runHandshake(initiator({ features }), acceptor({ features }));
     expect(initiated?.features.size).toBe(64);
   });
 });
 
-describe("the acceptor refuses", () => {
+describe("the acceptor rejects", () => {
   test.each<[string, Partial<HandshakeIdentity>, Partial<HandshakeIdentity>, string]>([
     [
       "an older peer",
-      { versionMin: 1, versionMax: 1 },
-      { versionMin: 2, versionMax: 3 },
-      "this cluster speaks versions 2-3, peer speaks version 1",
+      { minVersion: 1, maxVersion: 1 },
+      { minVersion: 2, maxVersion: 3 },
+      "no common protocol version: local supports versions 2-3, peer supports version 1",
     ],
     [
       "a newer peer",
-      { versionMin: 4, versionMax: 6 },
-      { versionMin: 2, versionMax: 2 },
-      "this cluster speaks version 2, peer speaks versions 4-6",
+      { minVersion: 4, maxVersion: 6 },
+      { minVersion: 2, maxVersion: 2 },
+      "no common protocol version: local supports version 2, peer supports versions 4-6",
     ],
     [
-      "a peer without what it requires",
+      "a peer that lacks a required feature",
       {},
       { requiredFeatures: ["crc", "trace"] },
-      "peer lacks what this side requires: trace",
+      "peer lacks required features: trace",
     ],
     [
-      "a peer that requires what it lacks",
+      "a peer that requires an unsupported feature",
       { requiredFeatures: ["zip", "crc"] },
       {},
-      "this side lacks what peer requires: zip",
+      "peer requires unsupported features: zip",
     ],
-  ])("%s, and tells it why", (_what, left, right, reason) => {
+  ])("%s, and sends the reason", (_what, left, right, reason) => {
     const hello = frameOf(initiator(left).start());
     const error = failureOf(() => acceptor(right).receive(hello));
     expect([error.message, reasonSent(error)]).toEqual([reason, reason]);
   });
 
-  test("a peer with another key, in words that help nobody to find the key", () => {
+  test("a peer with a different key, with a generic reason", () => {
     const left = initiator({ clusterKey: nonce(9) });
-    const error = failureOf(() => talk(left, acceptor()));
-    expect(reasonSent(error)).toBe("peer did not prove that it has this cluster's key");
+    const error = failureOf(() => runHandshake(left, acceptor()));
+    expect(reasonSent(error)).toBe("authentication failed: cluster key mismatch");
   });
 
   test("its own nonce", () => {
     const echo = new HandshakeInitiator(OSD, nonce(2));
     const error = failureOf(() => acceptor().receive(frameOf(echo.start())));
-    expect(error.message).toBe("this is this side's own nonce");
+    expect(error.message).toBe("peer reflected the local nonce");
   });
 
-  test("a proof that was recorded in an earlier handshake", () => {
-    const recorded = talk(initiator(), acceptor()).frames;
+  test("a replayed proof", () => {
+    const recorded = runHandshake(initiator(), acceptor()).frames;
     const again = new HandshakeAcceptor(MON, nonce(3));
     again.receive(recorded[0] as Frame);
-    expect(failureOf(() => again.receive(recorded[2] as Frame)).message).toMatch(/did not prove/);
+    expect(failureOf(() => again.receive(recorded[2] as Frame)).message).toMatch(
+      /authentication failed/,
+    );
   });
 
-  test("a second try after a wrong proof", () => {
+  test("a second attempt after an invalid proof", () => {
     const right = acceptor();
     const left = initiator();
     const proof = frameOf(left.receive(frameOf(right.receive(frameOf(left.start())).send)).send);
     failureOf(() => right.receive({ ...proof, control: flipped(proof.control, 10) }));
-    expect(failureOf(() => right.receive(proof)).message).toMatch(/after the handshake/);
+    expect(failureOf(() => right.receive(proof)).message).toMatch(/no handshake in progress/);
   });
 });
 
-describe("the initiator refuses", () => {
-  test("a member of the cluster that is not the one it called", () => {
-    const error = failureOf(() => talk(initiator({}, "mon.1"), acceptor()));
-    expect(reasonSent(error)).toBe("this address should be mon.1, but mon.0 answers");
+describe("the initiator rejects", () => {
+  test("a peer with an unexpected name", () => {
+    const error = failureOf(() => runHandshake(initiator({}, "mon.1"), acceptor()));
+    expect(reasonSent(error)).toBe("expected mon.1 at this address, but found mon.0");
   });
 
-  test("a peer that does not know the key and sends the proof back", () => {
+  test("a reflected proof", () => {
     const left = initiator();
     const proof = left.receive(frameOf(acceptor().receive(frameOf(left.start())).send));
     const { control } = frameOf(proof.send);
     const error = failureOf(() => left.receive(frameWith(TRANSPORT_FRAMES.WELCOME, control)));
-    expect(error.message).toMatch(/did not prove/);
+    expect(error.message).toMatch(/authentication failed/);
   });
 
-  test("a peer that sends its own words back", () => {
+  test("a reflected nonce", () => {
     const left = initiator();
     left.start();
     const echo = new HandshakeAcceptor(MON, nonce(1));
     const hello = frameOf(new HandshakeInitiator(OSD, nonce(7)).start());
     const error = failureOf(() => left.receive(frameOf(echo.receive(hello).send)));
-    expect(error.message).toBe("this is this side's own nonce");
+    expect(error.message).toBe("peer reflected the local nonce");
   });
 
-  test("a version that is not the highest of both", () => {
+  test("a version downgrade", () => {
     const lower: Tamper = (frame) => {
       if (frame.type !== TRANSPORT_FRAMES.CHALLENGE) return frame;
       const control = frame.control.slice();
       control[control.byteLength - 2] = 1;
       return { ...frame, control };
     };
-    expect(failureOf(() => talk(initiator(), acceptor(), lower)).message).toMatch(/version 1 /);
+    expect(failureOf(() => runHandshake(initiator(), acceptor(), lower)).message).toMatch(
+      /version 1 /,
+    );
   });
 
-  test("with the reason that the peer gave", () => {
+  test("a REFUSED frame, reporting its reason", () => {
     const refused = failureOf(() =>
-      acceptor({ versionMin: 2, versionMax: 3 }).receive(helloOfVersion1()),
+      acceptor({ minVersion: 2, maxVersion: 3 }).receive(helloOfVersion1()),
     );
-    const left = initiator({ versionMax: 1 });
+    const left = initiator({ maxVersion: 1 });
     left.start();
     const error = failureOf(() => left.receive(frameOf(refused.send ?? [])));
-    expect(error.message).toMatch(/^peer refused: this cluster speaks versions 2-3/);
+    expect(error.message).toMatch(
+      /^peer refused: no common protocol version: local supports versions 2-3/,
+    );
     expect(error.send).toBeUndefined();
   });
 
   test.each([
     ["with control characters", "\u001b[2J"],
-    ["too long", "x".repeat(257)],
-  ])("a reason %s, which an unknown peer could put into a log", (_what, text) => {
+    ["that is too long", "x".repeat(257)],
+  ])("a reason %s, to prevent log injection", (_what, text) => {
     const left = initiator();
     left.start();
     const body = Uint8Array.from([1, text.length & 0xff, text.length >> 8, 0, 0, ...utf8(text)]);
     const error = failureOf(() => left.receive(frameWith(TRANSPORT_FRAMES.REFUSED, body)));
-    expect(error.message).toBe("a handshake frame that makes no sense");
+    expect(error.message).toBe("malformed handshake frame");
   });
 });
 
-describe("frames out of order end the handshake:", () => {
+describe("out-of-order frames fail the handshake:", () => {
   const { REFUSED: _refused, ...others } = TRANSPORT_FRAMES;
   const types = [...Object.values(others), 0x0100];
 
@@ -282,7 +288,7 @@ describe("frames out of order end the handshake:", () => {
   test("anything after success", () => {
     const left = initiator();
     const right = acceptor();
-    const { frames } = talk(left, right);
+    const { frames } = runHandshake(left, right);
     for (const frame of frames) {
       failureOf(() => left.receive(frame));
       failureOf(() => right.receive(frame));
@@ -290,9 +296,9 @@ describe("frames out of order end the handshake:", () => {
   });
 });
 
-test("nobody between the two can change a byte of any message unnoticed", () => {
+test("tampering with any byte of any message is detected", () => {
   for (let message = 0; message < 4; message++) {
-    const size = talk(initiator(), acceptor()).frames[message]?.control.byteLength ?? 0;
+    const size = runHandshake(initiator(), acceptor()).frames[message]?.control.byteLength ?? 0;
     expect(size).toBeGreaterThan(0);
     for (let at = 0; at < size; at++) {
       let count = 0;
@@ -301,17 +307,17 @@ test("nobody between the two can change a byte of any message unnoticed", () => 
         count += 1;
         return hit ? { ...frame, control: flipped(frame.control, at) } : frame;
       };
-      failureOf(() => talk(initiator(), acceptor(), tamper));
+      failureOf(() => runHandshake(initiator(), acceptor(), tamper));
     }
   }
 });
 
-describe("an identity is checked when the handshake is made:", () => {
+describe("an invalid identity fails an assertion:", () => {
   const many = Array.from({ length: 65 }, (_, index) => `f${index}`);
   const long = Array.from({ length: 64 }, (_, index) => `${index}`.padStart(32, "f"));
   test.each<[string, Partial<HandshakeIdentity>]>([
     ["a short key", { clusterKey: new Uint8Array(31) }],
-    ["no version", { versionMin: 3, versionMax: 2 }],
+    ["an empty version range", { minVersion: 3, maxVersion: 2 }],
     ["too many features", { features: many }],
     ["features that do not fit into a frame", { features: long }],
     ["a feature with a space", { requiredFeatures: ["a b"] }],
@@ -326,13 +332,13 @@ describe("an identity is checked when the handshake is made:", () => {
   });
 });
 
-test("a step carries no session before the peer has proven itself", () => {
+test("no session is returned before the peer has authenticated", () => {
   const step: HandshakeStep = acceptor().receive(helloOfVersion1());
   expect("session" in step).toBe(false);
 });
 
 function helloOfVersion1(): Frame {
-  return frameOf(initiator({ versionMax: 1 }).start());
+  return frameOf(initiator({ maxVersion: 1 }).start());
 }
 
 function hello(byte: number): string {

@@ -28,7 +28,7 @@ describe("Reader", () => {
     ["i32be", "fffffffe", (input) => input.i32be(), -2],
     ["i64be", "8000000000000000", (input) => input.i64be(), -(2n ** 63n)],
     ["a lossy text", "61ff62", (input) => input.lossyText(3), "a\ufffdb"],
-    ["a lossy text with a mark", "efbbbf61", (input) => input.lossyText(4), "\ufeffa"],
+    ["a lossy text with a byte order mark", "efbbbf61", (input) => input.lossyText(4), "\ufeffa"],
     ["u53", "ffffffffffff1f00", (input) => input.u53(), 2 ** 53 - 1],
     ["u64", "0000000000000080", (input) => input.u64(), 2n ** 63n],
     ["i64", "0000000000000080", (input) => input.i64(), -(2n ** 63n)],
@@ -45,7 +45,7 @@ describe("Reader", () => {
     expect(input.remaining).toBe(0);
   });
 
-  const refusals: [string, string, (input: Reader) => unknown, string, number][] = [
+  const invalidCases: [string, string, (input: Reader) => unknown, string, number][] = [
     ["an empty u8", "", (input) => input.u8(), "TRUNCATED", 0],
     ["a short u32", "010203", (input) => input.u32(), "TRUNCATED", 0],
     ["a short i32be", "010203", (input) => input.i32be(), "TRUNCATED", 0],
@@ -54,19 +54,19 @@ describe("Reader", () => {
     ["a short u64", "01020304050607", (input) => input.u64(), "TRUNCATED", 0],
     ["a u53 of 2^53", "0000000000002000", (input) => input.u53(), "OUT_OF_RANGE", 0],
     ["a bool of 2", "02", (input) => input.bool(), "OUT_OF_RANGE", 0],
-    ["bytes that are not there", "ffffffff00", (input) => input.bytes(), "TRUNCATED", 4],
-    ["a text that is not there", "ffffffff00", (input) => input.str(), "TRUNCATED", 4],
+    ["bytes longer than the input", "ffffffff00", (input) => input.bytes(), "TRUNCATED", 4],
+    ["a string longer than the input", "ffffffff00", (input) => input.str(), "TRUNCATED", 4],
     ["an overlong form", "02000000c080", (input) => input.str(), "BAD_TEXT", 4],
     ["a surrogate", "03000000eda080", (input) => input.str(), "BAD_TEXT", 4],
-    ["half a character", "01000000c3", (input) => input.str(), "BAD_TEXT", 4],
-    ["more than is there", "00", (input) => input.raw(2), "TRUNCATED", 0],
+    ["a truncated character", "01000000c3", (input) => input.str(), "BAD_TEXT", 4],
+    ["a raw read past the end", "00", (input) => input.raw(2), "TRUNCATED", 0],
   ];
-  test.each(refusals)("refuses %s", (_name, hex, read, code, offset) => {
+  test.each(invalidCases)("rejects %s", (_name, hex, read, code, offset) => {
     const error = errorOf(() => read(readerOf(hex)));
     expect([error?.code, error?.offset]).toEqual([code, offset]);
   });
 
-  test("knows where it is, within a view of larger bytes too", () => {
+  test("tracks offsets relative to a view", () => {
     const input = new Reader(utf8("..abc..").subarray(2, 5));
     expect(input.u8()).toBe(0x61);
     expect([input.offset, input.remaining]).toEqual([1, 2]);
@@ -74,7 +74,7 @@ describe("Reader", () => {
     expect(errorOf(() => input.u8())?.code).toBe("TRUNCATED");
   });
 
-  test("hands out bytes as plain views of its input, also of a Buffer", () => {
+  test("returns bytes as a plain Uint8Array view, even of a Buffer", () => {
     const source = Buffer.from([1, 0, 0, 0, 7]);
     const value = new Reader(source).bytes();
     source[4] = 8;
@@ -82,7 +82,7 @@ describe("Reader", () => {
   });
 });
 
-test("what a Writer wrote, a Reader reads", () => {
+test("Reader round-trips Writer's output", () => {
   const values = fc.record({
     u53: fc.maxSafeNat(),
     i32: fc.integer(),

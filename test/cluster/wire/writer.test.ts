@@ -48,7 +48,7 @@ describe("Writer", () => {
     expect(hexOf(write)).toBe(hex);
   });
 
-  const misfits: [string, (out: Writer) => void][] = [
+  const outOfRange: [string, (out: Writer) => void][] = [
     ["u8 256", (out) => out.u8(256)],
     ["u8 -1", (out) => out.u8(-1)],
     ["u8 1.5", (out) => out.u8(1.5)],
@@ -68,11 +68,11 @@ describe("Writer", () => {
     ["half a surrogate pair", (out) => out.str("\ud834")],
     ["half a pair in a long text", (out) => out.str(`${"x".repeat(100)}\udd1e`)],
   ];
-  test.each(misfits)("refuses %s as a bug of its caller", (_name, write) => {
+  test.each(outOfRange)("fails an assertion on %s", (_name, write) => {
     expect(() => hexOf(write)).toThrow(AssertionError);
   });
 
-  test("hands out results that later writing does not change", () => {
+  test("returns results that later writes do not overwrite", () => {
     const out = new Writer(64);
     const results: Uint8Array[] = [];
     for (let index = 0; index < 100; index++) {
@@ -84,7 +84,7 @@ describe("Writer", () => {
     });
   });
 
-  test("grows past its slab and keeps what was begun", () => {
+  test("keeps unfinished output when it outgrows its slab", () => {
     const out = new Writer(16);
     const expected: number[] = [];
     for (let index = 0; index < 1000; index++) {
@@ -104,7 +104,7 @@ describe("Writer", () => {
     expect(out.finish().buffer.byteLength).toBe(64);
   });
 
-  test("goes on behind earlier results after a large one", () => {
+  test("returns to its previous slab after a large result", () => {
     const out = new Writer(64);
     out.u16(1);
     const before = out.finish();
@@ -118,7 +118,7 @@ describe("Writer", () => {
     expect(after.buffer).toBe(before.buffer);
   });
 
-  test("forgets on reset only what is not finished", () => {
+  test("reset discards only unfinished output", () => {
     const out = new Writer();
     out.u16(1);
     const kept = out.finish();
@@ -128,7 +128,7 @@ describe("Writer", () => {
     expect([toHex(kept), toHex(out.finish())]).toEqual(["0100", "02"]);
   });
 
-  test("fills in earlier positions, also after it grew", () => {
+  test("rewrites earlier positions, even after growing", () => {
     const out = new Writer(8);
     out.u8(1);
     out.finish();
@@ -138,13 +138,13 @@ describe("Writer", () => {
     expect(toHex(out.finish())).toBe(`00000000${"09".repeat(20)}`);
   });
 
-  test("does not let an earlier position run over the end", () => {
+  test("rejects a rewrite past the end", () => {
     const out = new Writer();
     out.u16(1);
     expect(() => out.rewrite(0, () => out.u32(1))).toThrow(AssertionError);
   });
 
-  test("shows what was written and nothing else", () => {
+  test("written returns only unfinished output", () => {
     const out = new Writer();
     out.u8(7);
     out.finish();
@@ -154,7 +154,7 @@ describe("Writer", () => {
   });
 });
 
-test("texts are written as TextEncoder writes them", () => {
+test("strings are encoded like TextEncoder", () => {
   const text = fc.string({ unit: "binary", maxLength: 80 });
   fc.assert(
     fc.property(text, (value) => {

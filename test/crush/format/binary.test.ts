@@ -1,19 +1,24 @@
 import { readdirSync, readFileSync } from "node:fs";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
+import { bucketCodec, decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
+import { ByteReader, ByteWriter } from "../../../crush/format/binary-codec.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
+import { makeBucket } from "../../../crush/map/make-bucket.ts";
 import { LEGACY_TUNABLES } from "../../../crush/map/tunables.ts";
+import type { Algorithm, CrushBucket } from "../../../crush/map/types.ts";
 import { failureOf, mapTexts, SAMPLE } from "../map-texts.ts";
 
-const FOLDER = new URL("../golden/crush/", import.meta.url);
+const FOLDER = new URL("../../golden/crush/", import.meta.url);
 const ARGS = `${SAMPLE}choose_args 18446744073709551615 {
   { bucket_id -2 weight_set [ [ 1 2 ] [ 3 4 ] ] ids [ 8 9 ] } }
 choose_args 3 { { bucket_id -1 ids [ -7 -8 ] } { bucket_id -2 } }
 `;
 
-/** The real tool's bytes of maps that use no choose_args, which are not all kept. */
+/**
+ * Golden crushtool output. Maps with choose_args are excluded, because decoding drops some of them.
+ */
 function goldenBinaries(): Uint8Array[] {
   return readdirSync(FOLDER)
     .filter((file) => file.startsWith("map-"))
@@ -23,7 +28,7 @@ function goldenBinaries(): Uint8Array[] {
 }
 
 describe("a binary map", () => {
-  test("that the real tool wrote is written again byte for byte", () => {
+  test("written by crushtool is re-encoded byte for byte", () => {
     const binaries = goldenBinaries();
     expect(binaries.length).toBeGreaterThan(20);
     for (const bytes of binaries) {
@@ -31,7 +36,7 @@ describe("a binary map", () => {
     }
   });
 
-  test("holds all of a map", () => {
+  test("round-trips any compiled map", () => {
     fc.assert(
       fc.property(mapTexts, (text) => {
         const map = compileText(text);
@@ -41,7 +46,7 @@ describe("a binary map", () => {
     );
   });
 
-  test("holds choose_args that say something", () => {
+  test("keeps non-empty choose_args", () => {
     const { chooseArgs } = decodeBinary(encodeBinary(compileText(ARGS)));
     expect(chooseArgs).toEqual(
       new Map([
@@ -65,13 +70,13 @@ describe("a binary map", () => {
     );
   });
 
-  test("forgets choose_args of buckets that cannot use them when it is read", () => {
+  test("drops the choose_args of non-straw2 buckets when decoded", () => {
     const map = compileText(ARGS.replaceAll("alg straw2", "alg straw"));
     expect(map.chooseArgs.get(-1)?.size).toBe(1);
     expect(decodeBinary(encodeBinary(map)).chooseArgs.get(-1)?.size).toBe(0);
   });
 
-  test("may end after any group that an older release knew", () => {
+  test("from an older release may end after any group of fields", () => {
     const map = compileText(SAMPLE.split("rule all")[0]?.replaceAll(/ class \w+/g, "") ?? "");
     const bytes = encodeBinary(map);
     const groups = { chooseArgs: 4, classes: 12, stable: 1, algorithms: 4, straw: 1, varyR: 1 };
@@ -92,81 +97,178 @@ describe("a binary map", () => {
   });
 });
 
-describe("bytes that are no map", () => {
+describe("an invalid binary map", () => {
   const bytes = encodeBinary(compileText(ARGS));
 
   test.each([
     ["nothing", new Uint8Array(0), "at byte 0: a number takes 4 bytes, but only 0 are left"],
     [
-      "another file",
+      "a bad magic number",
       new Uint8Array(1000),
-      "at byte 0: a binary map starts with the bytes 00 00 01 00",
+      "at byte 0: bad magic: a binary map must start with 00 00 01 00",
     ],
     [
-      "a map and more",
+      "trailing bytes",
       new Uint8Array([...bytes, ...new Uint8Array(9)]),
-      `at byte ${bytes.length + 8}: the map has ended, but not the bytes`,
+      `at byte ${bytes.length + 8}: trailing bytes after the end of the map`,
     ],
     [
-      "absurd counts",
+      "huge counts",
       Uint8Array.of(0, 0, 1, 0, ...new Array(100).fill(255)),
       "at byte 16: a count of 4294967295 does not fit into the 88 bytes left",
     ],
-  ])("%s", (_, wrong, message) => {
-    expect(failureOf(() => decodeBinary(wrong)).message).toBe(message);
+  ])("%s", (_, invalid, message) => {
+    expect(failureOf(() => decodeBinary(invalid)).message).toBe(message);
   });
 
-  test("a map with a loop is refused where the bucket stands", () => {
+  test("a cycle is reported at its bucket's offset", () => {
     const map = compileText(SAMPLE);
     const loop = map.buckets.map((bucket) =>
       bucket?.id === -2 ? { ...bucket, items: [-1, 1] } : bucket,
     );
     const failure = failureOf(() => decodeBinary(encodeBinary({ ...map, buckets: loop })));
-    expect(failure).toMatchObject({ code: "LOOP", place: { offset: 16 } });
+    expect(failure).toMatchObject({ code: "LOOP", location: { offset: 16 } });
   });
 
-  test("choose_args of another size than their bucket are refused", () => {
+  test("choose_args that do not match their bucket's size are rejected", () => {
     const map = compileText(ARGS);
     const chooseArgs = new Map([[0, new Map([[-2, { weightSets: [[1]], ids: [] }]])]]);
     const failure = failureOf(() => decodeBinary(encodeBinary({ ...map, chooseArgs })));
-    expect(failure.message).toMatch(/the choose_args of bucket -2 are not of its size/);
+    expect(failure.message).toMatch(/the choose_args of bucket -2 do not match its size/);
   });
 
-  test("every truncation is refused, or ends where an older release's map would", () => {
+  test("every truncation is rejected, unless an older release's map could end there", () => {
     let accepted = 0;
     for (let size = 0; size < bytes.length; size += 1) {
       try {
         decodeBinary(bytes.subarray(0, size));
         accepted += 1;
       } catch (error) {
-        expect(error).toMatchObject({ name: "CrushError", place: { offset: expect.any(Number) } });
+        expect(error).toMatchObject({
+          name: "CrushError",
+          location: { offset: expect.any(Number) },
+        });
       }
     }
     expect(accepted).toBe(8);
   });
 
-  test("damaged maps are refused or usable", () => {
+  test("a corrupted map is either rejected or usable", () => {
     const golden = goldenBinaries().filter(({ length }) => length < 4000);
-    const damage = fc.record({
+    const corruption = fc.record({
       map: fc.nat(golden.length - 1),
       bytes: fc.array(fc.tuple(fc.nat(4000), fc.nat(255)), { minLength: 1, maxLength: 4 }),
     });
     fc.assert(
-      fc.property(damage, ({ map, bytes: changes }) => {
-        const damaged = Uint8Array.from(golden[map] ?? []);
-        for (const [at, byte] of changes) damaged[at % damaged.length] = byte;
+      fc.property(corruption, ({ map, bytes: changes }) => {
+        const corrupted = Uint8Array.from(golden[map] ?? []);
+        for (const [at, byte] of changes) corrupted[at % corrupted.length] = byte;
         try {
-          const decoded = decodeBinary(damaged);
+          const decoded = decodeBinary(corrupted);
           printText(decoded);
           encodeBinary(decoded);
         } catch (error) {
           expect(error).toMatchObject({
             name: "CrushError",
-            place: { offset: expect.any(Number) },
+            location: { offset: expect.any(Number) },
           });
         }
       }),
       { numRuns: 2000 },
     );
+  });
+});
+
+function bucket(alg: Algorithm, weights: readonly number[]): CrushBucket {
+  const items = weights.map((_, index) => index);
+  return makeBucket({ id: -3, type: 258, hash: 1, alg, items, weights }, 1);
+}
+
+function encodeToBytes(value: CrushBucket | undefined): Uint8Array {
+  const output = new ByteWriter();
+  bucketCodec(2).write(output, value);
+  return output.finish();
+}
+
+function read(bytes: Uint8Array, slot = 2): CrushBucket | undefined {
+  return bucketCodec(slot).read(new ByteReader(bytes));
+}
+
+describe("a bucket slot", () => {
+  test("that is empty is four zero bytes", () => {
+    expect([...encodeToBytes(undefined)]).toEqual([0, 0, 0, 0]);
+    expect(read(encodeToBytes(undefined))).toBeUndefined();
+  });
+
+  test.each([
+    ["uniform", [5, 5]],
+    ["list", [1, 2, 3]],
+    ["tree", [1, 2, 3]],
+    ["tree", []],
+    ["straw", [1, 2]],
+    ["straw2", [1, 0xffff0000]],
+  ] as const)("with a %s bucket of %j round-trips", (alg, weights) => {
+    const value = bucket(alg, weights);
+    expect(read(encodeToBytes(value))).toEqual(value);
+  });
+
+  test("starts with the bucket header", () => {
+    expect([...encodeToBytes(bucket("straw2", [7]))]).toEqual(
+      [
+        [5, 0, 0, 0],
+        [253, 255, 255, 255],
+        [2, 1],
+        [5],
+        [1],
+        [7, 0, 0, 0],
+        [1, 0, 0, 0],
+        [0, 0, 0, 0],
+        [7, 0, 0, 0],
+      ].flat(),
+    );
+  });
+});
+
+describe("a malformed bucket slot", () => {
+  const patched = (alg: Algorithm, at: number, byte: number): Uint8Array => {
+    const bytes = encodeToBytes(bucket(alg, [1, 2, 3]));
+    bytes[at] = byte;
+    return bytes;
+  };
+
+  test.each([
+    ["an unknown algorithm", patched("straw2", 0, 9), 2, "at byte 0: unknown bucket algorithm 9"],
+    [
+      "the ID of another slot",
+      patched("straw2", 0, 5),
+      1,
+      "at byte 0: the slot of bucket -2 holds bucket -3",
+    ],
+    [
+      "two algorithms",
+      patched("straw2", 10, 4),
+      2,
+      "at byte 0: bucket -3 has two algorithms, 5 and 4",
+    ],
+    [
+      "a tree with too few nodes",
+      patched("tree", 32, 4),
+      2,
+      "at byte 32: a tree of 3 items cannot have 4 nodes",
+    ],
+    [
+      "more items than bytes",
+      patched("straw2", 19, 200),
+      2,
+      /^at byte 20: a count of \d+ does not fit into the 24 bytes left/,
+    ],
+    [
+      "no weights",
+      encodeToBytes(bucket("straw2", [1, 2])).slice(0, 30),
+      2,
+      /^at byte 28: a count of 2 does not fit/,
+    ],
+  ])("is rejected if it has %s", (_, bytes, slot, message) => {
+    expect(failureOf(() => read(bytes, slot)).message).toMatch(message);
   });
 });

@@ -11,35 +11,31 @@ type 1 host
 type 2 root
 `;
 
-/** Names to ids, of buckets only. */
+/** Returns bucket IDs by name. */
 function idsOf(map: CrushMap): Record<string, number> {
   return Object.fromEntries(
     [...map.itemNames].filter(([id]) => id < 0).map(([id, name]) => [name, id]),
   );
 }
 
-describe("ids of buckets", () => {
+describe("bucket IDs", () => {
   test.each([
-    ["in the order of the text", "host a { alg list } host b { alg list }", { a: -1, b: -2 }],
+    ["in text order", "host a { alg list } host b { alg list }", { a: -1, b: -2 }],
+    ["avoiding explicit IDs", "host a { alg list } host b { id -1 alg list }", { a: -2, b: -1 }],
     [
-      "around those that are given",
-      "host a { alg list } host b { id -1 alg list }",
-      { a: -2, b: -1 },
-    ],
-    [
-      "around those of shadows",
+      "avoiding shadow IDs",
       "host a { alg list } host b { id -9 id -1 class x alg list }",
       { a: -2, b: -9 },
     ],
-    ["where the last of two counts", "host a { id -5 id -7 alg list }", { a: -7 }],
-    ["in the order of use", "root r { alg list item a } host a { alg list }", { a: -1, r: -2 }],
-  ])("are given %s", (_, text, ids) => {
+    ["from the last of two id lines", "host a { id -5 id -7 alg list }", { a: -7 }],
+    ["in dependency order", "root r { alg list item a } host a { alg list }", { a: -1, r: -2 }],
+  ])("are assigned %s", (_, text, ids) => {
     expect(idsOf(compileText(HEAD + text))).toEqual(ids);
   });
 });
 
-describe("weights of items", () => {
-  test("are 1 for a device and the sum for a bucket, where none is given", () => {
+describe("item weights", () => {
+  test("default to 1 for a device and to the total for a bucket", () => {
     const map = compileText(`${HEAD}
       host a { id -1 alg straw2 item osd.0 item osd.1 weight 0.5 }
       root r { id -2 alg straw2 item a }`);
@@ -47,7 +43,7 @@ describe("weights of items", () => {
     expect(bucketOf(map, -2)).toMatchObject({ itemWeights: [0x18000], weight: 0x18000 });
   });
 
-  test("count as given, whatever the bucket below weighs", () => {
+  test("override the child bucket's total if given", () => {
     const map = compileText(`${HEAD}
       host a { id -1 alg straw2 item osd.0 }
       root r { id -2 alg straw2 item a weight 7 }`);
@@ -55,8 +51,8 @@ describe("weights of items", () => {
   });
 });
 
-describe("positions of items", () => {
-  test("are kept, and items without one fill what is left", () => {
+describe("item positions", () => {
+  test("are respected, and other items fill the gaps", () => {
     const map = compileText(
       `${HEAD} host a { id -1 alg tree item osd.0 pos 2 item osd.1 item osd.2 pos 0 }`,
     );
@@ -66,21 +62,21 @@ describe("positions of items", () => {
   test.each([
     ["item osd.0 pos 1", "LIMIT", "position 1 is too large for 1 items"],
     ["item osd.0 pos 0 item osd.1 pos 0", "DUPLICATE", "position 0 is already taken"],
-  ])("%s is refused", (items, code, message) => {
+  ])("%s is rejected", (items, code, message) => {
     const failure = failureOf(() => compileText(`${HEAD}host a { alg tree ${items} }`));
     expect(failure.code).toBe(code);
     expect(failure.message).toContain(message);
   });
 });
 
-describe("a bucket that is used above its definition", () => {
-  test("is found where one exchange of definitions puts it in order", () => {
+describe("a forward reference to a bucket", () => {
+  test("is resolved if one swap of definitions is enough", () => {
     const map = compileText(`${HEAD}
       root r { alg straw2 item a } host b { alg straw2 item osd.1 } host a { alg straw2 item osd.0 }`);
     expect(idsOf(map)).toEqual({ a: -1, b: -2, r: -3 });
   });
 
-  test("is refused where it takes more", () => {
+  test("is rejected otherwise", () => {
     const failure = failureOf(() =>
       compileText(`${HEAD}
 root r { alg straw2 item a item b }
@@ -93,9 +89,9 @@ host b { alg straw2 item osd.1 }`),
   });
 });
 
-describe("buckets that are wrong", () => {
+describe("invalid buckets", () => {
   test.each([
-    ["node a { alg straw2 }", "UNKNOWN", 'line 7, column 1: no type is named "node"'],
+    ["node a { alg straw2 }", "UNKNOWN", 'line 7, column 1: unknown type "node"'],
     [
       "osd a { alg straw2 }",
       "MISPLACED",
@@ -104,7 +100,7 @@ describe("buckets that are wrong", () => {
     [
       "host a { alg straw3 }",
       "UNKNOWN",
-      'line 7, column 14: no algorithm is named "straw3"; there are uniform, list, tree, straw, straw2',
+      'line 7, column 14: unknown algorithm "straw3"; expected one of uniform, list, tree, straw, straw2',
     ],
     [
       "host osd.0 { alg straw2 }",
@@ -129,22 +125,22 @@ describe("buckets that are wrong", () => {
     [
       "host a { alg straw2 item osd.9 }",
       "UNKNOWN",
-      'line 7, column 26: no device or bucket is named "osd.9"',
+      'line 7, column 26: unknown device or bucket "osd.9"',
     ],
     [
       "host a { alg straw2 item a }",
       "LOOP",
-      'line 7, column 26: bucket "a" would hold itself, through "a"',
+      'line 7, column 26: bucket "a" would contain itself through "a"',
     ],
     [
       "host a { alg list item b } host b { alg list item a }",
       "LOOP",
-      'line 7, column 24: the buckets "a" and "b" are in each other',
+      'line 7, column 24: the buckets "a" and "b" contain each other',
     ],
     [
       "host a { alg list item b } host b { alg list item c } host c { alg list item a }",
       "LOOP",
-      "would hold itself",
+      "would contain itself",
     ],
     [
       "host a { alg straw2 item osd.0 weight -1 }",
@@ -154,22 +150,22 @@ describe("buckets that are wrong", () => {
     [
       "host a { alg straw2 item osd.0 weight 101 }",
       "WEIGHT",
-      "line 7, column 39: weight 101 is above 100, the most of a device",
+      "line 7, column 39: weight 101 exceeds the maximum of 100 for a device",
     ],
     [
       "host a { alg uniform item osd.0 item osd.1 weight 2 }",
       "WEIGHT",
-      "line 7, column 6: items of a uniform bucket all weigh the same, not 1.000 and 2.000",
+      "line 7, column 6: items of a uniform bucket must have equal weights, got 1.000 and 2.000",
     ],
     [
       "host a { alg uniform item osd.0 weight 0 }",
       "WEIGHT",
-      "line 7, column 6: the items of a uniform bucket cannot weigh 0",
+      "line 7, column 6: items of a uniform bucket must not have weight 0",
     ],
     [
       `host a { alg tree ${"item osd.0 ".repeat(65)} }`,
       "LIMIT",
-      "line 7, column 6: 65 items are too many: a tree bucket holds 64",
+      "line 7, column 6: 65 items exceed the limit of 64 for a tree bucket",
     ],
   ])("%s", (text, code, message) => {
     const failure = failureOf(() => compileText(HEAD + text));
@@ -177,7 +173,7 @@ describe("buckets that are wrong", () => {
     expect(failure.message).toContain(message);
   });
 
-  test("stand on more levels than a map may have", () => {
+  test("nested too deeply", () => {
     const chain = Array.from(
       { length: 101 },
       (_, index) => `host h${index} { alg straw2 ${index > 0 ? `item h${index - 1}` : ""} }`,

@@ -1,13 +1,15 @@
 import { describe, expect, test } from "vitest";
 import { parseText } from "../../../crush/format/text-parser.ts";
-import { ITEM_COUNT_MAX } from "../../../crush/map/make-bucket.ts";
+import { TextErrors, TextScanner } from "../../../crush/format/text-scanner.ts";
+import { CrushError } from "../../../crush/map/error.ts";
+import { MAX_BUCKET_ITEMS } from "../../../crush/map/make-bucket.ts";
 import { OPCODE } from "../../../crush/map/types.ts";
 import { failureOf, SAMPLE } from "../map-texts.ts";
 
 const HEAD = "device 0 osd.0\ntype 0 osd\ntype 1 host\n";
 const RULE = "type replicated min_size 1 max_size 10";
 
-describe("a map text", () => {
+describe("a text map", () => {
   test("may be empty", () => {
     expect(parseText(" # nothing\n")).toEqual({
       tunables: [],
@@ -19,14 +21,14 @@ describe("a map text", () => {
     });
   });
 
-  test("has its parts in order", () => {
+  test("is parsed into its sections in order", () => {
     const tree = parseText(SAMPLE);
     expect(tree.devices.map(({ name }) => name.text)).toEqual(["osd.0", "osd.1", "osd.2", "osd.3"]);
     expect(tree.buckets.map(({ name }) => name.text)).toEqual(["a", "b", "default"]);
     expect(tree.rules.map(({ id }) => id.value)).toEqual([0, 1]);
   });
 
-  test("needs no blanks where a token cannot go on", () => {
+  test("needs no whitespace between unambiguous tokens", () => {
     const tree = parseText("type 1 host host a{id-1 alg straw2 item osd.0 weight 1.0pos 0}");
     expect(tree.buckets[0]).toMatchObject({
       ids: [{ id: { value: -1 } }],
@@ -34,7 +36,7 @@ describe("a map text", () => {
     });
   });
 
-  test("may name types, devices and rules like keywords", () => {
+  test("may use keywords as names", () => {
     const tree = parseText(`device 0 item type 1 rule type 2 device type 3 choose_args
       rule a { alg straw2 item item weight 1 }
       rule b { id -4 alg straw2 }
@@ -53,7 +55,7 @@ describe("a map text", () => {
     expect(tree.chooseArgs).toHaveLength(1);
   });
 
-  test("has these steps", () => {
+  test("supports every kind of step", () => {
     const steps = [
       "set_choose_tries 1",
       "set_choose_local_tries 2",
@@ -104,20 +106,23 @@ describe("a map text", () => {
   });
 });
 
-describe("what is not a map text", () => {
+describe("syntax errors", () => {
   test.each([
     [
       "devices 0 x",
       'line 1, column 1: expected "tunable", "device", "type", a bucket ("<type> <name> {") or "rule", found "devices"',
     ],
-    ["device -1 x", "line 1, column 8: the id of a device is from 0 to 1048575, not -1"],
+    ["device -1 x", "line 1, column 8: the id of a device must be from 0 to 1048575, got -1"],
     ["device 0", "line 1, column 9: expected the name of a device, found the end of the text"],
-    ["type 65536 x", "line 1, column 6: the number of a type is from 0 to 65535, not 65536"],
+    ["type 65536 x", "line 1, column 6: the number of a type must be from 0 to 65535, got 65536"],
     [
       "tunable x 4294967296",
-      "line 1, column 11: tunable x is from 0 to 4294967295, not 4294967296",
+      "line 1, column 11: tunable x must be from 0 to 4294967295, got 4294967296",
     ],
-    ["host a { id 5 alg straw2 }", "line 1, column 13: a bucket's id is from -262144 to -1, not 5"],
+    [
+      "host a { id 5 alg straw2 }",
+      "line 1, column 13: a bucket's id must be from -262144 to -1, got 5",
+    ],
     ["host a { item b }", 'line 1, column 10: expected "id" or "alg", found "item"'],
     ["host a { alg straw2 item b weight x }", 'line 1, column 35: expected a weight, found "x"'],
     [
@@ -128,7 +133,7 @@ describe("what is not a map text", () => {
       "host a { alg straw2\n item b weight 1.0x }",
       'line 2, column 19: expected "item" or "}", found "x"',
     ],
-    ["rule r { id 256", "line 1, column 13: the id of a rule is from 0 to 255, not 256"],
+    ["rule r { id 256", "line 1, column 13: the id of a rule must be from 0 to 255, got 256"],
     [
       "rule r { id 0 type raid",
       'line 1, column 20: expected "replicated" or "erasure", found "raid"',
@@ -144,7 +149,7 @@ describe("what is not a map text", () => {
     ],
     [
       `rule r { id 0 ${RULE} step emit } host a { alg straw2 }`,
-      "line 1, column 66: a bucket stands after a rule; move it above the first rule",
+      "line 1, column 66: a bucket is defined after a rule; move it above the first rule",
     ],
     ["choose_args -1 { }", 'line 1, column 13: expected the id of a pool, found "-1"'],
     [
@@ -161,9 +166,106 @@ describe("what is not a map text", () => {
   });
 
   test.each([
-    ["items", `${HEAD}host a { alg straw2 ${"item osd.0 ".repeat(ITEM_COUNT_MAX + 1)}}`],
+    ["items", `${HEAD}host a { alg straw2 ${"item osd.0 ".repeat(MAX_BUCKET_ITEMS + 1)}}`],
     ["steps", `rule r { id 0 ${RULE} ${"step emit ".repeat(2000)}}`],
-  ])("has too many %s", (_, text) => {
+  ])("too many %s", (_, text) => {
     expect(failureOf(() => parseText(text)).code).toBe("LIMIT");
+  });
+});
+
+const RANGE = { min: -10, max: 10 };
+
+describe("the scanner", () => {
+  test("reads tokens, skipping whitespace and comments", () => {
+    const scanner = new TextScanner("  # first\n\titem osd.1 # second\r\n weight 1.5 pos -3}#end");
+    expect(scanner.keyword("item")).toBe("item");
+    expect(scanner.name("a name")).toEqual({ text: "osd.1", at: 16 });
+    expect(scanner.maybeKeyword("pos")).toBe(false);
+    expect(scanner.maybeKeyword("weight")).toBe(true);
+    expect(scanner.real("a weight").text).toBe("1.5");
+    expect(scanner.keyword("id", "pos")).toBe("pos");
+    expect(scanner.integer("a number", RANGE).value).toBe(-3);
+    expect(scanner.isAtEnd).toBe(false);
+    scanner.symbol("}");
+    expect(scanner.isAtEnd).toBe(true);
+  });
+
+  test.each([
+    ["id-2", true],
+    ["id2", true],
+    ["id{", true],
+    ["id", true],
+    ["idx", false],
+    ["id_", false],
+    ["i d", false],
+  ])("%j starts with the keyword id: %s", (text, matches) => {
+    expect(new TextScanner(text).maybeKeyword("id")).toBe(matches);
+  });
+
+  test.each(["1", "1.5", ".5", "2.", "1e-1", "1E+3", "+7", "-0.5"])("%s is a number", (text) => {
+    const scanner = new TextScanner(text);
+    expect(scanner.real("a number").text).toBe(text);
+    expect(scanner.isAtEnd).toBe(true);
+  });
+
+  test("looks ahead without consuming", () => {
+    const scanner = new TextScanner("host # x\n a {");
+    expect(scanner.looksLike(/^host/, /^a/, /^\{/)).toBe(true);
+    expect(scanner.looksLike(/^host/, /^b/)).toBe(false);
+    expect(scanner.at).toBe(0);
+  });
+
+  test.each<[string, (scanner: TextScanner) => unknown, string]>([
+    [
+      "\n hosts 1",
+      (s) => s.keyword("id", "alg"),
+      'line 2, column 2: expected "id" or "alg", found "hosts"',
+    ],
+    ["", (s) => s.name("a name"), "line 1, column 1: expected a name, found the end of the text"],
+    ["é", (s) => s.name("a name"), 'line 1, column 1: expected a name, found "é"'],
+    ["😀x", (s) => s.symbol("{"), 'line 1, column 1: expected "{", found "😀"'],
+    ["x", (s) => s.integer("a count", RANGE), 'line 1, column 1: expected a count, found "x"'],
+    [
+      "11",
+      (s) => s.integer("a count", RANGE),
+      "line 1, column 1: a count must be from -10 to 10, got 11",
+    ],
+    ["\u0000", (s) => s.digits("an id"), 'line 1, column 1: expected an id, found "\\u0000"'],
+  ])("reports the expected and found token in %j", (text, take, message) => {
+    expect(failureOf(() => take(new TextScanner(text))).message).toBe(message);
+  });
+
+  test.each(["a", "9"])("rejects a megabyte-long token of %j", (character) => {
+    const scanner = new TextScanner(character.repeat(1 << 20));
+    expect(failureOf(() => scanner.name("a name")).code).toBe("LIMIT");
+  });
+
+  test("accepts -0 only where negative numbers are allowed", () => {
+    expect(Object.is(new TextScanner("-0").integer("x", RANGE).value, 0)).toBe(true);
+    const unsigned = { min: 0, max: 9 };
+    expect(() => new TextScanner("-0").integer("x", unsigned)).toThrow(
+      "x must be from 0 to 9, got -0",
+    );
+  });
+});
+
+describe("the location of an error", () => {
+  test.each([
+    ["abc", 0, { line: 1, column: 1 }],
+    ["abc", 3, { line: 1, column: 4 }],
+    ["a\nbc", 2, { line: 2, column: 1 }],
+    ["a\n\n\tb", 4, { line: 3, column: 2 }],
+    ["a\r\nb", 3, { line: 2, column: 1 }],
+    ["a\n", 1, { line: 1, column: 2 }],
+  ])("in %j at offset %i", (text, offset, location) => {
+    expect(new TextErrors(text).at(offset, "SYNTAX", "x").location).toEqual(location);
+  });
+
+  test("is added by locate if missing", () => {
+    const errors = new TextErrors("one\ntwo");
+    const body = (): never => {
+      throw new CrushError("WEIGHT", "heavy");
+    };
+    expect(failureOf(() => errors.locate(4, body)).message).toBe("line 2, column 1: heavy");
   });
 });

@@ -2,20 +2,21 @@ import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { encodeBinary } from "../../../crush/format/binary.ts";
+import { decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
-import { printText } from "../../../crush/format/text-printer.ts";
+import { printText, ruleLines } from "../../../crush/format/text-printer.ts";
 import { LEGACY_TUNABLES } from "../../../crush/map/tunables.ts";
-import { DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";
+import { type CrushMap, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";
+import { formatWeight, nearestFloat, parseWeight } from "../../../crush/map/weight.ts";
 import { failureOf, mapTexts, SAMPLE } from "../map-texts.ts";
 
-const FOLDER = new URL("../golden/crush/", import.meta.url);
+const FOLDER = new URL("../../golden/crush/", import.meta.url);
 const HEAD =
   "device 0 osd.0 class x\ntype 0 osd\ntype 1 host\nhost a { id -1 alg straw2 item osd.0 }\n";
 const RULE = "type replicated min_size 1 max_size 10";
 
-describe("a compiled text", () => {
-  test("is byte for byte what crushtool compiles", () => {
+describe("compileText", () => {
+  test("matches crushtool byte for byte", () => {
     let checked = 0;
     for (const file of readdirSync(FOLDER).filter((name) => name.endsWith(".json"))) {
       const { mapText, binSha256 } = JSON.parse(readFileSync(new URL(file, FOLDER), "utf8"));
@@ -27,8 +28,8 @@ describe("a compiled text", () => {
     expect(checked).toBeGreaterThan(50);
   });
 
-  test("that is printed compiles to the same print, but for the sums in its comments", () => {
-    // Weights are printed with three digits, so what is read back can sum up to another last digit.
+  test("round-trips through printText, except for the weight comments", () => {
+    // Weights are printed with three decimals, so the sums can differ in the last digit.
     const withoutSums = (text: string): string => text.replaceAll(/^\t# weight .*\n/gm, "");
     fc.assert(
       fc.property(mapTexts, (text) => {
@@ -39,7 +40,7 @@ describe("a compiled text", () => {
     );
   });
 
-  test("starts with the legacy tunables and cuts some to a byte", () => {
+  test("defaults to the legacy tunables and truncates some to 8 bits", () => {
     expect(compileText("").tunables).toEqual(LEGACY_TUNABLES);
     const { tunables } = compileText(
       "tunable chooseleaf_vary_r 257 tunable chooseleaf_descend_once 7 tunable choose_total_tries 4294967295",
@@ -51,12 +52,12 @@ describe("a compiled text", () => {
     });
   });
 
-  test("has shadow trees only if it has rules", () => {
+  test("builds shadow trees only if the map has rules", () => {
     expect(compileText(HEAD).classBuckets.size).toBe(0);
     expect(compileText(`${HEAD}rule r { id 0 ${RULE} step emit }`).classBuckets.size).toBe(1);
   });
 
-  test("counts devices that no bucket holds", () => {
+  test("counts devices that are in no bucket", () => {
     expect(compileText("device 7 osd.7").maxDevices).toBe(8);
   });
 
@@ -66,19 +67,19 @@ describe("a compiled text", () => {
     ["4294967299", 3],
     ["2147483648", -2147483648],
     ["12", 12],
-  ])("cuts the key %s of choose_args to %i", (key, cut) => {
+  ])("truncates the choose_args key %s to %i", (key, cut) => {
     const map = compileText(`${HEAD}choose_args ${key} { { bucket_id -1 ids [ 5 ] } }`);
     expect([...map.chooseArgs.keys()]).toEqual([cut]);
   });
 
-  test("joins what several blocks of choose_args say of one bucket", () => {
+  test("merges several choose_args blocks for one bucket", () => {
     const map = compileText(`${HEAD}choose_args 1 {
       { bucket_id -1 weight_set [ [ 2 ] ] } { bucket_id -1 ids [ 5 ] } { bucket_id -1 }
     }`);
     expect(map.chooseArgs.get(1)?.get(-1)).toEqual({ weightSets: [[0x20000]], ids: [5] });
   });
 
-  test("may have 10,000 devices", () => {
+  test("handles 10,000 devices", () => {
     const hosts = Array.from({ length: 500 }, (_, host) => host);
     const text = [
       ...hosts.flatMap((host) =>
@@ -99,10 +100,10 @@ describe("a compiled text", () => {
   });
 });
 
-describe("a text that means nothing", () => {
+describe("semantic errors", () => {
   test.each([
-    ["tunable speed 1", "UNKNOWN", /line 5, column 9: no tunable is named "speed"; there are /],
-    ["tunable toString 1", "UNKNOWN", /no tunable is named "toString"/],
+    ["tunable speed 1", "UNKNOWN", /line 5, column 9: unknown tunable "speed"; expected one of /],
+    ["tunable toString 1", "UNKNOWN", /unknown tunable "toString"/],
     ["device 0 osd.1", "DUPLICATE", /line 5, column 8: device 0 is already defined/],
     ["device 1 osd.0", "DUPLICATE", /line 5, column 10: a device is already named "osd.0"/],
     ["type 1 rack", "DUPLICATE", /line 5, column 6: type 1 is already defined/],
@@ -117,12 +118,12 @@ describe("a text that means nothing", () => {
     [
       `rule r { id 0 ${RULE} step take b step emit }`,
       "UNKNOWN",
-      /column 64: no device or bucket is named "b"/,
+      /column 64: unknown device or bucket "b"/,
     ],
     [
       `rule r { id 0 ${RULE} step take a class y step emit }`,
       "UNKNOWN",
-      /column 72: nothing in the map has a class "y"/,
+      /column 72: unknown device class "y"/,
     ],
     [
       `rule r { id 0 ${RULE} step take osd.0 class x step emit }`,
@@ -132,7 +133,7 @@ describe("a text that means nothing", () => {
     [
       `rule r { id 0 ${RULE} step choose firstn 1 type rack step emit }`,
       "UNKNOWN",
-      /no type is named "rack"/,
+      /unknown type "rack"/,
     ],
     [
       `rule r { id 0 ${RULE} step emit } rule s { id 0 ${RULE} step emit }`,
@@ -149,7 +150,7 @@ describe("a text that means nothing", () => {
       "DUPLICATE",
       /choose_args 4294967297 is already defined/,
     ],
-    ["choose_args 1 { { bucket_id -9 ids [ 1 ] } }", "UNKNOWN", /there is no bucket -9/],
+    ["choose_args 1 { { bucket_id -9 ids [ 1 ] } }", "UNKNOWN", /unknown bucket -9/],
     [
       "choose_args 1 { { bucket_id -1 ids [ ] } }",
       "LIMIT",
@@ -167,18 +168,18 @@ describe("a text that means nothing", () => {
     expect(failure.message).toMatch(/^line 5, /);
   });
 
-  test("takes a class through a uniform bucket that has weight", () => {
+  test("taking a class through a weighted uniform bucket", () => {
     const text = `device 0 osd.0 class x type 0 osd type 1 host
       host a { alg uniform item osd.0 }
       rule r { id 0 ${RULE} step take a class x step emit }`;
     expect(failureOf(() => compileText(text)).message).toMatch(
-      /^line 3, .*a uniform bucket is in the way/,
+      /^line 3, .*uniform buckets do not support classes/,
     );
   });
 });
 
-describe("any text", () => {
-  test("compiles or is refused at a place in it", () => {
+describe("randomly edited text", () => {
+  test("compiles or is rejected with a location", () => {
     const pieces = [
       "item",
       "}",
@@ -205,10 +206,184 @@ describe("any text", () => {
         try {
           printText(compileText(text));
         } catch (error) {
-          expect(error).toMatchObject({ name: "CrushError", place: { line: expect.any(Number) } });
+          expect(error).toMatchObject({
+            name: "CrushError",
+            location: { line: expect.any(Number) },
+          });
         }
       }),
       { numRuns: 2000 },
+    );
+  });
+});
+
+const SAMPLE_MAP = compileText(SAMPLE);
+
+describe("a printed map", () => {
+  test("is byte for byte what crushtool prints", () => {
+    let checked = 0;
+    for (const file of readdirSync(FOLDER).filter((name) => name.endsWith(".json"))) {
+      const { binB64, decompiledSha256 } = JSON.parse(readFileSync(new URL(file, FOLDER), "utf8"));
+      if (binB64 === undefined) continue;
+      const text = printText(decodeBinary(Buffer.from(binB64, "base64")));
+      expect(createHash("sha256").update(text).digest("hex"), file).toBe(decompiledSha256);
+      checked += 1;
+    }
+    expect(checked).toBeGreaterThan(40);
+  });
+
+  test("lists children before their parents", () => {
+    expect(printText(SAMPLE_MAP)).toMatch(/host a \{[^}]*\}\nhost b \{[^}]*\}\nroot default \{/);
+  });
+
+  test("shows shadow buckets by class, not by name", () => {
+    const text = printText(SAMPLE_MAP);
+    expect(text).toContain(
+      "\tid -1\t\t# do not change unnecessarily\n\tid -6 class hdd\t\t# do not",
+    );
+    expect(text).toContain("\tstep take default class ssd\n");
+    expect(text).not.toContain("~");
+  });
+});
+
+describe("printing an incomplete or foreign map", () => {
+  const changed: [what: string, map: CrushMap, part: string | RegExp][] = [
+    ["a type", { ...SAMPLE_MAP, typeNames: new Map([[2, "root"]]) }, "\ntype1 a {\n"],
+    ["the type of devices", { ...SAMPLE_MAP, typeNames: new Map() }, "# types\ntype 0 osd\n"],
+    ["a rule", { ...SAMPLE_MAP, ruleNames: new Map() }, "\nrule  {\n\tid 0\n"],
+    ["a device", withoutItem(0), "\titem device0 weight 1.000\n"],
+    ["a class", { ...SAMPLE_MAP, classNames: new Map() }, "device 0 osd.0\n"],
+    [
+      "a matching ruleset",
+      { ...SAMPLE_MAP, rules: [{ ruleset: 3, type: 2, minSize: 1, maxSize: 2, steps: [] }] },
+      "\tid 0\n\t# WARNING: ruleset 3 != id 0; this will not recompile to the same map\n\ttype 2\n",
+    ],
+    [
+      "valid steps",
+      {
+        ...SAMPLE_MAP,
+        rules: [
+          {
+            ruleset: 0,
+            type: 1,
+            minSize: 1,
+            maxSize: 2,
+            steps: [
+              { op: 0, arg1: 0, arg2: 0 },
+              { op: 77, arg1: 0, arg2: 0 },
+              { op: 1, arg1: 9, arg2: 0 },
+              { op: 4, arg1: 0, arg2: 0 },
+            ],
+          },
+        ],
+      },
+      "\tstep noop\n\tstep take device9\n\tstep emit\n}",
+    ],
+  ];
+
+  test.each(changed)("without %s", (_, map, part) => {
+    expect(printText(map)).toContain(part);
+  });
+
+  test("omits a bucket whose name could not be parsed", () => {
+    const map = { ...SAMPLE_MAP, itemNames: new Map(SAMPLE_MAP.itemNames).set(-2, "host a") };
+    const text = printText(map);
+    expect(text).not.toContain("host host a {");
+    expect(text).toContain("\titem host a weight 3.000\n");
+  });
+});
+
+function withoutItem(id: number): CrushMap {
+  const itemNames = new Map(SAMPLE_MAP.itemNames);
+  itemNames.delete(id);
+  return { ...SAMPLE_MAP, itemNames };
+}
+
+test("ruleLines matches the rule's text in the full map", () => {
+  const lines = ruleLines(SAMPLE_MAP, 1);
+  expect(lines).toHaveLength(10);
+  expect(printText(SAMPLE_MAP)).toContain(lines.join("\n"));
+  expect(ruleLines(SAMPLE_MAP, 5)).toEqual([]);
+});
+
+describe("parseWeight", () => {
+  test.each([
+    ["1", 0x10000],
+    ["1.000", 0x10000],
+    [".5", 0x8000],
+    ["2.", 0x20000],
+    ["1e-1", 0x1999],
+    ["+3", 0x30000],
+    ["0.00001", 0],
+    ["2.3", 0x24ccc],
+    ["0.99999", 0xffff],
+    ["100", 100 * 0x10000],
+  ])("%s is %i", (text, weight) => {
+    expect(parseWeight(text, "device")).toBe(weight);
+  });
+
+  test.each([
+    ["-1", "device", "weight -1 is negative"],
+    ["-0", "bucket", "weight -0 is negative"],
+    ["100.1", "device", "weight 100.1 exceeds the maximum of 100 for a device"],
+    ["65535.1", "bucket", "weight 65535.1 exceeds the maximum of 65535 for a bucket"],
+    ["1e999", "bucket", "weight 1e999 exceeds the maximum of 65535 for a bucket"],
+  ] as const)("rejects %s for a %s", (text, kind, message) => {
+    expect(failureOf(() => parseWeight(text, kind))).toMatchObject({ code: "WEIGHT", message });
+  });
+
+  test("wraps 65536.0 to 0, as Ceph does", () => {
+    expect(parseWeight("65536.0", "bucket")).toBe(0);
+    expect(parseWeight("65535.0", "bucket")).toBe(65535 * 0x10000);
+  });
+});
+
+describe("nearestFloat", () => {
+  // As a double, each of these is exactly halfway between two floats.
+  test.each([
+    ["16777217", 16777216],
+    ["16777217.0000000001", 16777218],
+    ["16777218.9999999999", 16777218],
+    ["16777219", 16777220],
+    ["1.00000005960464477539062500000000001", 1 + 2 ** -23],
+    ["1.00000005960464477539062499999999999", 1],
+    ["1000000059604644775390625000000001e-33", 1 + 2 ** -23],
+  ])("%s rounds once", (text, float) => {
+    expect(nearestFloat(text)).toBe(float);
+  });
+
+  test("agrees with Math.fround for other values", () => {
+    fc.assert(
+      fc.property(fc.double({ min: 0, max: 65536, noNaN: true }), (double) => {
+        expect(nearestFloat(String(double))).toBe(Math.fround(double));
+      }),
+    );
+  });
+});
+
+describe("formatWeight", () => {
+  test.each([
+    [0, "0.000"],
+    [0x10000, "1.000"],
+    [0x24ccc, "2.300"],
+    [0xffff, "1.000"],
+    [4096, "0.062"],
+    [12288, "0.188"],
+    [0x80000000, "-32768.000"],
+    [0xffffffff, "-0.000"],
+    [65535 * 0x10000, "-1.000"],
+  ])("%i is %s", (weight, text) => {
+    expect(formatWeight(weight)).toBe(text);
+  });
+
+  test("rounds to the nearest thousandth, with ties to even", () => {
+    fc.assert(
+      fc.property(fc.integer({ min: 0, max: 100 * 0x10000 }), (weight) => {
+        const thousandths = Number(formatWeight(weight).replace(".", ""));
+        const distance = Math.abs(thousandths * 65536 - weight * 1000);
+        expect(distance).toBeLessThanOrEqual(32768);
+        if (distance === 32768) expect(thousandths % 2).toBe(0);
+      }),
     );
   });
 });

@@ -1,22 +1,23 @@
 /**
- * Edits beside those of Ceph's own crushtool on random maps from seeds: the maps that come out print
- * alike. Maps with choose_args are left out, because there crushtool adds weight sets to buckets
- * that had none, and buckets other than straw2, at the removal from which it may crash. A class that
- * no device has goes away with the next edit here, and with some of them there.
+ * Compares map edits with Ceph's crushtool on random maps. Some maps are excluded:
+ *
+ * - with choose_args, because crushtool adds weight sets to buckets that had none;
+ * - with buckets other than straw2, because crushtool may crash when removing from them;
+ * - with unused classes, which Kelp removes on every edit and crushtool only on some.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomPick } from "../../../cluster/base/prng.ts";
 import { decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { addDevice, moveItem, removeItem, reweightItem } from "../../../crush/map/builder.ts";
 import { bucketOf, type CrushMap, OPCODE } from "../../../crush/map/types.ts";
 import { interopTool } from "../../support/interop.ts";
-import { compiledOrNot, randomMapText } from "../random-text.ts";
+import { randomMapText, tryCompile } from "../random-text.ts";
 
 const MAPS = 12;
 const FIRST_SEED = 1;
@@ -38,12 +39,12 @@ interface Case {
   readonly parentType: string;
 }
 
-/** The first maps, by seed, on which all edits can be compared. */
+/** Returns the first random maps on which all edits can be compared. */
 function cases(): [seed: number, Case][] {
   const found: [number, Case][] = [];
   for (let seed = FIRST_SEED; found.length < MAPS; seed += 1) {
     const prng = createPrng(seed);
-    const map = compiledOrNot(randomMapText(prng));
+    const map = tryCompile(randomMapText(prng));
     if (map === undefined || map.rules.length === 0 || map.chooseArgs.size > 0) continue;
     const buckets = map.buckets.filter((bucket) => bucket !== undefined);
     if (buckets.some(({ alg }) => alg !== "straw2")) continue;
@@ -60,39 +61,44 @@ function cases(): [seed: number, Case][] {
     const others = plain.filter(({ items }) => !items.includes(id));
     if (others.length === 0) continue;
     const parent = randomPick(prng, others);
-    const nameOf = (item: number): string => present(map.itemNames.get(item), "the name");
-    const parentType = present(map.typeNames.get(bucketOf(map, parent.id)?.type ?? 0), "its type");
+    const nameOf = (item: number): string => assertDefined(map.itemNames.get(item), "the name");
+    const parentType = assertDefined(
+      map.typeNames.get(bucketOf(map, parent.id)?.type ?? 0),
+      "its type",
+    );
     found.push([seed, { map, device: nameOf(id), parent: nameOf(parent.id), parentType }]);
   }
   return found;
 }
 
-/** The map after crushtool's edit, as text. */
-function theirs(map: CrushMap, words: readonly string[]): string {
+/** Applies an edit with crushtool and returns the result as text. */
+function editWithCrushtool(map: CrushMap, args: readonly string[]): string {
   const [before, after] = [join(folder, "before"), join(folder, "after")];
   writeFileSync(before, encodeBinary(map));
   rmSync(after, { force: true });
-  const { stderr } = spawnSync("crushtool", ["-i", before, ...words, "-o", after], {
+  const { stderr } = spawnSync("crushtool", ["-i", before, ...args, "-o", after], {
     encoding: "utf8",
   });
-  expect([words, stderr, existsSync(after)]).toEqual([words, expect.anything(), true]);
+  expect([args, stderr, existsSync(after)]).toEqual([args, expect.anything(), true]);
   return printText(decodeBinary(readFileSync(after)));
 }
 
-interopTool({ command: "crushtool", debianPackage: "ceph-base" })("beside crushtool", () => {
-  test.each(cases())("the map of seed %i is edited alike", (_, given) => {
+interopTool({ command: "crushtool", debianPackage: "ceph-base" })("compared with crushtool", () => {
+  test.each(cases())("edits of the map from seed %i match", (_, given) => {
     const { map, device, parent, parentType } = given;
-    const place = ["--loc", parentType, parent];
+    const location = ["--loc", parentType, parent];
     expect(printText(reweightItem(map, { item: device, weight: 2.5 * WEIGHT_ONE }))).toBe(
-      theirs(map, ["--reweight-item", device, "2.5"]),
+      editWithCrushtool(map, ["--reweight-item", device, "2.5"]),
     );
-    expect(printText(removeItem(map, device))).toBe(theirs(map, ["--remove-item", device]));
+    expect(printText(removeItem(map, device))).toBe(
+      editWithCrushtool(map, ["--remove-item", device]),
+    );
     expect(printText(moveItem(map, { item: device, parent }))).toBe(
-      theirs(map, ["--move", device, ...place]),
+      editWithCrushtool(map, ["--move", device, ...location]),
     );
     const added = { id: NEW_ID, name: "osd.new", weight: 1.5 * WEIGHT_ONE, parent };
     expect(printText(addDevice(map, added))).toBe(
-      theirs(map, ["--add-item", String(NEW_ID), "1.5", "osd.new", ...place]),
+      editWithCrushtool(map, ["--add-item", String(NEW_ID), "1.5", "osd.new", ...location]),
     );
   });
 });

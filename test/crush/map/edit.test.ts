@@ -20,7 +20,7 @@ describe("an edit", () => {
     expect(bucketOf(edited, -3)).toBe(bucketOf(MAP, -3));
   });
 
-  test("takes weights up to the root, in shadow trees too", () => {
+  test("propagates weights to the root, including in shadow trees", () => {
     const edited = editMap(MAP, (edit) => edit.removeFrom(edit.bucket("a"), 1));
     expect(bucketOf(edited, -1)).toMatchObject({
       itemWeights: [0x10000, 0x28000],
@@ -30,7 +30,7 @@ describe("an edit", () => {
     expect(bucketOf(edited, shadow)).toMatchObject({ itemWeights: [0, 0x18000] });
   });
 
-  test("takes weights up through a bucket that stands in two others", () => {
+  test("propagates weights through a bucket with two parents", () => {
     const map = compileText(`device 0 osd.0 type 1 host type 2 rack type 3 root
       host h { id -1 alg straw2 item osd.0 }
       rack r { id -2 alg straw2 item h } rack s { id -3 alg list item h }
@@ -41,7 +41,7 @@ describe("an edit", () => {
     expect(bucketOf(edited, -4)).toMatchObject({ nodeWeights: [0, 3, 6, 3], weight: 6 });
   });
 
-  test("leaves weights alone that were given otherwise and are not touched", () => {
+  test("keeps explicit weights of untouched items", () => {
     const map = compileText(`${SAMPLE.replace("\titem b\n", "\titem b weight 77\n")}`);
     const edited = editMap(map, (edit) => edit.removeFrom(edit.bucket("a"), 1));
     expect(bucketOf(edited, -1)).toMatchObject({ itemWeights: [0x10000, 77 * 0x10000] });
@@ -65,7 +65,7 @@ describe("an edit", () => {
 });
 
 describe("choose_args", () => {
-  test("lose the entries of an item that goes", () => {
+  test("lose the entries of a removed item", () => {
     const edited = editMap(WITH_ARGS, (edit) => edit.removeFrom(edit.bucket("a"), 0));
     expect(edited.chooseArgs.get(1)?.get(-2)).toEqual({
       weightSets: [[6 * 0x10000], [8 * 0x10000]],
@@ -73,7 +73,7 @@ describe("choose_args", () => {
     });
   });
 
-  test("get the weight and id of an item that comes", () => {
+  test("get the weight and ID of an added item", () => {
     const edited = editMap(WITH_ARGS, (edit) => edit.addTo(edit.bucket("a"), 9, 77));
     expect(edited.chooseArgs.get(1)?.get(-2)).toEqual({
       weightSets: [
@@ -96,13 +96,13 @@ describe("choose_args", () => {
   });
 });
 
-describe("an edit is refused", () => {
-  test("if it makes a loop", () => {
+describe("an edit is rejected", () => {
+  test("if it creates a cycle", () => {
     const failure = failureOf(() => editMap(MAP, (edit) => edit.addTo(edit.bucket("a"), -1, 1)));
     expect(failure.code).toBe("LOOP");
   });
 
-  test("if a rule would lose what it takes", () => {
+  test("if it removes an item that a rule takes", () => {
     const failure = failureOf(() =>
       editMap(MAP, ({ draft }) => {
         draft.itemNames.delete(-1);
@@ -111,21 +111,21 @@ describe("an edit is refused", () => {
     );
     expect(failure).toMatchObject({
       code: "IN_USE",
-      message: 'rule "all" takes "default", which would go away; change the rule first',
+      message: 'cannot remove "default": rule "all" takes it; change the rule first',
     });
   });
 
-  test("if the shadow that a rule takes cannot be made any more", () => {
+  test("if a shadow bucket that a rule takes can no longer be built", () => {
     const failure = failureOf(() =>
       editMap(MAP, (edit) => {
         const bucket = edit.bucket("b");
         edit.draft.buckets[2] = { ...bucket, alg: "uniform", itemWeight: 5 };
       }),
     );
-    expect(failure.message).toMatch(/takes "default~ssd", which would go away/);
+    expect(failure.message).toMatch(/cannot remove "default~ssd": rule "fast" takes it/);
   });
 
-  test("and leaves the map as it was", () => {
+  test("without changing the map", () => {
     const copy = structuredClone(MAP);
     failureOf(() => editMap(MAP, (edit) => edit.addTo(edit.bucket("a"), -1, 1)));
     expect(MAP).toEqual(copy);
@@ -133,7 +133,7 @@ describe("an edit is refused", () => {
 });
 
 describe("device classes", () => {
-  test("go away with their last device", () => {
+  test("are removed with their last device", () => {
     const text = SAMPLE.split("rule fast")[0] ?? "";
     const edited = editMap(compileText(text), ({ draft }) => {
       draft.itemClasses.delete(1);
@@ -143,7 +143,7 @@ describe("device classes", () => {
     expect(edited.classBuckets.get(-1)?.size).toBe(1);
   });
 
-  test("stay while a rule takes them, and the rule finds an empty tree", () => {
+  test("are kept, with an empty shadow tree, while a rule takes them", () => {
     const edited = editMap(MAP, ({ draft }) => {
       draft.itemClasses.delete(1);
       draft.itemClasses.delete(3);

@@ -1,8 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { ITEM_COUNT_MAX } from "../../../crush/map/make-bucket.ts";
-import { power } from "../../../crush/map/power.ts";
-import { strawLengths } from "../../../crush/map/straw.ts";
+import { MAX_BUCKET_ITEMS } from "../../../crush/map/make-bucket.ts";
+import { power, strawLengths } from "../../../crush/map/straw.ts";
 
 const ONE = 0x10000;
 
@@ -12,21 +11,21 @@ describe("straw lengths", () => {
     ["of one item", 1, [ONE], [ONE]],
     ["of equal items, version 0", 0, [ONE, ONE, ONE], [ONE, ONE, ONE]],
     ["of equal items, version 1", 1, [ONE, ONE, ONE], [ONE, ONE, ONE]],
-    ["of a double item", 1, [ONE, 2 * ONE], [ONE, 1.5 * ONE]],
-    ["of a double item, listed first", 1, [2 * ONE, ONE], [1.5 * ONE, ONE]],
-    ["of items without weight", 1, [0, ONE, 0], [0, ONE, 0]],
-    ["of only such items", 0, [0, 0], [0, 0]],
+    ["with one item of double weight", 1, [ONE, 2 * ONE], [ONE, 1.5 * ONE]],
+    ["with the heavier item first", 1, [2 * ONE, ONE], [1.5 * ONE, ONE]],
+    ["with zero-weight items", 1, [0, ONE, 0], [0, ONE, 0]],
+    ["with only zero-weight items", 0, [0, 0], [0, 0]],
   ])("%s", (_about, version, weights, straws) => {
     expect(strawLengths(weights, version)).toEqual(straws);
   });
 
-  test("an item without weight stretches the others' straws in version 0 only", () => {
+  test("a zero-weight item affects the other straws only in version 0", () => {
     const [, , without] = strawLengths([0, ONE, 2 * ONE], 1);
     expect(without).toBe(1.5 * ONE);
     expect(strawLengths([0, ONE, 2 * ONE], 0)[2]).not.toBe(without);
   });
 
-  test("follow the definition, for weights of every kind", () => {
+  test("match the reference implementation for any weights", () => {
     const weight = fc.oneof(
       fc.constantFrom(0, 1, ONE, 2 * ONE),
       fc.integer({ min: 0, max: 4 * ONE }),
@@ -35,22 +34,25 @@ describe("straw lengths", () => {
     const weights = fc.array(weight, { maxLength: 8 });
     fc.assert(
       fc.property(weights, fc.constantFrom(0, 1, 2), (list, version) => {
-        expect(strawLengths(list, version)).toEqual(definition(list, version));
+        expect(strawLengths(list, version)).toEqual(referenceStraws(list, version));
       }),
       { numRuns: 300 },
     );
   });
 });
 
-test.each([0, 1])("as many different weights as fit take a moment in version %i", (version) => {
-  const weights = Array.from({ length: ITEM_COUNT_MAX }, (_, i) => ITEM_COUNT_MAX - i);
-  const lengths = strawLengths(weights, version);
-  expect(lengths.at(-1)).toBe(65536);
-  expect(lengths.every((length, i) => i === 0 || length <= (lengths[i - 1] ?? 0))).toBe(true);
-});
+test.each([0, 1])(
+  "the maximum number of distinct weights is handled quickly in version %i",
+  (version) => {
+    const weights = Array.from({ length: MAX_BUCKET_ITEMS }, (_, i) => MAX_BUCKET_ITEMS - i);
+    const lengths = strawLengths(weights, version);
+    expect(lengths.at(-1)).toBe(65536);
+    expect(lengths.every((length, i) => i === 0 || length <= (lengths[i - 1] ?? 0))).toBe(true);
+  },
+);
 
-/** Step by step, with the bookkeeping of the original. */
-function definition(weights: readonly number[], version: number): number[] {
+/** Reference implementation that follows Ceph's crush_calc_straw step by step. */
+function referenceStraws(weights: readonly number[], version: number): number[] {
   const w = (i: number) => weights[i] as number;
   const reverse: number[] = [];
   for (let i = 0; i < weights.length; i++) {
@@ -82,3 +84,32 @@ function definition(weights: readonly number[], version: number): number[] {
   }
   return straws;
 }
+
+describe("power", () => {
+  test.each([
+    [1, 0.25, 1],
+    [4, 0.5, 2],
+    [2, 1, 2],
+    [2, 0.5, Math.SQRT2],
+    [1024, 0.1, 2],
+    [2 ** 40, 0.025, 2],
+    // Math.pow is off by one ULP for each of these.
+    [1.8389880321919918, 1 / 8, 1.0791265131005352],
+    [6.697709796950221, 1 / 6, 1.372948945005353],
+    [19.02805502898991, 1 / 5, 1.8025149679074166],
+    [17.14019631408155, 1 / 20, 1.1526588513139264],
+  ])("of %d to the %d is the nearest double", (base, exponent, expected) => {
+    expect(power(base, exponent)).toBe(expected);
+  });
+
+  test("is within one ULP of Math.pow", () => {
+    const base = fc.double({ min: 1, max: 1e6, noNaN: true });
+    fc.assert(
+      fc.property(base, fc.integer({ min: 1, max: 1000 }), (value, n) => {
+        const near = value ** (1 / n);
+        const lastBit = 2 ** (Math.floor(Math.log2(near)) - 52);
+        expect(Math.abs(power(value, 1 / n) - near)).toBeLessThanOrEqual(lastBit);
+      }),
+    );
+  });
+});

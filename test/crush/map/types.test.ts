@@ -1,7 +1,11 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { makeBucket } from "../../../crush/map/make-bucket.ts";
-import { OPTIMAL_TUNABLES } from "../../../crush/map/tunables.ts";
-import { bucketOf, type CrushMap, chooseArgsFor, NONE, slotOf } from "../../../crush/map/types.ts";
+import {
+  OPTIMAL_TUNABLES,
+  TUNABLES_PROFILES,
+  type TunablesProfile,
+} from "../../../crush/map/tunables.ts";
+import { bucketOf, type CrushMap, chooseArgsFor, NONE } from "../../../crush/map/types.ts";
 
 const host = makeBucket({ id: -2, type: 1, alg: "straw2", hash: 0, items: [], weights: [] }, 1);
 const none = new Map();
@@ -19,16 +23,12 @@ const map: CrushMap = {
   chooseArgs: none,
 };
 
-test("bucket -1 lives in slot 0, and so on", () => {
-  expect([-1, -2, -9].map(slotOf)).toEqual([0, 1, 8]);
-});
-
-test("there is a bucket only where an id has one", () => {
+test("bucketOf returns undefined for devices and empty slots", () => {
   expect(bucketOf(map, -2)).toBe(host);
   for (const id of [-1, -3, 0, 1, NONE]) expect(bucketOf(map, id)).toBeUndefined();
 });
 
-test("choose_args are those of the key, else the default ones, else none", () => {
+test("chooseArgsFor falls back to the default set", () => {
   const [own, common] = [new Map(), new Map()];
   const chooseArgs = new Map([
     [7, own],
@@ -37,4 +37,30 @@ test("choose_args are those of the key, else the default ones, else none", () =>
   expect(chooseArgsFor({ ...map, chooseArgs }, 7)).toBe(own);
   expect(chooseArgsFor({ ...map, chooseArgs }, 8)).toBe(common);
   expect(chooseArgsFor(map, 7)).toBeUndefined();
+});
+
+describe("tunables profiles", () => {
+  const row = (t: TunablesProfile) => [
+    t.chooseLocalTries,
+    t.chooseLocalFallbackTries,
+    t.chooseTotalTries,
+    t.chooseleafDescendOnce,
+    t.chooseleafVaryR,
+    t.chooseleafStable,
+    t.allowedBucketAlgs,
+    t.strawCalcVersion,
+  ];
+
+  test.each([
+    ["legacy  ", 2, 5, 19, 0, 0, 0, 22, 0],
+    ["argonaut", 2, 5, 19, 0, 0, 0, 22, undefined],
+    ["bobtail ", 0, 0, 50, 1, 0, 0, 22, undefined],
+    ["firefly ", 0, 0, 50, 1, 1, 0, 22, undefined],
+    ["hammer  ", 0, 0, 50, 1, 1, 0, 54, undefined],
+    ["jewel   ", 0, 0, 50, 1, 1, 1, 54, undefined],
+    ["optimal ", 0, 0, 50, 1, 1, 1, 54, 1],
+    ["default ", 0, 0, 50, 1, 1, 1, 54, 1],
+  ])("%s", (name, ...values) => {
+    expect(row(TUNABLES_PROFILES.get(name.trim()) as TunablesProfile)).toEqual(values);
+  });
 });

@@ -1,13 +1,27 @@
 import { describe, expect, test } from "vitest";
+import { decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
-import { DEPTH_MAX } from "../../../crush/map/limits.ts";
+import { CrushError, locateErrors } from "../../../crush/map/error.ts";
+import { MAX_DEPTH } from "../../../crush/map/limits.ts";
 import { makeBucket } from "../../../crush/map/make-bucket.ts";
 import { MapDraft } from "../../../crush/map/map-draft.ts";
-import type { CrushMap } from "../../../crush/map/types.ts";
-import { problemOf, requireValid } from "../../../crush/map/validate.ts";
+import {
+  LEGACY_TUNABLES,
+  OPTIMAL_TUNABLES,
+  TUNABLES_PROFILES,
+} from "../../../crush/map/tunables.ts";
+import { type CrushMap, OPCODE, type RuleStep, type Tunables } from "../../../crush/map/types.ts";
+import {
+  checkRuleCost,
+  findProblem,
+  largestItemCount,
+  MAX_TRIES,
+  requireValid,
+} from "../../../crush/map/validate.ts";
+import { compile } from "../../../crush/mapper/compiled.ts";
 import { failureOf, SAMPLE } from "../map-texts.ts";
 
-/** Buckets -1, -2, ... with these items. */
+/** Builds buckets -1, -2, ... with the given items. */
 function mapOf(...lists: readonly (readonly number[])[]): CrushMap {
   const draft = new MapDraft();
   for (const [slot, items] of lists.entries()) {
@@ -19,54 +33,54 @@ function mapOf(...lists: readonly (readonly number[])[]): CrushMap {
   return draft.finish();
 }
 
-describe("a valid map", () => {
+describe("validation accepts", () => {
   test.each([
     ["the sample", compileText(SAMPLE)],
-    ["an empty one", mapOf()],
-    ["one with a bucket in several others", mapOf([-2, -3], [-3], [0, 0])],
-    ["one of as many levels as there may be", mapOf(...chain(DEPTH_MAX))],
-  ])("is %s", (_, map) => {
-    expect(problemOf(map)).toBeUndefined();
+    ["an empty map", mapOf()],
+    ["a bucket with several parents", mapOf([-2, -3], [-3], [0, 0])],
+    ["the maximum depth", mapOf(...chain(MAX_DEPTH))],
+  ])("%s", (_, map) => {
+    expect(findProblem(map)).toBeUndefined();
     expect(() => requireValid(map)).not.toThrow();
   });
 });
 
-describe("a map is not valid", () => {
+describe("validation rejects a map", () => {
   test.each([
     [
-      "with a bucket in itself",
+      "with a bucket that contains itself",
       mapOf([-1]),
       "LOOP",
-      "a bucket would hold itself: bucket -1 > bucket -1",
+      "a bucket would contain itself: bucket -1 > bucket -1",
     ],
     [
-      "with a loop",
+      "with a cycle",
       mapOf([0, -2], [-3], [-2]),
       "LOOP",
-      "a bucket would hold itself: bucket -2 > bucket -3 > bucket -2",
+      "a bucket would contain itself: bucket -2 > bucket -3 > bucket -2",
     ],
     [
-      "with an item that is not there",
+      "with a missing bucket",
       mapOf([-9]),
       "UNKNOWN",
-      "bucket -1 holds bucket -9, which is not there",
+      "bucket -1 contains bucket -9, which does not exist",
     ],
     [
-      "with an absurd device",
+      "with a huge device ID",
       mapOf([0x7fffffff]),
       "LIMIT",
-      "bucket -1 holds device 2147483647; the largest id is 1048575",
+      "bucket -1 contains device 2147483647; the maximum id is 1048575",
     ],
     [
       "with one level too many",
-      mapOf(...chain(DEPTH_MAX + 1)),
+      mapOf(...chain(MAX_DEPTH + 1)),
       "LIMIT",
-      /more than 100 levels of buckets stand below bucket -/,
+      /more than 100 levels of buckets below bucket -/,
     ],
     ["with far too many levels", mapOf(...chain(50_000)), "LIMIT", /more than 100 levels/],
     [
-      "with one level too many, found from below",
-      mapOf(...chain(DEPTH_MAX + 1, true)),
+      "with one level too many, visited bottom up",
+      mapOf(...chain(MAX_DEPTH + 1, true)),
       "LIMIT",
       /more than 100 levels/,
     ],
@@ -76,19 +90,180 @@ describe("a map is not valid", () => {
     expect(failure.message).toMatch(message);
   });
 
-  test("with a bucket of the type of devices", () => {
+  test("with a bucket of the device type", () => {
     const { buckets, ...rest } = mapOf([0]);
     const [bucket] = buckets;
     if (bucket === undefined) throw new Error("no bucket");
     const map = { ...rest, buckets: [{ ...bucket, type: 0 }] };
-    expect(problemOf(map)?.message).toBe("bucket -1 has type 0, which is the type of devices");
+    expect(findProblem(map)?.message).toBe("bucket -1 has type 0, which is the type of devices");
   });
 });
 
-/** Each bucket in the one before, or in the one after. */
+/** Nests each bucket in the previous one, or in the next one if reversed. */
 function chain(length: number, isReversed = false): number[][] {
   return Array.from({ length }, (_, slot) => {
     const next = isReversed ? slot - 1 : slot + 1;
     return next < 0 || next >= length ? [] : [-1 - next];
   });
 }
+
+const TAKE: RuleStep = { op: OPCODE.take, arg1: -1, arg2: 0 };
+const EMIT: RuleStep = { op: OPCODE.emit, arg1: 0, arg2: 0 };
+
+function set(op: keyof typeof OPCODE, arg1: number): RuleStep {
+  return { op: OPCODE[op], arg1, arg2: 0 };
+}
+
+function rule(...steps: RuleStep[]): RuleStep[] {
+  return [TAKE, ...steps, EMIT];
+}
+
+function checkCost(steps: RuleStep[], tunables: Partial<Tunables> = {}, itemCount = 10) {
+  return checkRuleCost({ steps, tunables: { ...OPTIMAL_TUNABLES, ...tunables }, itemCount });
+}
+
+const LEAVES = set("chooseleafFirstn", 0);
+
+describe("a rule's cost is accepted", () => {
+  test.each([...TUNABLES_PROFILES])("with the tunables of %s, over wide buckets", (_, profile) => {
+    const steps = rule(set("chooseFirstn", 4), set("chooseleafFirstn", 3));
+    expect(checkCost(steps, { ...LEGACY_TUNABLES, ...profile }, 5000)).toBeUndefined();
+  });
+
+  test.each([
+    ["hundreds of tries", [set("setChooseTries", 500), set("setChooseleafTries", 50), LEAVES]],
+    ["the maximum number of tries", [set("setChooseTries", MAX_TRIES), LEAVES], 1],
+    ["no tries at all", [set("setChooseTries", 0), LEAVES]],
+    ["huge leaf tries but no chooseleaf", [set("setChooseleafTries", 2e9), set("chooseFirstn", 0)]],
+    [
+      "huge local tries, which indep ignores",
+      [set("setChooseLocalTries", 2e9), set("chooseleafIndep", 0)],
+    ],
+  ])("with %s", (_, steps, itemCount = 10) => {
+    expect(checkCost(rule(...steps), {}, itemCount)).toBeUndefined();
+  });
+});
+
+describe("a rule's cost is rejected", () => {
+  test.each<[string, RuleStep[], Partial<Tunables>, number]>([
+    ["for choose_total_tries", rule(LEAVES), { chooseTotalTries: 2 ** 32 - 1 }, 1],
+    ["for set_choose_tries", rule(set("setChooseTries", 2 ** 31 - 1), LEAVES), {}, 2],
+    ["for set_chooseleaf_tries", rule(set("setChooseleafTries", 2 ** 31 - 1), LEAVES), {}, 2],
+    ["for local tries", rule(set("setChooseLocalTries", 2e6), LEAVES), {}, 2],
+    ["for fallback tries", rule(set("setChooseLocalFallbackTries", 2e6), LEAVES), {}, 2],
+    [
+      "for the product of tries and leaf tries",
+      rule(LEAVES),
+      { chooseTotalTries: 9000, chooseleafDescendOnce: 0 },
+      1,
+    ],
+    ["for a huge count", rule(set("chooseFirstn", 2e9)), {}, 1],
+    ["for indep tries", rule(set("setChooseTries", 2e9), set("chooseIndep", 1)), {}, 2],
+    [
+      "for the product of nested counts",
+      rule(...[1, 2, 3].map(() => set("chooseFirstn", 9000))),
+      {},
+      2,
+    ],
+    [
+      "for the sum of many steps",
+      rule(...Array.from({ length: 9 }, () => set("chooseIndep", 1))),
+      {
+        chooseTotalTries: 2 ** 21 - 1,
+      },
+      9,
+    ],
+  ])("%s, naming the step", (_, steps, tunables, step) => {
+    const problem = checkCost(steps, tunables);
+    expect(problem?.step).toBe(step);
+    expect(problem?.message).toMatch(/up to \d+ tries .* exceed the limit of \d+/);
+  });
+
+  test("at fewer tries if buckets are large", () => {
+    const steps = rule(set("setChooseTries", 100_000), LEAVES);
+    expect(checkCost(steps, {}, 1000)).toBeUndefined();
+    expect(checkCost(steps, {}, 60_000)?.message).toContain("in a bucket of 60000 items");
+  });
+});
+
+test("largestItemCount returns the size of the largest bucket", () => {
+  expect(largestItemCount(compileText(SAMPLE))).toBe(2);
+  expect(largestItemCount({ buckets: [] })).toBe(0);
+});
+
+const HUGE = 2 ** 31 - 1;
+
+describe("a map with excessive tries is rejected", () => {
+  test("in text, at the offending step", () => {
+    const text = SAMPLE.replace("step set_chooseleaf_tries 5", `step set_choose_tries ${HUGE}`);
+    const line = text.split("\n").findIndex((row) => row.includes("chooseleaf indep"));
+    expect(failureOf(() => compileText(text))).toMatchObject({
+      code: "LIMIT",
+      location: { line: line + 1, column: 7 },
+    });
+  });
+
+  test("in text, if a tunable is the cause", () => {
+    const text = SAMPLE.replace("choose_total_tries 50", `choose_total_tries ${HUGE}`);
+    expect(failureOf(() => compileText(text))).toMatchObject({
+      code: "LIMIT",
+      location: { line: 33, column: 7 },
+    });
+  });
+
+  test("in binary form, at the rule's offset", () => {
+    const map = compileText(SAMPLE);
+    const tunables = { ...map.tunables, chooseTotalTries: HUGE };
+    const bytes = encodeBinary({ ...map, tunables });
+    const { code, location, message } = failureOf(() => decodeBinary(bytes));
+    expect([code, message]).toEqual(["LIMIT", expect.stringContaining('step 2 of rule "all"')]);
+    const rules = encodeBinary({ ...map, rules: [] }).length;
+    expect(location).toEqual({ offset: expect.any(Number) });
+    expect((location as { offset: number }).offset).toBeLessThan(rules);
+  });
+});
+
+test("a mapping that exhausts a million tries still finishes quickly", () => {
+  const tries = `step set_chooseleaf_tries 1 step set_choose_tries ${MAX_TRIES / 16}`;
+  const local = "step set_choose_local_tries 0 step set_choose_local_fallback_tries 0";
+  const text = SAMPLE.replace("step take default\n", `${tries} ${local} step take default\n`);
+  const map: CrushMap = compileText(text);
+  // Only one device is in, so every try for the second replica fails.
+  const weights = Uint32Array.of(0x10000, 0, 0, 0);
+  const compiled = compile(map);
+  expect(compiled.doRule(0, 1, 2, weights)).toEqual([0]);
+});
+
+describe("CrushError", () => {
+  test.each([
+    [undefined, "too heavy"],
+    [{ line: 3, column: 7 }, "line 3, column 7: too heavy"],
+    [{ offset: 16 }, "at byte 16: too heavy"],
+  ])("at %j reads %s", (location, message) => {
+    expect(new CrushError("WEIGHT", "too heavy", location)).toMatchObject({
+      code: "WEIGHT",
+      location,
+      message,
+    });
+  });
+});
+
+describe("locateErrors", () => {
+  const location = (): { offset: number } => ({ offset: 5 });
+
+  test("adds a location to an error that has none", () => {
+    const body = (): never => {
+      throw new CrushError("LOOP", "around");
+    };
+    expect(() => locateErrors(location, body)).toThrow("at byte 5: around");
+  });
+
+  test("leaves located errors and other errors unchanged", () => {
+    for (const error of [new CrushError("LOOP", "x", { offset: 1 }), new RangeError("y")]) {
+      const body = (): never => {
+        throw error;
+      };
+      expect(() => locateErrors(location, body)).toThrow(error);
+    }
+  });
+});

@@ -17,7 +17,7 @@ function bucketOf(
   return makeBucket({ id: -3, type: 1, alg, hash, items, weights }, 1);
 }
 
-function shares(bucket: CrushBucket, draws: number): Map<number, number> {
+function measureShares(bucket: CrushBucket, draws: number): Map<number, number> {
   const counts = new Map<number, number>();
   for (let x = 0; x < draws; x++) {
     const item = chooseItem(bucket, x, 0);
@@ -28,48 +28,48 @@ function shares(bucket: CrushBucket, draws: number): Map<number, number> {
 
 describe("every algorithm", () => {
   test.each(ALGORITHMS)("%s gives equal items equal shares", (alg) => {
-    const counts = shares(bucketOf(alg, [ONE, ONE, ONE, ONE]), 4000);
+    const counts = measureShares(bucketOf(alg, [ONE, ONE, ONE, ONE]), 4000);
     for (const item of [0, 10, 20, 30]) expect(counts.get(item)).toBeCloseTo(0.25, 1);
   });
 
-  test.each(["list", "tree", "straw", "straw2"] as const)("%s weighs", (alg) => {
-    const counts = shares(bucketOf(alg, [ONE, 3 * ONE]), 4000);
+  test.each(["list", "tree", "straw", "straw2"] as const)("%s respects weights", (alg) => {
+    const counts = measureShares(bucketOf(alg, [ONE, 3 * ONE]), 4000);
     expect(counts.get(10)).toBeCloseTo(0.75, 1);
   });
 
-  test.each(["list", "tree", "straw2"] as const)("%s never takes weight 0", (alg) => {
-    const counts = shares(bucketOf(alg, [ONE, 0, ONE, 0]), 500);
+  test.each(["list", "tree", "straw2"] as const)("%s never chooses an item of weight 0", (alg) => {
+    const counts = measureShares(bucketOf(alg, [ONE, 0, ONE, 0]), 500);
     expect([...counts.keys()].sort()).toEqual([0, 20]);
   });
 
-  // Where all hashes are 0, so are all draws.
+  // An unknown hash type hashes everything to 0.
   test.each([
     ["uniform", 0],
     ["list", 30],
     ["tree", 0],
     ["straw", 0],
     ["straw2", 20],
-  ] as const)("%s is fixed under an unknown hash function", (alg, item) => {
+  ] as const)("%s always chooses the same item with an unknown hash type", (alg, item) => {
     const weights = alg === "uniform" ? [ONE, ONE, ONE, ONE] : [ONE, ONE, 4 * ONE, ONE];
     const bucket = bucketOf(alg, weights, { hash: 1 });
-    expect(new Set(shares(bucket, 50).keys())).toEqual(new Set([item]));
+    expect(new Set(measureShares(bucket, 50).keys())).toEqual(new Set([item]));
   });
 
   test.each([
     ["list", 0],
     ["straw", 0],
     ["straw2", 0],
-  ] as const)("%s falls to its first item if all weights are 0", (alg, item) => {
-    expect(new Set(shares(bucketOf(alg, [0, 0, 0]), 50).keys())).toEqual(new Set([item]));
+  ] as const)("%s chooses its first item if all weights are 0", (alg, item) => {
+    expect(new Set(measureShares(bucketOf(alg, [0, 0, 0]), 50).keys())).toEqual(new Set([item]));
   });
 
-  test("a tree whose weights lead beyond its items has no item there", () => {
+  test("a tree that selects past its items returns NONE", () => {
     expect(chooseItem(bucketOf("tree", [0, 0, 0]), 1, 0)).toBe(NONE);
   });
 });
 
 describe("a permutation", () => {
-  test("brings each item once in each run of r, the same ones again after", () => {
+  test("yields every item once per cycle of r", () => {
     fc.assert(
       fc.property(fc.constantFrom(...ALGORITHMS), fc.integer(), fc.nat(1e8), (alg, x, runs) => {
         const bucket = bucketOf(alg, [ONE, ONE, ONE, ONE, ONE]);
@@ -81,7 +81,7 @@ describe("a permutation", () => {
     );
   });
 
-  test("moves to a place what is as many steps on as the hash says", () => {
+  test("starts with the item that the hash selects", () => {
     const bucket = bucketOf("uniform", [ONE, ONE, ONE]);
     const first = permutationStep(bucket, 77, 0);
     expect(first).toBe(hash3(77, -3, 0) % 3);
@@ -92,10 +92,10 @@ describe("a permutation", () => {
 describe("straw2", () => {
   test("a weight of 32768.0 is negative and beats all others", () => {
     const bucket = bucketOf("straw2", [ONE, 0x80000000, 100 * ONE]);
-    expect(new Set(shares(bucket, 200).keys())).toEqual(new Set([10]));
+    expect(new Set(measureShares(bucket, 200).keys())).toEqual(new Set([10]));
   });
 
-  test("choose_args replace the weights of a position, the last for all further ones", () => {
+  test("choose_args override the weights per position, with the last set repeating", () => {
     const bucket = bucketOf("straw2", [ONE, ONE, ONE]);
     const args = {
       weightSets: [
@@ -111,15 +111,15 @@ describe("straw2", () => {
   test("choose_args replace the ids that are hashed, not the items that are returned", () => {
     const args = { weightSets: [], ids: [7, 8, 9] };
     const bucket = bucketOf("straw2", [ONE, ONE, ONE]);
-    const twin = bucketOf("straw2", [ONE, ONE, ONE], { items: args.ids });
+    const reference = bucketOf("straw2", [ONE, ONE, ONE], { items: args.ids });
     for (let x = 0; x < 100; x++) {
-      const index = twin.items.indexOf(chooseItem(twin, x, 0));
+      const index = reference.items.indexOf(chooseItem(reference, x, 0));
       expect(chooseItem(bucket, x, 0, args)).toBe(bucket.items[index]);
     }
   });
 });
 
-describe("in whole numbers of 64 bits", () => {
+describe("compared with a bigint reference", () => {
   const weight = fc.oneof(
     fc.constantFrom(0, 1, ONE),
     fc.integer({ min: 0, max: 8 * ONE }),
@@ -127,19 +127,19 @@ describe("in whole numbers of 64 bits", () => {
   );
   const weights = fc.array(weight, { minLength: 1, maxLength: 9 });
 
-  test.each(["list", "tree", "straw", "straw2"] as const)("%s chooses the same", (alg) => {
+  test.each(["list", "tree", "straw", "straw2"] as const)("%s chooses the same item", (alg) => {
     fc.assert(
       fc.property(weights, fc.integer(), fc.integer({ min: 0, max: 60 }), (list, x, r) => {
         const bucket = bucketOf(alg, list);
-        expect(chooseItem(bucket, x, r)).toBe(twin(bucket, x, r));
+        expect(chooseItem(bucket, x, r)).toBe(reference(bucket, x, r));
       }),
       { numRuns: 400 },
     );
   });
 });
 
-/** The definitions again, in integers as large as they get. */
-function twin(bucket: CrushBucket, x: number, r: number): number | undefined {
+/** Reference implementation in arbitrary-precision integers. */
+function reference(bucket: CrushBucket, x: number, r: number): number | undefined {
   const { id, items } = bucket;
   const low16 = (hash: number) => BigInt(hash & 0xffff);
   switch (bucket.alg) {

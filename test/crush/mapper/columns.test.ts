@@ -36,16 +36,16 @@ function rowsOf(columns: Columns, view: number): number[][] {
   return rows.map((row) => [item[row] ?? 0, hashId[row] ?? 0, weight[row] ?? 0]);
 }
 
-describe("the plan of a view", () => {
+describe("the straw2 strategy chosen for a bucket view", () => {
   const tooMany = new Array<number>(32769).fill(1);
   test.each<[what: string, plan: keyof typeof PLAN, bucket: CrushBucket]>([
     ["one item", "single", bucket(-1, [ONE])],
-    ["one item with weight", "single", bucket(-1, [0, ONE, 0])],
-    ["no item with weight", "single", bucket(-1, [0, 0])],
+    ["one item with a nonzero weight", "single", bucket(-1, [0, ONE, 0])],
+    ["only zero weights", "single", bucket(-1, [0, 0])],
     ["equal weights", "equal", bucket(-1, [ONE, 0, ONE])],
     ["equal weights at the limit", "equal", bucket(-1, [LN_STEP, LN_STEP])],
     ["equal weights above it", "weighted", bucket(-1, [LN_STEP + 1, LN_STEP + 1])],
-    ["more items than a key can count", "weighted", bucket(-1, tooMany)],
+    ["more items than MAX_EQUAL_ROWS", "weighted", bucket(-1, tooMany)],
     ["different weights", "weighted", bucket(-1, [ONE, ONE + 1])],
     ["a negative weight", "plain", bucket(-1, [ONE, 0x80000000])],
     ["an unknown hash function", "plain", bucket(-1, [ONE, ONE], "straw2", 1)],
@@ -59,8 +59,8 @@ describe("the plan of a view", () => {
   });
 });
 
-describe("columns", () => {
-  test("have a view's rows in pairs, without those of weight 0", () => {
+describe("the column layout's arrays", () => {
+  test("pad rows to pairs and omit zero weights", () => {
     const columns = flat([bucket(-1, [3, 0, 5, 7]), bucket(-2, [8, 9])]);
     expect(rowsOf(columns, 0)).toEqual([
       [10, 10, 3],
@@ -94,7 +94,7 @@ describe("columns", () => {
     expect(rowsOf(columns, 3)[0]).toEqual([10, 10, 6]);
   });
 
-  test("have what the search asks for by slot, empty slots included", () => {
+  test("have a type and size for every slot, including empty ones", () => {
     const columns = flat([bucket(-1, [ONE, ONE, ONE]), undefined, bucket(-3, [ONE], "list")]);
     expect([...columns.type]).toEqual([4, -1, 4]);
     expect([...columns.size]).toEqual([3, 0, 1]);

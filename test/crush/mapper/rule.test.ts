@@ -1,4 +1,6 @@
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { createPrng, randomU32 } from "../../../cluster/base/prng.ts";
 import { makeBucket } from "../../../crush/map/make-bucket.ts";
 import { LEGACY_TUNABLES, OPTIMAL_TUNABLES } from "../../../crush/map/tunables.ts";
 import {
@@ -8,7 +10,11 @@ import {
   type RuleStep,
   type Tunables,
 } from "../../../crush/map/types.ts";
+import { compile } from "../../../crush/mapper/compiled.ts";
+import { LN_STEP } from "../../../crush/mapper/ln-table.ts";
 import { doRule } from "../../../crush/mapper/rule.ts";
+import { flatMap } from "../flat-map.ts";
+import { randomMap } from "../random-map.ts";
 
 const ONE = 0x10000;
 const HOST = 1;
@@ -49,32 +55,32 @@ const take = step("take", ROOT);
 const emit = step("emit");
 
 describe("a rule", () => {
-  test("that takes and emits gives what it took", () => {
+  test("that takes and emits returns the taken item", () => {
     expect(run([take, emit])).toEqual([ROOT]);
     expect(run([step("take", 11), emit])).toEqual([11]);
   });
 
-  test.each([12, -6, NONE])("cannot take %i, which is not there", (item) => {
+  test.each([12, -6, NONE])("ignores a take of the unknown item %i", (item) => {
     expect(run([step("take", item), emit])).toEqual([]);
     expect(run([take, step("take", item), emit])).toEqual([ROOT]);
   });
 
-  test("emits nothing twice, and nothing without emit", () => {
+  test("emits the working set once, and only on emit", () => {
     expect(run([take, emit, emit])).toEqual([ROOT]);
     expect(run([take])).toEqual([]);
   });
 
-  test("never gives more than is asked for", () => {
+  test("returns at most resultMax items", () => {
     expect(run([take, emit, take, emit, take, emit], 2)).toEqual([ROOT, ROOT]);
     expect(run([take, step("chooseleafFirstn", 4, HOST), emit], 2)).toHaveLength(2);
     expect(run([take, emit], 0)).toEqual([]);
   });
 
-  test("that does not exist gives nothing", () => {
+  test("that does not exist returns nothing", () => {
     expect(doRule(mapWith([take, emit]), 1, 5, 3, ALL_IN)).toEqual([]);
   });
 
-  test("skips steps that it does not know", () => {
+  test("skips unknown steps", () => {
     expect(run([take, { op: 99, arg1: 1, arg2: 1 }, step("noop"), emit])).toEqual([ROOT]);
   });
 
@@ -85,7 +91,7 @@ describe("a rule", () => {
     expect(leaves.map(hostOf)).toEqual(hosts);
   });
 
-  test("chooses under each bucket that the step before chose", () => {
+  test("chooses under each bucket from the previous step", () => {
     const steps = [take, step("chooseFirstn", 2, HOST), step("chooseFirstn", 2, 0), emit];
     const devices = run(steps, 4);
     expect(new Set(devices).size).toBe(4);
@@ -99,21 +105,21 @@ describe("a rule", () => {
     [-1, 3, 2],
     [-3, 3, 0],
     [2, 3, 2],
-  ])("a count of %i means of %i asked for %i", (count, resultMax, expected) => {
+  ])("a count of %i with resultMax %i chooses %i", (count, resultMax, expected) => {
     expect(run([take, step("chooseFirstn", count, HOST), emit], resultMax)).toHaveLength(expected);
   });
 
-  test("drops devices that a further step should choose under", () => {
+  test("drops devices from the input of a choose step", () => {
     const steps = [take, step("chooseFirstn", 2, 0), step("chooseFirstn", 1, 0), emit];
     expect(run(steps)).toEqual([]);
   });
 
-  test("indep keeps the places of hosts that have no device in; firstn moves up", () => {
+  test("indep leaves a hole for a host that is out, whereas firstn closes the gap", () => {
     const indep = [take, step("chooseleafIndep", 4, HOST), emit];
-    const whole = run(indep, 4);
-    const out = whole[1] as number;
+    const allIn = run(indep, 4);
+    const out = allIn[1] as number;
     const weights = ALL_IN.map((weight, device) => (hostOf(device) === hostOf(out) ? 0 : weight));
-    expect(run(indep, 4, weights)).toEqual(whole.map((device) => (device === out ? NONE : device)));
+    expect(run(indep, 4, weights)).toEqual(allIn.map((device) => (device === out ? NONE : device)));
     const firstn = run([take, step("chooseleafFirstn", 4, HOST), emit], 4, weights);
     expect(firstn).toHaveLength(3);
     expect(firstn).not.toContain(NONE);
@@ -145,7 +151,7 @@ describe("settings", () => {
     expect(differs(step(op, without), tunables)).toBe(false);
   });
 
-  test("local tries keep a search for devices in the host of the one that was taken", () => {
+  test("local tries affect the choice of devices", () => {
     const devices = step("chooseFirstn", 4, 0);
     expect(differs(step("setChooseLocalTries", 2), OPTIMAL_TUNABLES, devices)).toBe(true);
     expect(differs(step("setChooseLocalTries", -1), OPTIMAL_TUNABLES, devices)).toBe(false);
@@ -164,9 +170,81 @@ describe("settings", () => {
     expect(differs(step("setChooseleafTries", 1), OPTIMAL_TUNABLES)).toBe(false);
   });
 
-  test("hold until the end of the rule and not into the next run", () => {
+  test("do not carry over to the next run", () => {
     const map = mapWith([take, leaves, emit, step("setChooseTries", 1)]);
     const first = doRule(map, 0, 9, 4, someOut);
     expect(doRule(map, 0, 9, 4, someOut)).toEqual(first);
+  });
+});
+
+const UNTOUCHED = 123456789;
+
+const allIn = (map: CrushMap) => new Uint32Array(map.maxDevices).fill(ONE);
+
+describe("the compiled map", () => {
+  test("matches doRule on random maps", () => {
+    fc.assert(
+      fc.property(fc.integer({ min: 0 }), (seed) => {
+        const { map, chooseArgs, deviceWeights } = randomMap(seed);
+        const compiled = compile(map, chooseArgs);
+        const prng = createPrng(seed);
+        for (let i = 0; i < 24; i++) {
+          const rule = i % map.rules.length;
+          const x = randomU32(prng);
+          const count = 1 + (i % 6);
+          const plain = doRule(map, rule, x, count, deviceWeights, chooseArgs);
+          expect(compiled.doRule(rule, x, count, deviceWeights), `rule ${rule} x ${x}`).toEqual(
+            plain,
+          );
+        }
+      }),
+      { numRuns: 400 },
+    );
+  });
+
+  // In large buckets the top two draws are often adjacent, which exercises tie-breaking.
+  test.each([
+    ["equal weights", 5001, () => ONE],
+    ["equal weights of 1, whose draws are logarithms", 5001, () => 1],
+    ["the largest weight for which ranks are exact", 71, () => LN_STEP],
+    ["equal weights above it", 71, () => 900 * ONE],
+    ["nearly equal weights", 2001, (i: number) => 30 * ONE + (i % 3)],
+    ["weights that differ", 2001, (i: number) => (1 + (i % 7)) * ONE],
+    ["some weights of 0", 2001, (i: number) => (i % 3) * ONE],
+  ])("matches doRule with %s on %i items", (_what, count, weightOf) => {
+    const map = flatMap(Array.from({ length: count }, (_, i) => weightOf(i)));
+    const compiled = compile(map);
+    for (let x = 0; x < 100_000 / count; x++) {
+      const plain = doRule(map, 0, x, 3, allIn(map));
+      expect(compiled.doRule(0, x, 3, allIn(map))).toEqual(plain);
+    }
+  });
+
+  test("mapInto writes only the requested range", () => {
+    const map = flatMap([ONE, ONE, ONE, ONE]);
+    const compiled = compile(map);
+    const result = new Int32Array(6).fill(UNTOUCHED);
+    const count = compiled.mapInto(0, 7, 3, allIn(map), result, 2);
+    const [a, b, c] = compiled.doRule(0, 7, 3, allIn(map));
+    expect(count).toBe(3);
+    expect([...result]).toEqual([UNTOUCHED, UNTOUCHED, a, b, c, UNTOUCHED]);
+  });
+
+  test("is not affected by earlier mappings", () => {
+    const { map, chooseArgs, deviceWeights } = randomMap(4711);
+    const compiled = compile(map, chooseArgs);
+    const mappings = () =>
+      [5, 1, 5, 6].flatMap((count) =>
+        [9, 8, 9, 7].map((x) => compiled.doRule(0, x, count, deviceWeights)),
+      );
+    expect(mappings()).toEqual(mappings());
+  });
+
+  test("returns nothing for an unknown rule or item", () => {
+    const map = flatMap([ONE]);
+    const steps = [{ op: OPCODE.take, arg1: -2, arg2: 0 }, ...(map.rules[0]?.steps.slice(1) ?? [])];
+    const compiled = compile({ ...map, rules: [{ ...map.rules[0], steps } as never] });
+    expect(compiled.doRule(0, 1, 3, allIn(map))).toEqual([]);
+    expect(compiled.doRule(1, 1, 3, allIn(map))).toEqual([]);
   });
 });

@@ -6,7 +6,7 @@ import { flatMap } from "../flat-map.ts";
 
 type Step = [op: keyof typeof OPCODE, arg1?: number, arg2?: number];
 
-/** The words of the program, a line for each step. */
+/** Returns the program as one array of words per step. */
 function program(
   steps: readonly Step[],
   tunables: Tunables = OPTIMAL_TUNABLES,
@@ -23,23 +23,31 @@ function program(
 
 const [TAKE, EMIT, FIRSTN, INDEP, END] = [0, 1, 2, 3, 4] as const;
 
-describe("the steps of a rule", () => {
-  // The words: kind, argument, replicas, tries, tries of the leaf, vary_r, stable.
+describe("simdProgram", () => {
+  // Words: kind, argument, replicas, tries, leaf tries, vary_r, stable.
   test.each<[what: string, steps: Step[], words: number[][]]>([
     ["nothing", [], []],
     ["take", [["take", -1]], [[TAKE, -1, 0, 0, 0, 0, 0]]],
-    ["take of what is not there", [["take", -2]], []],
+    ["take of an unknown item", [["take", -2]], []],
     ["emit", [["emit"]], [[EMIT, 0, 0, 0, 0, 0, 0]]],
     ["noop", [["noop"]], []],
     ["choose firstn", [["chooseFirstn", 2, 1]], [[FIRSTN, 1, 2, 51, 0, 1, 1]]],
     ["choose indep", [["chooseIndep", 2, 1]], [[INDEP, 1, 2, 51, 0, 1, 1]]],
     ["chooseleaf firstn", [["chooseleafFirstn", 2, 1]], [[FIRSTN, 1, 2, 51, 1, 1, 1]]],
     ["chooseleaf indep", [["chooseleafIndep", 2, 1]], [[INDEP, 1, 2, 51, 1, 1, 1]]],
-    ["as many as places", [["chooseFirstn", 0, 1]], [[FIRSTN, 1, 3, 51, 0, 1, 1]]],
-    ["fewer than places", [["chooseFirstn", -1, 1]], [[FIRSTN, 1, 2, 51, 0, 1, 1]]],
-    ["none of the places", [["chooseFirstn", -3, 1]], [[FIRSTN, 1, 0, 51, 0, 1, 1]]],
+    ["a count of 0 means resultMax", [["chooseFirstn", 0, 1]], [[FIRSTN, 1, 3, 51, 0, 1, 1]]],
     [
-      "settings, which hold from there on",
+      "a negative count is relative to resultMax",
+      [["chooseFirstn", -1, 1]],
+      [[FIRSTN, 1, 2, 51, 0, 1, 1]],
+    ],
+    [
+      "a count of -resultMax chooses nothing",
+      [["chooseFirstn", -3, 1]],
+      [[FIRSTN, 1, 0, 51, 0, 1, 1]],
+    ],
+    [
+      "settings apply to later steps",
       [
         ["chooseleafFirstn", 1, 1],
         ["setChooseTries", 9],
@@ -56,7 +64,7 @@ describe("the steps of a rule", () => {
       ],
     ],
     [
-      "settings that set nothing",
+      "out-of-range settings are ignored",
       [
         ["setChooseTries", 0],
         ["setChooseleafTries", 0],
@@ -72,7 +80,7 @@ describe("the steps of a rule", () => {
     expect(program(steps)).toEqual([...words, [END, 0, 0, 0, 0, 0, 0]]);
   });
 
-  test("a leaf has all tries where the map says not to descend once", () => {
+  test("without descend_once, a firstn leaf gets all the tries", () => {
     const tunables = { ...OPTIMAL_TUNABLES, chooseleafDescendOnce: 0 };
     const steps: Step[] = [
       ["chooseleafFirstn", 1, 1],
@@ -81,28 +89,32 @@ describe("the steps of a rule", () => {
     expect(program(steps, tunables)?.map((words) => words[4])).toEqual([51, 1, 0]);
   });
 
-  test("a rule that the map does not have has none", () => {
+  test("an unknown rule gives an empty program", () => {
     expect(simdProgram(flatMap([1]), 5, 3, () => 0)).toEqual(Int32Array.of(END, 0, 0, 0, 0, 0, 0));
   });
 });
 
-describe("a rule that retries within a bucket has no program", () => {
+describe("a rule with local retries has no program", () => {
   test.each<[what: string, steps: Step[], tunables: Tunables]>([
-    ["by the map", [["chooseFirstn", 1, 0]], LEGACY_TUNABLES],
+    ["set by tunables", [["chooseFirstn", 1, 0]], LEGACY_TUNABLES],
     [
-      "by a step",
+      "set by a step",
       [
         ["setChooseLocalTries", 1],
         ["chooseFirstn", 1, 0],
       ],
       OPTIMAL_TUNABLES,
     ],
-    ["exhaustively", [["setChooseLocalFallbackTries", 1], ["chooseFirstn"]], OPTIMAL_TUNABLES],
+    [
+      "set by a fallback step",
+      [["setChooseLocalFallbackTries", 1], ["chooseFirstn"]],
+      OPTIMAL_TUNABLES,
+    ],
   ])("%s", (_what, steps, tunables) => {
     expect(program(steps, tunables)).toBeUndefined();
   });
 
-  test("unless its own steps say that it does not", () => {
+  test("unless its steps disable them", () => {
     const steps: Step[] = [
       ["setChooseLocalTries", 0],
       ["setChooseLocalFallbackTries", 0],

@@ -1,16 +1,16 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { AdminWorld, HEALTH, json } from "./admin-world.ts";
+import { AdminFixture, HEALTH, json } from "./admin-fixture.ts";
 
-let world: AdminWorld;
+let fixture: AdminFixture;
 beforeAll(async () => {
-  world = await AdminWorld.start();
+  fixture = await AdminFixture.start();
 });
-afterAll(() => world.close());
+afterAll(() => fixture.close());
 
-test("buckets, usage, health and metrics are shown", async () => {
+test("reports buckets, usage, health and metrics", async () => {
   const settings = new Map();
   for (const name of ["one", "two"]) {
-    await world.gateway.buckets.create({
+    await fixture.gateway.buckets.create({
       tenant: "",
       name,
       owner: "bob",
@@ -21,17 +21,20 @@ test("buckets, usage, health and metrics are shown", async () => {
   const names: string[] = [];
   let after = "";
   do {
-    const page = json(await world.ask("GET", `/v1/buckets${after}`));
+    const page = json(await fixture.request("GET", `/v1/buckets${after}`));
     names.push(...page.buckets.map(({ name }: { name: string }) => name));
     after = page.next === undefined ? "" : `?after=${page.next}`;
   } while (after !== "");
   expect(names.toSorted()).toEqual(["one", "two"]);
   const usage = { objects: 0, bytes: 0 };
-  expect(json(await world.ask("GET", "/v1/buckets/one"))).toMatchObject({ owner: "bob", usage });
-  expect(json(await world.ask("GET", "/v1/users/bob/usage"))).toEqual(usage);
-  expect(json(await world.ask("GET", "/v1/health"))).toEqual(HEALTH);
-  world.gateway.observe({ operation: "GetObject", status: 200, ms: 3 });
-  expect((await world.ask("GET", "/v1/metrics")).text).toContain(
+  expect(json(await fixture.request("GET", "/v1/buckets/one"))).toMatchObject({
+    owner: "bob",
+    usage,
+  });
+  expect(json(await fixture.request("GET", "/v1/users/bob/usage"))).toEqual(usage);
+  expect(json(await fixture.request("GET", "/v1/health"))).toEqual(HEALTH);
+  fixture.gateway.observe({ operation: "GetObject", status: 200, ms: 3 });
+  expect((await fixture.request("GET", "/v1/metrics")).text).toContain(
     'kelp_s3_requests_total{operation="GetObject",status="200"} 1',
   );
 });

@@ -1,43 +1,51 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { AdminWorld, json, said } from "./admin-world.ts";
+import { AdminFixture, json, statusAndCode } from "./admin-fixture.ts";
 
-let world: AdminWorld;
+let fixture: AdminFixture;
 beforeAll(async () => {
-  world = await AdminWorld.start();
+  fixture = await AdminFixture.start();
 });
-afterAll(() => world.close());
+afterAll(() => fixture.close());
 
-test("a user is made, changed and removed, and its secret is shown once", async () => {
-  const made = await world.ask("POST", "/v1/users", { name: "alice", email: "a@example.com" });
-  expect([made.status, json(made)]).toMatchObject([201, { name: "alice", isAdmin: false }]);
-  const { secretKey } = json(made);
+test("creates, updates and deletes a user, and returns its secret key only once", async () => {
+  const created = await fixture.request("POST", "/v1/users", {
+    name: "alice",
+    email: "a@example.com",
+  });
+  expect([created.status, json(created)]).toMatchObject([201, { name: "alice", isAdmin: false }]);
+  const { secretKey } = json(created);
   expect(secretKey).toMatch(/^\w{40}$/);
   const quota = { bytesMax: 1_000 };
-  const changed = await world.ask("PATCH", "/v1/users/alice", { quota, isSuspended: true });
+  const changed = await fixture.request("PATCH", "/v1/users/alice", { quota, isSuspended: true });
   expect(json(changed)).toMatchObject({ email: "a@example.com", quota, isSuspended: true });
-  const further = json(await world.ask("POST", "/v1/users/alice/keys", { accessKey: "AK2" }));
-  expect(further.accessKey).toBe("AK2");
-  const shown = await world.ask("GET", "/v1/users/alice");
+  const secondKey = json(
+    await fixture.request("POST", "/v1/users/alice/keys", { accessKey: "AK2" }),
+  );
+  expect(secondKey.accessKey).toBe("AK2");
+  const shown = await fixture.request("GET", "/v1/users/alice");
   expect(json(shown).keys.map((key: object) => Object.keys(key))).toEqual([
     ["accessKey", "createdMs"],
     ["accessKey", "createdMs"],
   ]);
-  expect(shown.text + (await world.ask("GET", "/v1/users")).text).not.toContain(secretKey);
-  expect((await world.ask("DELETE", "/v1/users/alice/keys/AK2")).status).toBe(204);
-  expect(said(await world.ask("DELETE", "/v1/users/alice/keys/AK2"))).toEqual([404, "NOT_FOUND"]);
-  expect((await world.ask("DELETE", "/v1/users/alice")).status).toBe(204);
+  expect(shown.text + (await fixture.request("GET", "/v1/users")).text).not.toContain(secretKey);
+  expect((await fixture.request("DELETE", "/v1/users/alice/keys/AK2")).status).toBe(204);
+  expect(statusAndCode(await fixture.request("DELETE", "/v1/users/alice/keys/AK2"))).toEqual([
+    404,
+    "NOT_FOUND",
+  ]);
+  expect((await fixture.request("DELETE", "/v1/users/alice")).status).toBe(204);
   expect(
-    json(await world.ask("GET", "/v1/users")).map(({ name }: { name: string }) => name),
+    json(await fixture.request("GET", "/v1/users")).map(({ name }: { name: string }) => name),
   ).toEqual(["bob", "root"]);
 });
 
 test("re-creating a removed user needs reuseId", async () => {
-  const create = (flags = {}) => world.ask("POST", "/v1/users", { name: "dave", ...flags });
+  const create = (flags = {}) => fixture.request("POST", "/v1/users", { name: "dave", ...flags });
   await create();
-  await world.ask("DELETE", "/v1/users/dave");
-  expect(said(await create())).toEqual([409, "ID_RETIRED"]);
+  await fixture.request("DELETE", "/v1/users/dave");
+  expect(statusAndCode(await create())).toEqual([409, "ID_RETIRED"]);
   expect((await create({ reuseId: true })).status).toBe(201);
-  await world.ask("DELETE", "/v1/users/dave");
+  await fixture.request("DELETE", "/v1/users/dave");
 });
 
 test.each([
@@ -49,8 +57,11 @@ test.each([
   ["PATCH", "/v1/users/bob", { quota: { bytesMax: -1 } }, 400, "INVALID"],
   ["PATCH", "/v1/users/bob", { name: "carol" }, 400, "INVALID"],
   ["GET", "/v1/buckets?after=x", undefined, 400, "INVALID"],
-])("%s %s with %j changes nothing: %i %s", async (method, path, body, status, code) => {
-  const before = (await world.ask("GET", "/v1/users")).text;
-  expect(said(await world.ask(method, path, body))).toEqual([status, code]);
-  expect((await world.ask("GET", "/v1/users")).text).toBe(before);
-});
+])(
+  "%s %s with %j fails with %i %s and changes nothing",
+  async (method, path, body, status, code) => {
+    const before = (await fixture.request("GET", "/v1/users")).text;
+    expect(statusAndCode(await fixture.request(method, path, body))).toEqual([status, code]);
+    expect((await fixture.request("GET", "/v1/users")).text).toBe(before);
+  },
+);

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { addGatewayMetrics } from "../../../gateway/daemon/gateway-metrics.ts";
 
-test("each answer is counted, and how long it took", async () => {
+test("counts each request and records its latency", async () => {
   const metrics = new Metrics();
   const observe = addGatewayMetrics(metrics);
   observe({ operation: "PutObject", status: 200, ms: 4 });

@@ -1,4 +1,5 @@
-/** A gateway over any client of a cluster, and clients of S3 that send it signed requests without a socket between them. */
+/** Assembles a gateway over any cluster client, and S3 clients that call it without a socket. */
+
 import { Readable } from "node:stream";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
@@ -8,55 +9,66 @@ import { respond } from "../../../gateway/http/respond.ts";
 import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
 import { DocumentBudgets } from "../../../gateway/s3/body/read-document.ts";
 import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
-import { XmlParseQueue } from "../../../gateway/s3/xml/xml-parse-queue.ts";
+import { XmlParseQueue } from "../../../gateway/s3/xml/xml-reader.ts";
+import { UploadBudget } from "../../../gateway/service/object-data.ts";
+import {
+  ObjectService,
+  type ObjectServiceOptions,
+} from "../../../gateway/service/object-service.ts";
 import { Buckets } from "../../../gateway/store/buckets.ts";
-import type { Operating } from "../../../gateway/store/operation.ts";
+import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
-import { Readers } from "../../../gateway/store/readers.ts";
-import { UploadShares } from "../../../gateway/store/upload-shares.ts";
+import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
 import { newUser } from "../../../gateway/users/user.ts";
-import { UserIndex } from "../../../gateway/users/user-index.ts";
-import { type Reply, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
+import { UserIndex } from "../../../gateway/users/user-directory.ts";
+import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
 
 const HOST = "s3.test";
-export const ARRIVED = { ids: { requestId: "request", hostId: "host" } };
+export const REQUEST_IDS = { ids: { requestId: "request", hostId: "host" } };
 export const DAY_MS = 86_400_000;
 
-export interface Assembly<Client extends Operating> {
+export interface AssemblyOptions<Client extends OsdClient> {
   readonly client: Client;
   readonly clock: Clock;
   readonly log: Log;
   readonly pools: { readonly index: PoolId; readonly data: PoolId };
-  /** Of this gateway alone, and of the same length as all others. */
+  /** The gateway's name. It must be unique, and all gateways' names must have the same length. */
   readonly name: string;
   readonly users: UserIndex;
 }
 
-export function assembleGateway<Client extends Operating>({
+/** A gateway that also exposes the components behind its object service. */
+export type AssembledGateway<Client> = Gateway & ObjectServiceOptions & { readonly client: Client };
+
+export function assembleGateway<Client extends OsdClient>({
   client,
   clock,
   log,
   pools,
   name,
   users,
-}: Assembly<Client>): Gateway & { readonly client: Client } {
+}: AssemblyOptions<Client>): AssembledGateway<Client> {
   let count = 0;
   const newId = () => `${name}.${(count++).toString(36).padStart(8, "0")}`;
   const buckets = new Buckets({ client, clock, pool: pools.index, newId });
-  return {
-    client,
+  const parts = {
     buckets,
     quotas: new Quotas(buckets, clock),
     stripes: { client, pool: pools.data },
-    uploads: new UploadShares(),
-    documents: new DocumentBudgets(),
-    xmlQueue: new XmlParseQueue(),
-    readers: new Readers({ client, clock, pool: pools.index, name, log }),
+    uploads: new UploadBudget(),
+    readers: new ReadTracker({ client, clock, pool: pools.index, name, log }),
     users,
-    authenticator: new Authenticator({ keyOf: (accessKey) => users.byAccessKey(accessKey) }),
     clock,
     log,
     newId,
+  };
+  return {
+    ...parts,
+    client,
+    objects: new ObjectService(parts),
+    documents: new DocumentBudgets(),
+    xmlQueue: new XmlParseQueue(),
+    authenticator: new Authenticator({ findKey: (accessKey) => users.byAccessKey(accessKey) }),
     region: "us-east-1",
     domains: [HOST],
     publicUrls: [],
@@ -65,8 +77,11 @@ export function assembleGateway<Client extends Operating>({
   };
 }
 
-/** By name, with their tenants. A user's name is also the access key, and the secret one. */
-export function usersNamed(tenants: Readonly<Record<string, string>>): UserIndex {
+/**
+ * Creates users from a map of name to tenant. A user's access key and secret key both equal its
+ * name.
+ */
+export function createUserIndex(tenants: Readonly<Record<string, string>>): UserIndex {
   const users = new UserIndex();
   for (const [name, tenant] of Object.entries(tenants)) {
     const key = { accessKey: name, secretKey: new Secret(name), createdMs: 0 };
@@ -75,44 +90,51 @@ export function usersNamed(tenants: Readonly<Record<string, string>>): UserIndex
   return users;
 }
 
-/** "" sends unsigned requests. */
+/** Returns a client for the named user. With an empty name, requests are unsigned. */
 export function callerTo(gateway: Gateway, name: string): S3Caller {
-  return callerBy(gateway, name, async (request, bytes) => {
+  return createCaller(gateway, name, async (request, bytes) => {
     const body = Readable.from(bytes.byteLength === 0 ? [] : [bytes], { objectMode: false });
-    return await replyOf(await respond(gateway, { ...ARRIVED, request, body }));
+    return await bufferResponse(await respond(gateway, { ...REQUEST_IDS, request, body }));
   });
 }
 
-/** A client that withholds each request body until `wait`, called at the first read, resolves. */
+/**
+ * Returns a client that delays each request body. It calls `wait` when the gateway first reads the
+ * body, and sends the body once `wait` resolves.
+ */
 export function slowCallerTo(
   gateway: Gateway,
   name: string,
   wait: () => Promise<unknown>,
 ): S3Caller {
-  return callerBy(gateway, name, async (request, bytes) => {
+  return createCaller(gateway, name, async (request, bytes) => {
     async function* chunks(): AsyncGenerator<Uint8Array> {
       await wait();
       yield bytes;
     }
     const body = Readable.from(chunks(), { objectMode: false });
-    return await replyOf(await respond(gateway, { ...ARRIVED, request, body }));
+    return await bufferResponse(await respond(gateway, { ...REQUEST_IDS, request, body }));
   });
 }
 
-export function callerBy({ clock }: Pick<Gateway, "clock">, name: string, send: Send): S3Caller {
+export function createCaller(
+  { clock }: Pick<Gateway, "clock">,
+  name: string,
+  send: Send,
+): S3Caller {
   const credentials = name === "" ? undefined : { accessKey: name, secretKey: name };
   return new S3Caller({ host: HOST, credentials, wallMs: () => clock.wallMs(), send });
 }
 
-async function replyOf({
+async function bufferResponse({
   status,
   headers = {},
   body = "",
-}: Awaited<ReturnType<typeof respond>>): Promise<Reply> {
+}: Awaited<ReturnType<typeof respond>>): Promise<RawResponse> {
   if (typeof body === "string" || body instanceof Uint8Array) {
     return { status, headers, bytes: Buffer.from(body as string) };
   }
-  const pieces: Uint8Array[] = [];
-  for await (const piece of body) pieces.push(piece);
-  return { status, headers, bytes: Buffer.concat(pieces) };
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of body) chunks.push(chunk);
+  return { status, headers, bytes: Buffer.concat(chunks) };
 }

@@ -1,15 +1,15 @@
-/** A gateway with a port, for what only a socket can show. */
+/** A gateway that listens on a port, for tests that need a real socket. */
 import { once } from "node:events";
 import { Agent, request as httpRequest, type IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { S3Server, type Timeouts } from "../../../gateway/http/server.ts";
-import type { HttpRequest } from "../../../gateway/s3/protocol/http-request.ts";
-import { GatewayWorld } from "../s3/handlers/gateway-fixture.ts";
-import { type Reply, S3Caller } from "../s3/handlers/s3-caller.ts";
+import type { HttpRequest } from "../../../gateway/s3/protocol/request.ts";
+import { GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
+import { type RawResponse, S3Caller } from "../s3/handlers/s3-caller.ts";
 
-export class HttpWorld extends GatewayWorld<typeof realClock> {
+export class HttpFixture extends GatewayFixture<typeof realClock> {
   readonly #server: S3Server;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 50 });
   /** `host:port`. */
@@ -20,12 +20,12 @@ export class HttpWorld extends GatewayWorld<typeof realClock> {
     this.#server = new S3Server({ gateway: this.gateway, listen: "127.0.0.1:0", timeouts });
   }
 
-  /** With a bucket. */
-  static async start(timeouts: Partial<Timeouts> = {}): Promise<HttpWorld> {
-    const world = new HttpWorld(timeouts);
-    world.host = await world.#server.listen();
-    await world.caller().put("/bucket");
-    return world;
+  /** Starts the server and creates a bucket named "bucket". */
+  static async start(timeouts: Partial<Timeouts> = {}): Promise<HttpFixture> {
+    const fixture = new HttpFixture(timeouts);
+    fixture.host = await fixture.#server.listen();
+    await fixture.caller().put("/bucket");
+    return fixture;
   }
 
   async close(): Promise<void> {
@@ -33,24 +33,24 @@ export class HttpWorld extends GatewayWorld<typeof realClock> {
     await this.#server.close();
   }
 
-  /** As `caller`, but over HTTP. */
+  /** Like `caller`, but over HTTP. */
   client(name = "alice"): S3Caller {
     const credentials = name === "" ? undefined : { accessKey: name, secretKey: name };
     const { host } = this;
     return new S3Caller({ host, credentials, wallMs: Date.now, send: (...of) => this.send(...of) });
   }
 
-  async send(request: HttpRequest, body: Uint8Array): Promise<Reply> {
+  async send(request: HttpRequest, body: Uint8Array): Promise<RawResponse> {
     const [host = "", port = ""] = this.host.split(":");
     const { method, rawPath, rawQuery, headers } = request;
     const path = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;
     const options = { host, port, method, path, headers, agent: this.#agent };
     const sending = httpRequest(options);
     sending.end(body);
-    const [answer] = (await once(sending, "response")) as [IncomingMessage];
-    const { statusCode = 0 } = answer;
-    const bytes = await buffer(answer);
-    return { status: statusCode, headers: answer.headers as Reply["headers"], bytes };
+    const [response] = (await once(sending, "response")) as [IncomingMessage];
+    const { statusCode = 0 } = response;
+    const bytes = await buffer(response);
+    return { status: statusCode, headers: response.headers as RawResponse["headers"], bytes };
   }
 
   async connect(options: { readonly allowHalfOpen?: boolean } = {}): Promise<RawConnection> {
@@ -61,7 +61,7 @@ export class HttpWorld extends GatewayWorld<typeof realClock> {
   }
 }
 
-/** A client that writes what it wants. */
+/** A connection for sending arbitrary bytes. */
 export class RawConnection {
   readonly socket: Socket;
   text = "";
@@ -79,7 +79,7 @@ export class RawConnection {
     return this;
   }
 
-  /** The status of each answer, once there are so many or the server has closed the connection. */
+  /** Returns the response statuses once `count` have arrived or the connection is closed. */
   async statuses(count: number): Promise<readonly number[]> {
     for (;;) {
       const found = [...this.text.matchAll(/HTTP\/1\.1 (\d{3}) /g)].map(([, status]) =>
@@ -96,7 +96,7 @@ export class RawConnection {
   }
 }
 
-/** The beginning of a request as it is written: `headerText(signed)` and then its body. */
+/** Serializes the request line and headers. */
 export function headerText({ method, rawPath, rawQuery, headers }: HttpRequest): string {
   const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
   const path = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;

@@ -2,9 +2,9 @@ import { IncomingMessage } from "node:http";
 import { Socket } from "node:net";
 import fastify from "fastify";
 import { expect, test } from "vitest";
-import { listenAt, requestOf } from "../../../gateway/http/listen.ts";
+import { listenAt, toHttpRequest } from "../../../gateway/http/listen.ts";
 
-test("a port that is taken is said to be", async () => {
+test("fails with CANNOT_LISTEN if the port is in use", async () => {
   const [first, second] = [fastify(), fastify()];
   const address = await listenAt(first, "127.0.0.1:0");
   expect(address).toMatch(/^127\.0\.0\.1:[1-9]\d*$/);
@@ -16,23 +16,23 @@ test("a port that is taken is said to be", async () => {
   await second.close();
 });
 
-test("a request is taken as it was sent", () => {
+test("keeps the path and query as sent", () => {
   const message = new IncomingMessage(new Socket());
   Object.assign(message, { method: "GET", headers: { host: "s3", "set-cookie": ["a", "b"] } });
-  expect(requestOf(message, "/a%2Fb//?x=%20&y?")).toEqual({
+  expect(toHttpRequest(message, "/a%2Fb//?x=%20&y?")).toEqual({
     method: "GET",
     rawPath: "/a%2Fb//",
     rawQuery: "x=%20&y?",
     headers: { host: "s3", "set-cookie": "a, b" },
     remoteAddress: "",
   });
-  expect(requestOf(message, "/").rawQuery).toBe("");
+  expect(toHttpRequest(message, "/").rawQuery).toBe("");
   for (const [target, rawPath] of [
     ["http://s3:80/a//b?c", "/a//b"],
     ["HTTPS://s3", "/"],
     ["*", "*"],
   ] as const) {
-    expect(requestOf(message, target)).toMatchObject({ rawPath });
+    expect(toHttpRequest(message, target)).toMatchObject({ rawPath });
   }
 });
 

@@ -1,26 +1,26 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { chunkedBody, httpRequest, signV4 } from "../s3/auth/signer.ts";
-import { DATA_POOL } from "../store/toy-cluster.ts";
-import { HttpWorld, headerText } from "./http-fixture.ts";
+import { DATA_POOL } from "../store/fake-cluster.ts";
+import { HttpFixture, headerText } from "./http-fixture.ts";
 
 const ALICE = { accessKey: "alice", secretKey: "alice" };
-/** More than systems take on the way, and than a gateway reads ahead. */
+/** More data than the socket buffers and the gateway's read-ahead can hold. */
 const STRIPES = 6;
 
-let world: HttpWorld;
+let fixture: HttpFixture;
 beforeAll(async () => {
-  world = await HttpWorld.start();
+  fixture = await HttpFixture.start();
 });
-afterAll(() => world.close());
+afterAll(() => fixture.close());
 
 function signed(method: string, path: string, headers = {}, payload: string | Uint8Array = "") {
-  const request = httpRequest(method, `http://${world.host}${path}`, headers);
+  const request = httpRequest(method, `http://${fixture.host}${path}`, headers);
   return signV4(request, { ...ALICE, nowMs: Date.now() }, payload === "" ? undefined : payload);
 }
 
-test("an object comes back as it was sent, whatever its key", async () => {
-  const client = world.client();
+test("round-trips objects with unusual keys", async () => {
+  const client = fixture.client();
   const large = Buffer.alloc(9_000_000, "0123456789");
   for (const key of ["a", "a//b/", "../..", "%C3%A4%20%2B%25", "%3F"]) {
     const body = key === "a" ? large : Buffer.from(key);
@@ -35,48 +35,48 @@ test("an object comes back as it was sent, whatever its key", async () => {
   expect(head.headers).toMatchObject({ "content-length": "9000000", etag: head.etag });
 });
 
-test("chunks that are signed one by one can come in the chunks of HTTP, which end anywhere", async () => {
+test("accepts an aws-chunked body inside HTTP chunks with different boundaries", async () => {
   const signing = { ...ALICE, nowMs: Date.now() };
   const chunks = [Buffer.alloc(64 << 10, "0123456789"), Buffer.from("the end")];
   const object = Buffer.concat(chunks);
-  const url = `http://${world.host}/bucket/chunked`;
+  const url = `http://${fixture.host}/bucket/chunked`;
   const request = httpRequest("PUT", url, {
     "content-encoding": "aws-chunked",
     "transfer-encoding": "chunked",
     "x-amz-decoded-content-length": String(object.byteLength),
   });
-  const begun = signV4(request, signing, "STREAMING-AWS4-HMAC-SHA256-PAYLOAD");
-  const body = Buffer.from(chunkedBody(begun, signing, { chunks }));
+  const signedRequest = signV4(request, signing, "STREAMING-AWS4-HMAC-SHA256-PAYLOAD");
+  const body = Buffer.from(chunkedBody(signedRequest, signing, { chunks }));
   const altered = Buffer.from(body.toString().replace("the end", "The end"));
-  const connection = await world.connect();
+  const connection = await fixture.connect();
   for (const sent of [body, altered]) {
-    connection.write(headerText(begun));
+    connection.write(headerText(signedRequest));
     for (let start = 0; start < sent.byteLength; start += 9_999) {
-      const piece = sent.subarray(start, start + 9_999);
-      connection.write(`${piece.byteLength.toString(16)}\r\n`, piece, "\r\n");
+      const chunk = sent.subarray(start, start + 9_999);
+      connection.write(`${chunk.byteLength.toString(16)}\r\n`, chunk, "\r\n");
     }
     connection.write("0\r\n\r\n");
   }
   expect(await connection.statuses(2)).toEqual([200, 403]);
   connection.socket.destroy();
-  expect(object.equals((await world.client().get("/bucket/chunked")).bytes)).toBe(true);
+  expect(object.equals((await fixture.client().get("/bucket/chunked")).bytes)).toBe(true);
 });
 
-test("the type of an object is what its client says, whether or not there is such a type", async () => {
-  const client = world.client();
+test("returns the Content-Type verbatim, even if it is not valid", async () => {
+  const client = fixture.client();
   for (const type of ["text/plain", "text/plain; charset=latin1", "text/plain;charset", "folder"]) {
     for (const body of ["", "text"]) {
       await client.put("/bucket/typed", body, { "content-type": type });
       const found = await client.get("/bucket/typed");
-      const { "content-type": said, "content-length": length } = found.headers;
-      expect([said, found.text, length]).toEqual([type, body, String(body.length)]);
+      const { "content-type": returned, "content-length": length } = found.headers;
+      expect([returned, found.text, length]).toEqual([type, body, String(body.length)]);
     }
   }
 });
 
-test("who waits for a word to go on gets it, or is refused without a body", async () => {
+test("sends 100 Continue before reading the body", async () => {
   const expecting = { expect: "100-continue", "content-length": "4" };
-  const connection = await world.connect();
+  const connection = await fixture.connect();
   connection.write(headerText(signed("PUT", "/bucket/continued", expecting, "UNSIGNED-PAYLOAD")));
   expect(await connection.statuses(1)).toEqual([100]);
   connection.write("text");
@@ -85,22 +85,22 @@ test("who waits for a word to go on gets it, or is refused without a body", asyn
 });
 
 test.each([4, 5_000_000])(
-  "after a refusal without the body of %d bytes, nobody can tell a body from a request",
+  "closes the connection after rejecting a request that withheld its body of %d bytes",
   async (size) => {
     const expecting = { expect: "100-continue", "content-length": String(size) };
-    const refused = await world.connect();
-    refused.write(headerText(signed("PUT", "/none/key", expecting, "UNSIGNED-PAYLOAD")));
-    const text = await refused.closed();
+    const rejected = await fixture.connect();
+    rejected.write(headerText(signed("PUT", "/none/key", expecting, "UNSIGNED-PAYLOAD")));
+    const text = await rejected.closed();
     expect(text.match(/HTTP\/1.1 \d+/g)).toEqual(["HTTP/1.1 404"]);
   },
 );
 
-test("a connection goes on after a refusal, unless too much of a body is left", async () => {
+test("keeps the connection open after an error unless the unread body is large", async () => {
   for (const [size, statuses] of [
     [500_000, [404, 200]],
     [5_000_000, [404]],
   ] as const) {
-    const connection = await world.connect();
+    const connection = await fixture.connect();
     const length = { "content-length": String(size) };
     const put = signed("PUT", "/none/key", length, "UNSIGNED-PAYLOAD");
     connection.write(headerText(put), Buffer.alloc(size), headerText(signed("GET", "/bucket")));
@@ -109,8 +109,8 @@ test("a connection goes on after a refusal, unless too much of a body is left", 
   }
 });
 
-test("a body that was refused in its middle does not hold up what follows", async () => {
-  const connection = await world.connect();
+test("drains a partly read body so that the next request is served", async () => {
+  const connection = await fixture.connect();
   const body = Buffer.alloc(900_000);
   const headers = {
     "content-length": String(body.byteLength),
@@ -122,8 +122,8 @@ test("a body that was refused in its middle does not hold up what follows", asyn
   connection.socket.destroy();
 });
 
-test("requests that are sent without waiting for answers are carried out in their order", async () => {
-  const connection = await world.connect();
+test("executes pipelined requests in order", async () => {
+  const connection = await fixture.connect();
   const length = { "content-length": "4" };
   for (const key of ["1", "2", "3"]) {
     const path = `/bucket/pipelined-${key}`;
@@ -136,35 +136,35 @@ test("requests that are sent without waiting for answers are carried out in thei
   connection.socket.destroy();
 });
 
-test("whoever sends ever more requests without waiting for answers is cut off", async () => {
-  const connection = await world.connect();
+test("disconnects a client that pipelines too many requests", async () => {
+  const connection = await fixture.connect();
   connection.write("GET / HTTP/1.1\r\nhost: x\r\n\r\n".repeat(1_000));
   await connection.closed();
   expect((await connection.statuses(1_000)).length).toBeLessThan(1_000);
-  expect((await world.client().get("/")).outcome).toBe("200");
+  expect((await fixture.client().get("/")).outcome).toBe("200");
 });
 
-describe("clients that are slow", () => {
-  // The server hangs up first, and a client that does not mind would keep the connection.
-  test("with their headers are told so, and cut off though they go on", async () => {
-    const impatient = await HttpWorld.start({ headersMs: 200, lingerMs: 200 });
-    const connection = await impatient.connect({ allowHalfOpen: true });
+describe("slow clients", () => {
+  // allowHalfOpen keeps the client's side open after the server's FIN.
+  test("slow headers get RequestTimeout, and the connection is closed", async () => {
+    const strict = await HttpFixture.start({ headersMs: 200, lingerMs: 200 });
+    const connection = await strict.connect({ allowHalfOpen: true });
     connection.write("GET /bucket HTTP/1.1\r\nx-slow: ");
     const sending = setInterval(() => connection.write("x"), 20);
     const text = await connection.closed().finally(() => clearInterval(sending));
     expect(text).toMatch(/^HTTP\/1.1 400 .*<Code>RequestTimeout<\/Code>/s);
-    await impatient.close();
+    await strict.close();
   });
 
-  test("to read are not read ahead for, and still get everything", async () => {
+  test("a slow reader applies backpressure and receives the whole object", async () => {
     const size = STRIPES * STRIPE_BYTES;
-    await world.client().put("/bucket/large", Buffer.alloc(size));
-    const readCount = countStripes(world);
-    const slow = await world.connect();
+    await fixture.client().put("/bucket/large", Buffer.alloc(size));
+    const readCount = countStripes(fixture);
+    const slow = await fixture.connect();
     slow.socket.pause();
     slow.write(headerText(signed("GET", "/bucket/large")));
-    // Meanwhile another gets all of it, so there was time for that.
-    expect((await world.client().get("/bucket/large")).bytes.byteLength).toBe(size);
+    // A full download by another client gives the gateway time to read ahead.
+    expect((await fixture.client().get("/bucket/large")).bytes.byteLength).toBe(size);
     expect(readCount() - STRIPES).toBeLessThan(STRIPES);
     slow.socket.resume();
     let received = 0;
@@ -178,23 +178,23 @@ describe("clients that are slow", () => {
     slow.socket.destroy();
   });
 
-  test("and read nothing at all are cut off", async () => {
-    const impatient = await HttpWorld.start({ unreadMs: 200 });
+  test("a client that stops reading is disconnected", async () => {
+    const strict = await HttpFixture.start({ unreadMs: 200 });
     const size = STRIPES * STRIPE_BYTES;
-    await impatient.caller().put("/bucket/large", Buffer.alloc(size));
-    const letGo = untilLetGo(impatient);
-    const connection = await impatient.connect();
+    await strict.caller().put("/bucket/large", Buffer.alloc(size));
+    const readEnded = waitForReadEnd(strict);
+    const connection = await strict.connect();
     connection.socket.pause();
     connection.write(headerText(signed("GET", "/bucket/large")));
-    await letGo;
+    await readEnded;
     connection.socket.resume();
     expect((await connection.closed()).length).toBeLessThan(size);
-    await impatient.close();
+    await strict.close();
   });
 });
 
-/** How many stripes were read since. */
-function countStripes({ gateway: { client } }: HttpWorld): () => number {
+/** Returns a function that reports the number of stripe operations since this call. */
+function countStripes({ gateway: { client } }: HttpFixture): () => number {
   let count = 0;
   const operate = client.operate.bind(client);
   client.operate = (at, ...others) => {
@@ -204,13 +204,13 @@ function countStripes({ gateway: { client } }: HttpWorld): () => number {
   return () => count;
 }
 
-/** Resolves when a read of an object has ended, in whatever way. */
-function untilLetGo({ gateway: { readers } }: HttpWorld): Promise<void> {
+/** Resolves when a streamed read ends, whether or not it succeeded. */
+function waitForReadEnd({ gateway: { readers } }: HttpFixture): Promise<void> {
   return new Promise((resolve) => {
-    const held = readers.held.bind(readers);
-    readers.held = async function* (read, pieces) {
+    const endAfter = readers.endAfter.bind(readers);
+    readers.endAfter = async function* (read, chunks) {
       try {
-        yield* held(read, pieces);
+        yield* endAfter(read, chunks);
       } finally {
         resolve();
       }
@@ -218,9 +218,10 @@ function untilLetGo({ gateway: { readers } }: HttpWorld): Promise<void> {
   });
 }
 
-// Its connection is idle only when the others were closed already, and stays for as long as keep-alive lasts.
-test("what is being answered when the gateway stops is answered, and then it stops", async () => {
-  const stopping = await HttpWorld.start();
+// This connection becomes idle only after shutdown has begun, and must not stay open for
+// keep-alive.
+test("shutdown finishes requests in flight and then closes their connections", async () => {
+  const stopping = await HttpFixture.start();
   await stopping.client().put("/bucket/key", Buffer.alloc(20_000_000, "x"));
   const connection = await stopping.connect();
   const get = httpRequest("GET", `http://${stopping.host}/bucket/key`);
@@ -236,9 +237,9 @@ test("what is being answered when the gateway stops is answered, and then it sto
 });
 
 test("requests pipelined behind a 503 get 503 at once, and later ones are served", async () => {
-  const connection = await world.connect();
+  const connection = await fixture.connect();
   const request = headerText(signed("GET", "/bucket/missing"));
-  world.gateway.client.loseAnswerTo(() => true);
+  fixture.gateway.client.dropResponseTo(() => true);
   connection.write(request.repeat(3));
   await connection.statuses(3);
   connection.write(request);

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import type { Stat } from "../../../cluster/zookeeper/protocol/node-records.ts";
+import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
 import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
-import { ToyClock } from "../store/toy-cluster.ts";
+import { FakeClock } from "../store/fake-cluster.ts";
 
 test.each([
   ["reports a fast clock", -90_000, 0, ["the gateway on h1 is 90 s ahead of the leading monitor"]],
@@ -12,11 +12,11 @@ test.each([
   ["does not mistake latency for skew", 90_000, 180_000, []],
   ["does not mistake a failed request for skew", undefined, 0, []],
 ])("%s", async (_, monitorOffsetMs, latencyMs, expected) => {
-  const clock = new ToyClock();
+  const clock = new FakeClock();
   const setData = async () => {
     if (monitorOffsetMs === undefined) throw new ClusterError("TIMEOUT", "no quorum");
     const mtime = clock.wallMs() + monitorOffsetMs;
-    clock.pass(latencyMs);
+    clock.advance(latencyMs);
     return { mtime } as Stat;
   };
   const alerts = new JobAlerts();

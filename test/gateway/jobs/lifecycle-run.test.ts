@@ -1,27 +1,27 @@
 import { describe, expect, test, vi } from "vitest";
 import {
   DAY_MS,
-  divide,
-  type GatewayWorld,
+  ENABLE_VERSIONING,
+  type GatewayFixture,
+  presplitIndex,
   startBucket,
-  VERSIONED,
 } from "../s3/handlers/gateway-fixture.ts";
 import type { S3Caller } from "../s3/handlers/s3-caller.ts";
-import { ToyClock } from "../store/toy-cluster.ts";
+import { FakeClock } from "../store/fake-cluster.ts";
 
 const rules = (...some: readonly string[]) =>
   `<LifecycleConfiguration>${some.map((rule) => `<Rule><Status>Enabled</Status>${rule}</Rule>`).join("")}</LifecycleConfiguration>`;
 const EXPIRES = "<Filter/><Expiration><Days>1</Days></Expiration>";
 
-/** By a gateway of its own. */
-async function run(world: GatewayWorld, gateway = world.startGateway()): Promise<void> {
-  expect(await world.runLifecycle(gateway)).toEqual([]);
+/** Runs the job, by default on a new gateway, and expects no alerts. */
+async function run(fixture: GatewayFixture, gateway = fixture.startGateway()): Promise<void> {
+  expect(await fixture.runLifecycle(gateway)).toEqual([]);
 }
 
-test("what is old enough goes, in every shard, and only by the rules that fit", async () => {
-  const world = await startBucket();
-  await divide(world, "k");
-  const alice = world.caller();
+test("expires old objects that match a rule, in every shard", async () => {
+  const fixture = await startBucket();
+  await presplitIndex(fixture, "k");
+  const alice = fixture.caller();
   const tagged = "<Tag><Key>keep</Key><Value>no</Value></Tag>";
   const expires = "<Expiration><Days>1</Days></Expiration>";
   await alice.put(
@@ -34,18 +34,18 @@ test("what is old enough goes, in every shard, and only by the rules that fit", 
   for (const key of ["a", "log/1", "log/2", "z"]) await alice.put(`/bucket/${key}`, key);
   await alice.put("/bucket/tagged", "x", { "x-amz-tagging": "keep=no" });
   await alice.put("/bucket/other", "x", { "x-amz-tagging": "keep=yes" });
-  await run(world);
+  await run(fixture);
   expect((await alice.get("/bucket")).all("Key")).toHaveLength(6);
-  world.clock.pass(2 * DAY_MS);
+  fixture.clock.advance(2 * DAY_MS);
   await alice.put("/bucket/log/new", "x");
-  await run(world);
+  await run(fixture);
   expect((await alice.get("/bucket")).all("Key")).toEqual(["a", "log/new", "other", "z"]);
 });
 
-test("versions that were replaced go, then the delete marker that hides nothing any more", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
-  await alice.put("/bucket?versioning", VERSIONED);
+test("expires noncurrent versions, and then the lone delete marker", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   await alice.put(
     "/bucket?lifecycle",
     rules(
@@ -55,45 +55,45 @@ test("versions that were replaced go, then the delete marker that hides nothing 
   );
   for (const text of ["1", "2"]) await alice.put("/bucket/kept", text);
   await alice.put("/bucket/deleted", "1");
-  world.clock.pass(5 * DAY_MS);
-  // It is old, but was replaced only now.
+  fixture.clock.advance(5 * DAY_MS);
+  // Version 2 is old, but becomes noncurrent only now.
   await alice.put("/bucket/kept", "3");
   await alice.delete("/bucket/deleted");
   const versions = async () => (await alice.get("/bucket?versions")).all("Key");
-  await run(world);
+  await run(fixture);
   expect(await versions()).toEqual(["deleted", "deleted", "kept", "kept"]);
-  world.clock.pass(2 * DAY_MS);
-  await run(world);
-  await run(world);
+  fixture.clock.advance(2 * DAY_MS);
+  await run(fixture);
+  await run(fixture);
   expect(await versions()).toEqual(["kept"]);
   expect((await alice.get("/bucket/kept")).text).toBe("3");
 });
 
-test("uploads that nobody completes are aborted, and younger ones are not", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
+test("aborts only those multipart uploads that are old enough", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
   const begin = async () => (await alice.post("/bucket/key?uploads")).one("UploadId");
   const abort =
     "<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
   await alice.put("/bucket?lifecycle", rules(`<Filter/>${abort}`));
   await begin();
-  world.clock.pass(3 * DAY_MS);
+  fixture.clock.advance(3 * DAY_MS);
   const young = await begin();
-  await run(world);
+  await run(fixture);
   expect((await alice.get("/bucket?uploads")).all("UploadId")).toEqual([young]);
 });
 
-test("a bucket that goes away meanwhile is no trouble", async () => {
-  const world = await startBucket("key");
-  const alice = world.caller();
+test("tolerates a bucket that is deleted during the run", async () => {
+  const fixture = await startBucket("key");
+  const alice = fixture.caller();
   await alice.put("/bucket?lifecycle", rules(EXPIRES));
-  world.clock.pass(3 * DAY_MS);
-  const gateway = world.startGateway();
+  fixture.clock.advance(3 * DAY_MS);
+  const gateway = fixture.startGateway();
   gateway.client.before("expireVersion", async () => {
     await alice.delete("/bucket/key");
     expect((await alice.delete("/bucket")).outcome).toBe("204");
   });
-  await run(world, gateway);
+  await run(fixture, gateway);
   expect((await alice.get("/")).all("Name")).toEqual([]);
 });
 
@@ -126,82 +126,84 @@ test.each<[string, string, number, Change]>([
   ["the rules are deleted", EXPIRES, 1, (alice) => alice.delete("/bucket?lifecycle")],
   ["the rules are replaced", EXPIRES, 1, (alice) => alice.put("/bucket?lifecycle", rules(ABORTS))],
 ])("an expiration in flight has no effect if %s", async (_, rule, count, change) => {
-  const world = await startBucket();
-  await divide(world, "b");
-  const alice = world.caller();
-  await alice.put("/bucket?versioning", VERSIONED);
+  const fixture = await startBucket();
+  await presplitIndex(fixture, "b");
+  const alice = fixture.caller();
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   await alice.put("/bucket?lifecycle", rules(rule));
   const versions: string[] = [];
   while (versions.length < count) {
     const { versionId } = await alice.put("/bucket/key", "x", { "x-amz-tagging": "keep=no" });
     versions.push(`/bucket/key?versionId=${versionId}`);
   }
-  world.clock.pass(3 * DAY_MS);
-  const gateway = world.startGateway();
+  fixture.clock.advance(3 * DAY_MS);
+  const gateway = fixture.startGateway();
   let expected = "";
   gateway.client.before("expireVersion", async () => {
     await change(alice, versions);
     expected = (await alice.get("/bucket?versions")).text;
   });
-  await run(world, gateway);
+  await run(fixture, gateway);
   expect((await alice.get("/bucket?versions")).text).toBe(expected);
 });
 
 test("one run removes all noncurrent versions beyond those to retain", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
-  await alice.put("/bucket?versioning", VERSIONED);
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   await alice.put("/bucket?lifecycle", rules(KEEPS_ONE));
   for (const size of [1, 2, 3, 4, 5]) await alice.put("/bucket/key", "x".repeat(size));
-  world.clock.pass(3 * DAY_MS);
-  await run(world);
+  fixture.clock.advance(3 * DAY_MS);
+  await run(fixture);
   expect((await alice.get("/bucket?versions")).all("Size")).toEqual(["5", "4"]);
 });
 
 /** Two shards with an object each, and an upload. All expire after a day. */
 async function startExpiring(writerOffsetMs = 0) {
-  const world = await startBucket();
-  await divide(world, "k");
-  const writer = world.caller("alice", skewedGateway(world, writerOffsetMs));
+  const fixture = await startBucket();
+  await presplitIndex(fixture, "k");
+  const writer = fixture.caller("alice", skewedGateway(fixture, writerOffsetMs));
   await writer.put("/bucket?lifecycle", rules(EXPIRES, ABORTS));
   for (const key of ["a", "z"]) await writer.put(`/bucket/${key}`, key);
   await writer.post("/bucket/upload?uploads");
   const list = async (query: string) => (await writer.get(`/bucket${query}`)).all("Key");
-  return { world, remaining: async () => [...(await list("")), ...(await list("?uploads"))] };
+  return { fixture, remaining: async () => [...(await list("")), ...(await list("?uploads"))] };
 }
 
-function skewedGateway(world: GatewayWorld, offsetMs: number) {
-  const clock = new ToyClock();
-  clock.pass(world.clock.nowMs() + offsetMs);
-  return world.startGateway(clock);
+function skewedGateway(fixture: GatewayFixture, offsetMs: number) {
+  const clock = new FakeClock();
+  clock.advance(fixture.clock.nowMs() + offsetMs);
+  return fixture.startGateway(clock);
 }
 
 test("an upload is not aborted by a rule that has been deleted", async () => {
-  const { world, remaining } = await startExpiring();
-  world.clock.pass(3 * DAY_MS);
-  const gateway = world.startGateway();
-  gateway.client.before("expireUpload", () => world.caller().delete("/bucket?lifecycle"));
-  await run(world, gateway);
+  const { fixture, remaining } = await startExpiring();
+  fixture.clock.advance(3 * DAY_MS);
+  const gateway = fixture.startGateway();
+  gateway.client.before("expireUpload", () => fixture.caller().delete("/bucket?lifecycle"));
+  await run(fixture, gateway);
   expect(await remaining()).toEqual(["upload"]);
 });
 
 test("a run continues after an unrelated setting changes", async () => {
-  const { world, remaining } = await startExpiring();
-  world.clock.pass(3 * DAY_MS);
-  const gateway = world.startGateway();
-  gateway.client.before("expireVersion", () => world.caller().put("/bucket?versioning", VERSIONED));
-  await run(world, gateway);
+  const { fixture, remaining } = await startExpiring();
+  fixture.clock.advance(3 * DAY_MS);
+  const gateway = fixture.startGateway();
+  gateway.client.before("expireVersion", () =>
+    fixture.caller().put("/bucket?versioning", ENABLE_VERSIONING),
+  );
+  await run(fixture, gateway);
   expect(await remaining()).toEqual([]);
 });
 
 test("a failing bucket or shard raises an alert and does not stop the others", async () => {
-  const { world, remaining } = await startExpiring();
-  await world.caller().put("/other");
-  world.clock.pass(3 * DAY_MS);
-  const gateway = world.startGateway();
-  gateway.client.loseAnswerTo(() => true);
+  const { fixture, remaining } = await startExpiring();
+  await fixture.caller().put("/other");
+  fixture.clock.advance(3 * DAY_MS);
+  const gateway = fixture.startGateway();
+  gateway.client.dropResponseTo(() => true);
   gateway.client.before("listVersions", () => Promise.reject(new Error("corrupt row")));
-  expect(await world.runLifecycle(gateway)).toEqual([
+  expect(await fixture.runLifecycle(gateway)).toEqual([
     expect.stringMatching(/^bucket other: /),
     expect.stringMatching(/^bucket bucket, shard .*: corrupt row$/),
   ]);
@@ -215,24 +217,24 @@ describe("clock skew", () => {
     ["OSD", 40 * DAY_MS],
     ["gateway", -40 * DAY_MS],
   ])("a slow %s clock does not make new data look old", async (_, offsetMs) => {
-    const { world, remaining } = await startExpiring(offsetMs);
-    world.clock.pass(Math.max(0, offsetMs));
-    await run(world);
+    const { fixture, remaining } = await startExpiring(offsetMs);
+    fixture.clock.advance(Math.max(0, offsetMs));
+    await run(fixture);
     expect(await remaining()).toEqual(ALL);
   });
 
   test("a gateway whose clock runs ahead deletes nothing and raises an alert", async () => {
-    const { world, remaining } = await startExpiring();
-    await world.caller().delete("/bucket/z");
+    const { fixture, remaining } = await startExpiring();
+    await fixture.caller().delete("/bucket/z");
     const alert = expect.stringContaining("the gateway is 259200 s ahead");
-    expect(await world.runLifecycle(skewedGateway(world, 3 * DAY_MS))).toEqual([alert, alert]);
+    expect(await fixture.runLifecycle(skewedGateway(fixture, 3 * DAY_MS))).toEqual([alert, alert]);
     expect(await remaining()).toEqual(["a", "upload"]);
   });
 
   test("lifecycle pauses while the cluster reports it", async () => {
-    const { world, remaining } = await startExpiring();
-    world.clock.pass(3 * DAY_MS);
-    expect(await world.runLifecycle(world.gateway, async () => true)).toEqual([
+    const { fixture, remaining } = await startExpiring();
+    fixture.clock.advance(3 * DAY_MS);
+    expect(await fixture.runLifecycle(fixture.gateway, async () => true)).toEqual([
       "paused until CLOCK_SKEW is resolved",
     ]);
     expect(await remaining()).toEqual(ALL);
@@ -240,11 +242,11 @@ describe("clock skew", () => {
 });
 
 test("yields to the event loop while it evaluates many rules", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
+  const fixture = await startBucket();
+  const alice = fixture.caller();
   await alice.put("/bucket?lifecycle", rules(...Array(1_000).fill(EXPIRES)));
   for (let key = 0; key < 20; key++) await alice.put(`/bucket/${key}`, "x");
-  const soon = vi.spyOn(world.clock, "soon");
-  await run(world);
+  const soon = vi.spyOn(fixture.clock, "soon");
+  await run(fixture);
   expect(soon).toHaveBeenCalledTimes(10);
 });

@@ -1,38 +1,40 @@
+import fc from "fast-check";
 import { expect, test } from "vitest";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { ShardRanges } from "../../../gateway/store/bucket-index.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
-import { divide, during, startBucket } from "../s3/handlers/gateway-fixture.ts";
-import { INDEX_POOL } from "./toy-cluster.ts";
+import { presplitIndex, runUntilDone, startBucket } from "../s3/handlers/gateway-fixture.ts";
+import { INDEX_POOL } from "./fake-cluster.ts";
 
 const NAME = { tenant: "", name: "bucket" };
 const CURRENT = { which: { type: "current" } } as const;
 
-test("a key is found wherever it went, and asked for there from then on", async () => {
-  const world = await startBucket();
-  await divide(world, "g", "p");
-  for (const key of ["a", "h", "z"]) await world.caller().put(`/bucket/${key}`, key);
-  const gateway = world.startGateway();
+test("follows shard links to find a key, and caches the ranges", async () => {
+  const fixture = await startBucket();
+  await presplitIndex(fixture, "g", "p");
+  for (const key of ["a", "h", "z"]) await fixture.caller().put(`/bucket/${key}`, key);
+  const gateway = fixture.startGateway();
   const { index } = await gateway.buckets.get(NAME);
-  const asked: string[] = [];
+  const called: string[] = [];
   const operate = gateway.client.operate.bind(gateway.client);
   gateway.client.operate = (at, steps, options) => {
-    asked.push(at.object.slice(-1));
+    called.push(at.object.slice(-1));
     return operate(at, steps, options);
   };
   const find = async (key: string) => {
-    asked.length = 0;
-    expect(await index.atKey(indexClass.get, key, CURRENT)).toMatchObject({ isCurrent: true });
-    return asked.join("");
+    called.length = 0;
+    expect(await index.callByKey(indexClass.get, key, CURRENT)).toMatchObject({ isCurrent: true });
+    return called.join("");
   };
-  // Who has not the key says who stands behind.
+  // Each wrong shard costs a failed call and a header read.
   expect(await find("z")).toBe("00112");
   expect([await find("z"), await find("h"), await find("a")]).toEqual(["2", "1", "0"]);
 });
 
-test("a key that is moving is waited for, but not for ever", async () => {
-  const world = await startBucket();
-  await divide(world, "g");
-  const { client, buckets } = world.gateway;
+test("retries while the key's shard is busy", async () => {
+  const fixture = await startBucket();
+  await presplitIndex(fixture, "g");
+  const { client, buckets } = fixture.gateway;
   const { id, index } = await buckets.get(NAME);
   const at = { pool: INDEX_POOL, object: `index.${id}.0` };
   const { header } = await callIndex(client, at, indexClass.header, {});
@@ -41,17 +43,44 @@ test("a key that is moving is waited for, but not for ever", async () => {
     await callIndex(client, at, indexClass.create, { header: { ...header, state } });
   };
   await set("filling");
-  const asking = index.atKey(indexClass.get, "a", CURRENT).catch((error: unknown) => error);
+  const lookup = index.callByKey(indexClass.get, "a", CURRENT).catch((error: unknown) => error);
   await new Promise(setImmediate);
   await set("open");
-  expect(await during(world, asking)).toMatchObject({ code: "NO_KEY" });
+  expect(await runUntilDone(fixture, lookup)).toMatchObject({ code: "NO_KEY" });
 });
 
-test("all shards are visited in their order, whatever their names", async () => {
-  const world = await startBucket();
-  await divide(world, "g", "p");
-  const { index } = await world.startGateway().buckets.get(NAME);
+test("lists shards in key order", async () => {
+  const fixture = await startBucket();
+  await presplitIndex(fixture, "g", "p");
+  const { index } = await fixture.startGateway().buckets.get(NAME);
   const found: string[] = [];
   for await (const { object } of index.shards()) found.push(object.slice(-1));
   expect(found).toEqual(["0", "1", "2"]);
+});
+
+const positionAt = (position: number) => Uint8Array.of(position);
+
+test("ShardRanges converges on the shard that owns a position", () => {
+  const boundary = fc.integer({ min: 1, max: 250 });
+  fc.assert(
+    fc.property(
+      fc.uniqueArray(boundary, { maxLength: 8 }),
+      fc.array(fc.integer({ min: 0, max: 255 }), { maxLength: 20 }),
+      (boundaries, positions) => {
+        const starts = [0, ...boundaries.sort((left, right) => left - right)];
+        const ranges = new ShardRanges("0");
+        for (const position of positions) {
+          for (let tries = 0; ; tries++) {
+            expect(tries).toBeLessThanOrEqual(starts.length);
+            const index = Number(ranges.find(positionAt(position)).object);
+            const next = starts[index + 1];
+            // The lookup must never overshoot, because shards link only forward.
+            expect(position).toBeGreaterThanOrEqual(starts[index] ?? 0);
+            if (next === undefined || position < next) break;
+            ranges.recordSuccessor({ to: positionAt(next), next: String(index + 1) });
+          }
+        }
+      },
+    ),
+  );
 });

@@ -4,14 +4,14 @@ import { jobReport } from "../../../cluster/message/job-report.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 
-test("counts every alert but keeps the report small enough for a znode", () => {
+test("counts every alert but truncates the report to fit in a znode", () => {
   const alerts = new JobAlerts();
   for (let count = 0; count < 500; count++) alerts.raise("GC_FAILED", `x${"🌿".repeat(1_000)}`);
   expect(alerts.all).toMatchObject([{ code: "GC_FAILED", count: 500 }]);
   expect(encode(jobReport, { alerts: alerts.all }).byteLength).toBeLessThan(64 << 10);
 });
 
-test("isolates errors, but not failed assertions", async () => {
+test("catches errors, but not failed assertions", async () => {
   const alerts = new JobAlerts();
   await alerts.isolate("GC_FAILED", "shard 1", () => Promise.reject(new Error("corrupt")));
   const broken = alerts.isolate("GC_FAILED", "shard 2", async () => assert(false, "invariant"));

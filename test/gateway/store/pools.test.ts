@@ -3,24 +3,24 @@ import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { type OpenPoolsOptions, openPools, POOLS } from "../../../gateway/store/pools.ts";
 import { applyCommand } from "../../../monitor/controller/commands/apply-command.ts";
-import { MapWorld } from "../../cluster/coordination/map-world.ts";
-import { contextOf, MAP } from "../../monitor/controller/commands/fixture.ts";
+import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { MAP, makeContext } from "../../monitor/controller/commands/fixture.ts";
 
 /** A cluster with pools 1 and 2. Each new map arrives before the controller's response. */
 async function startCluster() {
-  const world = await MapWorld.start();
-  const settings = { ...contextOf().settings, poolDeleteAllowed: true };
+  const fixture = await MapFixture.start();
+  const settings = { ...makeContext().settings, poolDeleteAllowed: true };
   const waiters: (() => void)[] = [];
   let map = MAP;
   const run = (command: Command) => {
-    const result = applyCommand(map, command, contextOf({ settings, force: true }));
+    const result = applyCommand(map, command, makeContext({ settings, force: true }));
     if (result.type === "refused") return result;
     map = result.map;
     for (const wake of waiters.splice(0)) wake();
     return { type: "commandDone", epoch: epoch(1), text: "" } as const;
   };
   const options: OpenPoolsOptions = {
-    tree: world.tree(),
+    zookeeper: fixture.connect(),
     client: { ready: async () => map, nextMap: () => new Promise((wake) => waiters.push(wake)) },
     controller: {
       async request(message) {
@@ -32,8 +32,8 @@ async function startCluster() {
     newId: () => "id",
   };
   const open = (overrides: Partial<OpenPoolsOptions> = {}) =>
-    world.until(openPools({ ...options, ...overrides }));
-  return { world, options, settings, run, open, map: () => map };
+    fixture.until(openPools({ ...options, ...overrides }));
+  return { fixture, options, settings, run, open, map: () => map };
 }
 
 const create = (name: string): Command => ({
@@ -45,9 +45,9 @@ const create = (name: string): Command => ({
 const CREATED = { index: 3, data: 4 };
 
 test("gateways that start together create the pools once", async () => {
-  const { world, options } = await startCluster();
+  const { fixture, options } = await startCluster();
   const both = Promise.all([openPools(options), openPools(options)]);
-  expect(await world.until(both)).toEqual([CREATED, CREATED]);
+  expect(await fixture.until(both)).toEqual([CREATED, CREATED]);
 });
 
 test("adopts a pool that the operator created and marks it as S3 data", async () => {
@@ -88,5 +88,5 @@ test("does not mistake a stale map for a deleted pool", async () => {
 test("reports why the controller refused to create a pool", async () => {
   const { open, settings } = await startCluster();
   settings.pgsPerOsdMax = 1;
-  await expect(open()).rejects.toThrow(/gateway.index: .*PGs on each OSD/);
+  await expect(open()).rejects.toThrow(/gateway.index: .*PGs per OSD/);
 });

@@ -3,11 +3,11 @@ import { Quotas } from "../../../gateway/store/quotas.ts";
 import type { User } from "../../../gateway/users/user.ts";
 import { startBucket } from "../s3/handlers/gateway-fixture.ts";
 
-const REFUSED = { code: "QuotaExceeded" };
+const EXCEEDED = { code: "QUOTA_EXCEEDED" };
 
-test("what was stored since the sum was made counts, and what was deleted does when it is made anew", async () => {
-  const world = await startBucket("four");
-  const quotas = new Quotas(world.gateway.buckets, world.clock);
+test("adds this gateway's writes to the cached usage until the cache expires", async () => {
+  const fixture = await startBucket("four");
+  const quotas = new Quotas(fixture.gateway.buckets, fixture.clock);
   const alice = { id: "alice", quota: { bytesMax: 10, objectsMax: 3 } };
   const write = (user: Pick<User, "id" | "quota">, bytes: number) =>
     quotas.withReservation(
@@ -15,33 +15,33 @@ test("what was stored since the sum was made counts, and what was deleted does w
       1,
       (reserve) => reserve(bytes),
     );
-  expect(await quotas.sumOf("alice")).toEqual({ objects: 1, bytes: 4 });
-  await expect(write(alice, 7)).rejects.toMatchObject(REFUSED);
+  expect(await quotas.totalUsage("alice")).toEqual({ objects: 1, bytes: 4 });
+  await expect(write(alice, 7)).rejects.toMatchObject(EXCEEDED);
   await write(alice, 6);
-  await expect(write(alice, 1)).rejects.toMatchObject(REFUSED);
+  await expect(write(alice, 1)).rejects.toMatchObject(EXCEEDED);
   await write(alice, 0);
-  await expect(write(alice, 0)).rejects.toMatchObject(REFUSED);
-  world.clock.pass(5_000);
+  await expect(write(alice, 0)).rejects.toMatchObject(EXCEEDED);
+  fixture.clock.advance(5_000);
   await write(alice, 6);
   await write({ ...alice, quota: {} }, Number.MAX_SAFE_INTEGER);
 });
 
-test("a bucket that is deleted while its owner's are summed up counts for nothing", async () => {
-  const world = await startBucket("four");
-  const alice = world.caller();
+test("a bucket that is deleted while usage is being summed counts as empty", async () => {
+  const fixture = await startBucket("four");
+  const alice = fixture.caller();
   await alice.put("/bucket2");
   await alice.delete("/bucket2");
-  const { buckets } = world.gateway;
+  const { buckets } = fixture.gateway;
   const quotas = new Quotas(
     {
-      async *ownedBy(owner) {
-        yield* buckets.ownedBy(owner);
+      async *listOwnedBy(owner) {
+        yield* buckets.listOwnedBy(owner);
         yield { tenant: "", name: "bucket2", id: "gone", createdMs: 0, state: "there" };
       },
       get: (name) => buckets.get(name),
       usage: (bucket) => buckets.usage(bucket),
     },
-    world.clock,
+    fixture.clock,
   );
-  expect(await quotas.sumOf("alice")).toEqual({ objects: 1, bytes: 4 });
+  expect(await quotas.totalUsage("alice")).toEqual({ objects: 1, bytes: 4 });
 });

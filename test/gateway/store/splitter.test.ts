@@ -1,28 +1,33 @@
 import { expect, test } from "vitest";
-import type { Operating } from "../../../gateway/store/operation.ts";
+import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { splitShard } from "../../../gateway/store/splitter.ts";
-import { DAY_MS, during, type GatewayWorld, startBucket } from "../s3/handlers/gateway-fixture.ts";
-import { INDEX_POOL, type ToyClient } from "./toy-cluster.ts";
+import {
+  DAY_MS,
+  type GatewayFixture,
+  runUntilDone,
+  startBucket,
+} from "../s3/handlers/gateway-fixture.ts";
+import { type FakeClient, INDEX_POOL } from "./fake-cluster.ts";
 
 const KEYS = ["a", "b", "c", "d", "e", "f"];
 const NAME = { tenant: "", name: "bucket" };
 
-const shardsOf = ({ cluster }: GatewayWorld) =>
+const shardsOf = ({ cluster }: GatewayFixture) =>
   cluster.namesIn(INDEX_POOL).filter((name) => name.startsWith("index."));
 
-/** By a gateway of its own, which can be made to die. */
-async function split(world: GatewayWorld, prepare: (client: ToyClient) => void = () => {}) {
-  const { client, buckets } = world.startGateway();
+/** Splits on a separate gateway, which `prepare` can make crash. */
+async function split(fixture: GatewayFixture, prepare: (client: FakeClient) => void = () => {}) {
+  const { client, buckets } = fixture.startGateway();
   const { index } = await buckets.get(NAME);
   prepare(client);
   await index.split("a");
 }
 
-test("clients that write while a shard is split find all that they have written", async () => {
-  const world = await startBucket(...KEYS);
-  const callers = [world.caller(), world.caller("alice", world.startGateway())];
+test("writes during a split are not lost", async () => {
+  const fixture = await startBucket(...KEYS);
+  const callers = [fixture.caller(), fixture.caller("alice", fixture.startGateway())];
   let isSplit = false;
-  const splitting = split(world).then(() => {
+  const splitting = split(fixture).then(() => {
     isSplit = true;
   });
   const written: string[] = [];
@@ -34,8 +39,8 @@ test("clients that write while a shard is split find all that they have written"
       else written.push(key);
     }
   });
-  await during(world, Promise.all([splitting, ...writing]));
-  expect(shardsOf(world)).toHaveLength(2);
+  await runUntilDone(fixture, Promise.all([splitting, ...writing]));
+  expect(shardsOf(fixture)).toHaveLength(2);
   for (const caller of callers) {
     expect((await caller.get("/bucket")).all("Key")).toEqual([...KEYS, ...written].sort());
   }
@@ -43,68 +48,68 @@ test("clients that write while a shard is split find all that they have written"
   expect(usage?.headers["x-rgw-object-count"]).toBe(String(KEYS.length + written.length));
 });
 
-test("whenever a gateway dies that splits a shard, nothing is lost, and the next one can", async () => {
+test("a crash at any step of a split loses nothing and allows another split", async () => {
   for (let count = 0; ; count++) {
-    const world = await startBucket(...KEYS);
-    const alice = world.caller();
+    const fixture = await startBucket(...KEYS);
+    const alice = fixture.caller();
     let died: Promise<string> | undefined;
-    const splitting = split(world, (client) => {
-      died = client.dieAfter(count).then(() => "died");
+    const splitting = split(fixture, (client) => {
+      died = client.pauseAfter(count).then(() => "died");
     });
     await new Promise(setImmediate);
     const outcome = await Promise.race([splitting, died]);
-    const put = (key: string) => during(world, alice.put(`/bucket/${key}`, `new ${key}`));
+    const put = (key: string) => runUntilDone(fixture, alice.put(`/bucket/${key}`, `new ${key}`));
     for (const key of KEYS) expect((await put(key)).outcome).toBe("200");
     expect((await alice.get("/bucket")).all("Key")).toEqual(KEYS);
-    world.clock.pass(61_000);
-    await split(world);
-    expect(shardsOf(world).length).toBeGreaterThan(1);
+    fixture.clock.advance(61_000);
+    await split(fixture);
+    expect(shardsOf(fixture).length).toBeGreaterThan(1);
     for (const key of KEYS) expect((await alice.get(`/bucket/${key}`)).text).toBe(`new ${key}`);
     expect((await alice.get("/bucket")).all("Key")).toEqual(KEYS);
-    expect(world.errors).toEqual([]);
+    expect(fixture.errors).toEqual([]);
     if (outcome !== "died") return expect(count).toBeGreaterThan(8);
   }
 });
 
-test("what is committed while a split was left half done is not taken for given up", async () => {
+test("a write committed during an interrupted split is not garbage collected", async () => {
   const large = Buffer.alloc(100_000, "text");
   for (let count = 1; count < 16; count++) {
-    const world = await startBucket(...KEYS);
-    const alice = world.caller();
-    world.gateway.client.before("put", () => {
+    const fixture = await startBucket(...KEYS);
+    const alice = fixture.caller();
+    fixture.gateway.client.before("put", () => {
       return new Promise<void>((resolve) => {
-        void split(world, (dying) => void dying.dieAfter(count).then(resolve));
+        void split(fixture, (dying) => void dying.pauseAfter(count).then(resolve));
       });
     });
-    expect((await during(world, alice.put("/bucket/f", large))).outcome).toBe("200");
+    expect((await runUntilDone(fixture, alice.put("/bucket/f", large))).outcome).toBe("200");
     for (let day = 0; day < 3; day++) {
-      world.clock.pass(DAY_MS);
-      await world.collect();
+      fixture.clock.advance(DAY_MS);
+      await fixture.collect();
     }
     expect([count, (await alice.get("/bucket/f")).outcome]).toEqual([count, "200"]);
   }
 });
 
-test("whoever gives a split up that was closed leaves the new shard, also when the old one was split again", async () => {
-  const world = await startBucket(...KEYS);
-  const { client, buckets } = world.startGateway();
+test("a late abort of a committed split keeps the target, even after the source splits again", async () => {
+  const fixture = await startBucket(...KEYS);
+  const { client, buckets } = fixture.startGateway();
   const { id: bucket } = await buckets.get(NAME);
   const shard = `index.${bucket}.0`;
   let ids = 0;
-  const place = { client, pool: INDEX_POOL, bucket, newId: () => `t${++ids}` };
-  const late: Operating = {
+  const context = { client, pool: INDEX_POOL, bucket, newId: () => `t${++ids}` };
+  const late: OsdClient = {
     async operate(at, steps, options) {
       const [step] = steps;
       if (step?.type !== "call" || step.method !== "openFilled") {
         return await client.operate(at, steps, options);
       }
-      // No answer for minutes, in which another gateway goes on.
-      await splitShard({ ...place, client: world.startGateway().client }, shard, "a");
-      throw new Error("no answer");
+      // The call hangs for minutes, during which another gateway splits the source again.
+      await splitShard({ ...context, client: fixture.startGateway().client }, shard, "a");
+      throw new Error("no response");
     },
   };
-  await expect(splitShard({ ...place, client: late }, shard, "a")).rejects.toThrow("no answer");
-  expect(shardsOf(world)).toHaveLength(3);
-  const alice = world.caller();
-  expect((await during(world, alice.get("/bucket"))).all("Key")).toEqual(KEYS);
+  await expect(splitShard({ ...context, client: late }, shard, "a")).rejects.toThrow("no response");
+  expect(shardsOf(fixture)).toHaveLength(3);
+  const alice = fixture.caller();
+  expect((await runUntilDone(fixture, alice.get("/bucket"))).all("Key")).toEqual(KEYS);
 });

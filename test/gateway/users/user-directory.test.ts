@@ -1,32 +1,39 @@
 import { randomBytes } from "node:crypto";
+import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { newUser, type User } from "../../../gateway/users/user.ts";
-import { UserDirectory } from "../../../gateway/users/user-directory.ts";
-import { CHANGES_MAX } from "../../../gateway/users/user-journal.ts";
+import { UserDirectory, UserIndex } from "../../../gateway/users/user-directory.ts";
+import { MAX_JOURNAL_LENGTH } from "../../../gateway/users/user-journal.ts";
 import { UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
-import { KEY, MapWorld } from "../../cluster/coordination/map-world.ts";
+import { KEY, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 
 const TRUST_MS = 60_000;
 const seal = new UserSeal(KEY);
 
-let world: MapWorld;
+let fixture: MapFixture;
 let store: UserStore;
 let client: ZooKeeperClient;
 let directory: UserDirectory;
 let failures: unknown[];
 beforeEach(async () => {
-  world = await MapWorld.start();
-  store = new UserStore({ client: world.tree(), seal, randomBytes });
-  await world.until(store.create(user("alice")));
-  await world.until(store.create(user("bob")));
-  client = world.tree();
+  fixture = await MapFixture.start();
+  store = new UserStore({ client: fixture.connect(), seal, randomBytes });
+  await fixture.until(store.create(user("alice")));
+  await fixture.until(store.create(user("bob")));
+  client = fixture.connect();
   failures = [];
   const onFailure = (error: unknown): number => failures.push(error);
-  directory = new UserDirectory({ client, seal, log: world.log, trustMs: TRUST_MS, onFailure });
+  directory = new UserDirectory({
+    client,
+    seal,
+    log: fixture.log,
+    maxStaleMs: TRUST_MS,
+    onFailure,
+  });
 });
 
 function user(name: string): User {
@@ -36,76 +43,131 @@ function user(name: string): User {
 const holder = (name: string): string | undefined =>
   directory.byAccessKey(`${name}-key`)?.user.name;
 
-describe("a directory of users", () => {
-  test("lets nobody in before it has all, and then finds each", async () => {
-    expect(() => holder("alice")).toThrow("cannot be found out now");
-    await world.until(directory.loaded());
+describe("UserDirectory", () => {
+  test("rejects keys until it has loaded, and then finds every user", async () => {
+    expect(() => holder("alice")).toThrow("cannot be verified at this time");
+    await fixture.until(directory.loaded());
     expect(holder("alice")).toBe("alice");
     expect(holder("carol")).toBeUndefined();
     expect(directory.byId("id-bob")?.name).toBe("bob");
     expect(directory.byEmail("BOB@x")?.name).toBe("bob");
-    expect(directory.unsureSinceMs).toBeUndefined();
+    expect(directory.staleSinceMs).toBeUndefined();
   });
 
-  test("forgets a revoked key at once, and reads only who changed", async () => {
-    await world.until(directory.loaded());
-    world.server.log.length = 0;
-    await world.until(store.update("alice", (alice) => ({ ...alice, isSuspended: true })));
-    const revokedMs = world.clock.nowMs();
-    await world.untilTrue(() => holder("alice") === undefined);
-    expect(world.clock.nowMs() - revokedMs).toBeLessThan(50);
-    await world.pass(1_000);
-    expect(world.server.log.filter((line) => line === "getData /kelp/user/bob")).toEqual([]);
-    await world.until(store.remove("bob"));
-    await world.untilTrue(() => holder("bob") === undefined);
+  test("drops a revoked key promptly, and reads only the changed users", async () => {
+    await fixture.until(directory.loaded());
+    fixture.server.log.length = 0;
+    await fixture.until(store.update("alice", (alice) => ({ ...alice, isSuspended: true })));
+    const revokedMs = fixture.clock.nowMs();
+    await fixture.untilTrue(() => holder("alice") === undefined);
+    expect(fixture.clock.nowMs() - revokedMs).toBeLessThan(50);
+    await fixture.advanceClock(1_000);
+    expect(fixture.server.log.filter((line) => line === "getData /kelp/user/bob")).toEqual([]);
+    await fixture.until(store.remove("bob"));
+    await fixture.untilTrue(() => holder("bob") === undefined);
     expect(directory.byId("id-bob")).toBeUndefined();
   });
 
-  test("without its session trusts what it knows for a while, and then nobody", async () => {
-    await world.until(directory.loaded());
-    const lostMs = world.clock.nowMs();
-    world.gateOf(client).close();
-    await world.until(store.remove("alice"));
-    await world.pass(TRUST_MS - 1_000);
-    expect(directory.unsureSinceMs).toBeCloseTo(lostMs, -3);
+  test("uses its cache for a limited time after disconnecting", async () => {
+    await fixture.until(directory.loaded());
+    const lostMs = fixture.clock.nowMs();
+    fixture.networkOf(client).close();
+    await fixture.until(store.remove("alice"));
+    await fixture.advanceClock(TRUST_MS - 1_000);
+    expect(directory.staleSinceMs).toBeCloseTo(lostMs, -3);
     expect(holder("alice")).toBe("alice");
-    await world.pass(2_000);
-    expect(() => holder("bob")).toThrow(expect.objectContaining({ code: "ServiceUnavailable" }));
-    world.gateOf(client).open();
-    await world.untilTrue(() => directory.unsureSinceMs === undefined);
+    await fixture.advanceClock(2_000);
+    expect(() => holder("bob")).toThrow(expect.objectContaining({ code: "USER_CACHE_STALE" }));
+    fixture.networkOf(client).open();
+    await fixture.untilTrue(() => directory.staleSinceMs === undefined);
     expect([holder("alice"), holder("bob")]).toEqual([undefined, "bob"]);
     expect(failures).toEqual([]);
   });
 
-  test("reads all anew if it has missed more than the journal remembers", async () => {
-    await world.until(directory.loaded());
-    world.gateOf(client).close();
-    await world.until(store.remove("alice"));
-    for (let count = 0; count < CHANGES_MAX; count++) {
-      await world.until(store.update("bob", (bob) => ({ ...bob, bucketsMax: count })));
+  test("reloads all users if it has missed more changes than the journal holds", async () => {
+    await fixture.until(directory.loaded());
+    fixture.networkOf(client).close();
+    await fixture.until(store.remove("alice"));
+    for (let count = 0; count < MAX_JOURNAL_LENGTH; count++) {
+      await fixture.until(store.update("bob", (bob) => ({ ...bob, bucketsMax: count })));
     }
-    world.gateOf(client).open();
-    await world.untilTrue(() => directory.unsureSinceMs === undefined);
+    fixture.networkOf(client).open();
+    await fixture.untilTrue(() => directory.staleSinceMs === undefined);
     expect([holder("alice"), holder("bob")]).toEqual([undefined, "bob"]);
   });
 
-  test("leaves out who is unreadable, and says so", async () => {
-    await world.until(directory.loaded());
-    world.server.change("/kelp/user/alice", utf8("x"));
-    await world.until(store.update("bob", (bob) => ({ ...bob, isAdmin: true })));
-    const other = new UserDirectory({ client, seal, log: world.log, onFailure: () => {} });
-    await world.until(other.loaded());
+  test("skips and logs an unreadable user", async () => {
+    await fixture.until(directory.loaded());
+    fixture.server.change("/kelp/user/alice", utf8("x"));
+    await fixture.until(store.update("bob", (bob) => ({ ...bob, isAdmin: true })));
+    const other = new UserDirectory({ client, seal, log: fixture.log, onFailure: () => {} });
+    await fixture.until(other.loaded());
     expect(other.byAccessKey("bob-key")?.user.isAdmin).toBe(true);
     expect(other.byAccessKey("alice-key")).toBeUndefined();
-    expect(world.logged).toEqual([
-      expect.stringMatching(/^error: the record of the user alice is unreadable: /),
+    expect(fixture.logged).toEqual([
+      expect.stringMatching(/^error: the record of user alice is unreadable: /),
     ]);
   });
 
-  test("that is stopped does not count as sure any more", async () => {
-    await world.until(directory.loaded());
-    await world.until(directory.stop());
-    await world.pass(TRUST_MS + 1);
+  test("becomes stale after it is stopped", async () => {
+    await fixture.until(directory.loaded());
+    await fixture.until(directory.stop());
+    await fixture.advanceClock(TRUST_MS + 1);
     expect(() => holder("bob")).toThrow();
   });
+});
+
+const NAMES = ["a", "b", "c"];
+const KEYS = ["K1", "K2", "K3"];
+
+/** A random set of users in which each key and the email address have at most one owner. */
+const userSet = fc.record({
+  present: fc.subarray(NAMES),
+  suspended: fc.subarray(NAMES),
+  keys: fc.tuple(...KEYS.map(() => fc.constantFrom(...NAMES))),
+  email: fc.constantFrom(...NAMES),
+});
+type UserSet = typeof userSet extends fc.Arbitrary<infer T> ? T : never;
+
+function usersOf({ present, suspended, keys, email }: UserSet): User[] {
+  return present.map((name) =>
+    newUser({
+      name,
+      id: `id-${name}`,
+      createdMs: 1,
+      isSuspended: suspended.includes(name),
+      email: email === name ? "One@x" : "",
+      keys: KEYS.filter((_, at) => keys[at] === name).map((accessKey) => ({
+        accessKey,
+        secretKey: new Secret(accessKey + name),
+        createdMs: 1,
+      })),
+    }),
+  );
+}
+
+test("UserIndex stays correct when keys and email addresses move between users", () => {
+  fc.assert(
+    fc.property(fc.array(userSet, { minLength: 1, maxLength: 5 }), (userSets) => {
+      const index = new UserIndex();
+      for (const each of userSets) {
+        const users = usersOf(each);
+        index.update(new Map(NAMES.map((name) => [name, users.find((one) => one.name === name)])));
+        expect(index.size).toBe(users.length);
+        expect(index.byEmail("oNE@x")).toBe(users.find(({ email }) => email !== ""));
+        for (const name of NAMES) {
+          expect(index.byId(`id-${name}`)).toBe(users.find((one) => one.name === name));
+        }
+        for (const wanted of KEYS) {
+          const holder = users.find(
+            ({ keys, isSuspended }) =>
+              !isSuspended && keys.some(({ accessKey }) => accessKey === wanted),
+          );
+          const found = index.byAccessKey(wanted);
+          expect(found?.user).toBe(holder);
+          expect(found?.secretKey.reveal()).toBe(holder && wanted + holder.name);
+        }
+      }
+    }),
+  );
 });

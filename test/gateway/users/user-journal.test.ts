@@ -1,30 +1,54 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { newUser } from "../../../gateway/users/user.ts";
 import {
-  CHANGES_MAX,
   changedSince,
   decodeJournal,
   encodeJournal,
+  filterUserNames,
+  MAX_JOURNAL_LENGTH,
+  readUserNames,
+  readUsers,
   type UserJournal,
-  userNamesIn,
   withChange,
 } from "../../../gateway/users/user-journal.ts";
+import { NONCE_SIZE, UserSeal } from "../../../gateway/users/user-seal.ts";
+import { KEY, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 
-test("says who changed since any revision that it remembers", () => {
-  const names = fc.array(fc.constantFrom("a", "b", "c"), { maxLength: CHANGES_MAX + 20 });
+test("returns the users changed since any revision that the journal holds", () => {
+  const names = fc.array(fc.constantFrom("a", "b", "c"), { maxLength: MAX_JOURNAL_LENGTH + 20 });
   fc.assert(
-    fc.property(names, fc.nat({ max: CHANGES_MAX + 30 }), (changes, known) => {
+    fc.property(names, fc.nat({ max: MAX_JOURNAL_LENGTH + 30 }), (changes, known) => {
       let journal: UserJournal = decodeJournal(new Uint8Array(0));
       for (const [token, name] of changes.entries()) {
         journal = decodeJournal(encodeJournal(withChange(journal, { name, token })));
       }
-      const isKnown = known <= changes.length && changes.length - known <= CHANGES_MAX;
+      const isKnown = known <= changes.length && changes.length - known <= MAX_JOURNAL_LENGTH;
       const expected = isKnown ? [...new Set(changes.slice(known))] : undefined;
       expect(changedSince(journal, known)).toEqual(expected);
     }),
   );
 });
 
-test("what begins with a dot beside the users is none", () => {
-  expect(userNamesIn(["b", ".claim", "a"])).toEqual(["a", "b"]);
+test("ignores znodes whose names start with a dot", () => {
+  expect(filterUserNames(["b", ".claim", "a"])).toEqual(["a", "b"]);
+});
+
+test("a missing or unreadable user does not prevent reading the others", async () => {
+  const fixture = await MapFixture.start();
+  const tree = { client: fixture.connect(), seal: new UserSeal(KEY) };
+  const alice = newUser({ name: "alice", createdMs: 1 });
+  const path = "/kelp/user/alice";
+  fixture.server.change(path, tree.seal.seal(alice, { path, nonce: new Uint8Array(NONCE_SIZE) }));
+  fixture.server.change("/kelp/user/bob", utf8("x"));
+  expect(await fixture.until(readUserNames(tree))).toEqual(["alice", "bob"]);
+  const codes: string[] = [];
+  const read = readUsers(tree, ["alice", "bob", "carol"], ({ code }) => codes.push(code));
+  expect([...(await fixture.until(read))]).toEqual([
+    ["alice", alice],
+    ["bob", undefined],
+    ["carol", undefined],
+  ]);
+  expect(codes).toEqual(["UNREADABLE"]);
 });

@@ -11,13 +11,13 @@ const user = newUser({ name: "alice", createdMs: 1, email: "alice@example.com", 
 const path = "/kelp/user/alice";
 const sealed = seal.seal(user, { path, nonce: new Uint8Array(NONCE_SIZE).fill(2) });
 
-test("a sealed user tells nothing, and is what it was once opened", () => {
+test("round-trips a user and reveals no plaintext", () => {
   expect(seal.open(path, sealed)).toEqual(user);
   const text = Buffer.from(sealed).toString("latin1");
   for (const part of ["alice", "AKAKAK", "secretsecret"]) expect(text).not.toContain(part);
 });
 
-test("nothing else is taken for a user", () => {
+test("rejects a wrong path, a wrong key and corrupt or truncated data", () => {
   const opened =
     (at: string, data: Uint8Array, by = seal) =>
     () =>
@@ -35,7 +35,7 @@ test("nothing else is taken for a user", () => {
   );
 });
 
-test("claims of the same text have one name, of which nobody else can tell the text", () => {
+test("the znode names of uniqueness claims are deterministic and depend on the kind and the key", () => {
   const claim = { kind: "email", text: "alice@example.com" } as const;
   expect(seal.claimName(claim)).toMatch(/^[0-9a-f]{32}$/);
   expect(seal.claimName(claim)).toBe(seal.claimName({ ...claim }));

@@ -1,25 +1,30 @@
+import { randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import {
-  KEYS_MAX,
+  claimsOf,
+  claimsWithout,
+  createKeyPair,
+  describeClaim,
+  MAX_KEYS_PER_USER,
   type NewUser,
   newUser,
   type User,
-  userProblem,
   userRecord,
+  validateUser,
 } from "../../../gateway/users/user.ts";
 
-const made = (given: Partial<NewUser> = {}): User =>
-  newUser({ name: "alice", createdMs: 5, ...given });
+const makeUser = (fields: Partial<NewUser> = {}): User =>
+  newUser({ name: "alice", createdMs: 5, ...fields });
 const key = (accessKey: string, secretKey = "secretsecret"): User["keys"][number] => ({
   accessKey,
   secretKey: new Secret(secretKey),
   createdMs: 5,
 });
 
-test("a user survives being written and read, secrets included", () => {
-  const user = made({ keys: [key("AK")], quota: { bytesMax: 7 }, email: "a@b" });
+test("round-trips a user through the codec, including its secrets", () => {
+  const user = makeUser({ keys: [key("AK")], quota: { bytesMax: 7 }, email: "a@b" });
   const read = decode(userRecord, encode(userRecord, user));
   expect(read).toEqual(user);
   expect(read.keys[0]?.secretKey.reveal()).toBe("secretsecret");
@@ -34,38 +39,75 @@ test.each([
   ["alice", "corp$0123ab", "corp", "corp$0123ab", "corp"],
   ["alice", "corp$0123ab", undefined, "corp$0123ab", "corp"],
   ["corp$alice", undefined, undefined, "corp$alice", "corp"],
-])("%s with id %s of tenant %s has the id %s", (name, id, tenant, expectedId, expectedTenant) => {
-  const user = made({
-    name,
-    ...(id === undefined ? {} : { id }),
-    ...(tenant === undefined ? {} : { tenant }),
+])(
+  "name %s, ID %s and tenant %s give the ID %s",
+  (name, id, tenant, expectedId, expectedTenant) => {
+    const user = makeUser({
+      name,
+      ...(id === undefined ? {} : { id }),
+      ...(tenant === undefined ? {} : { tenant }),
+    });
+    expect([user.id, user.tenant, validateUser(user)]).toEqual([
+      expectedId,
+      expectedTenant,
+      undefined,
+    ]);
+  },
+);
+
+describe("validateUser", () => {
+  test.each([
+    [{ name: ".claim" }, "user name must be"],
+    [{ name: "a/b" }, "user name must be"],
+    [{ name: "" }, "user name must be"],
+    [{ id: "x".repeat(129) }, "user ID must be"],
+    [{ id: "corp$x", tenant: "other" }, 'user ID corp$x does not belong to tenant "other"'],
+    [{ tenant: "a-b" }, "tenant must be"],
+    [{ displayName: "two\nlines" }, "display name must be"],
+    [{ email: "alice" }, "email address must be"],
+    [{ keys: [key("a/b")] }, "access key must be"],
+    [{ keys: [key("AK", "short")] }, "secret key must be"],
+    [{ keys: [key("AK"), key("AK")] }, "the user already has access key AK"],
+    [
+      { keys: Array.from({ length: MAX_KEYS_PER_USER + 1 }, (_, at) => key(`AK${at}`)) },
+      "at most 16 keys",
+    ],
+  ])("rejects %j", (fields, message) => {
+    expect(validateUser(makeUser(fields))).toContain(message);
   });
-  expect([user.id, user.tenant, userProblem(user)]).toEqual([
-    expectedId,
-    expectedTenant,
-    undefined,
-  ]);
+
+  test("does not include the secret key in its message", () => {
+    expect(validateUser(makeUser({ keys: [key("AK", "a b c d e f")] }))).not.toContain("a b");
+  });
 });
 
-describe("a user is refused", () => {
-  test.each([
-    [{ name: ".claim" }, "a user's name must be"],
-    [{ name: "a/b" }, "a user's name must be"],
-    [{ name: "" }, "a user's name must be"],
-    [{ id: "x".repeat(129) }, "a user's id must be"],
-    [{ id: "corp$x", tenant: "other" }, 'the id corp$x is not of the tenant "other"'],
-    [{ tenant: "a-b" }, "a tenant must be"],
-    [{ displayName: "two\nlines" }, "a display name must be"],
-    [{ email: "alice" }, "the e-mail address must be"],
-    [{ keys: [key("a/b")] }, "an access key must be"],
-    [{ keys: [key("AK", "short")] }, "a secret key must be"],
-    [{ keys: [key("AK"), key("AK")] }, "the user has the access key AK already"],
-    [{ keys: Array.from({ length: KEYS_MAX + 1 }, (_, at) => key(`AK${at}`)) }, "at most 16 keys"],
-  ])("%j", (given, message) => {
-    expect(userProblem(made(given))).toContain(message);
-  });
+test("generates valid keys unless they are given", () => {
+  const keys = Array.from({ length: 16 }, () => createKeyPair({ createdMs: 1, randomBytes }));
+  expect(validateUser(newUser({ name: "a", createdMs: 1, keys }))).toBeUndefined();
+  for (const { accessKey, secretKey } of keys) {
+    expect(accessKey).toMatch(/^[A-Z2-7]{20}$/);
+    expect(secretKey.reveal()).toMatch(/^[a-z2-7]{40}$/);
+  }
+  const given = createKeyPair({ accessKey: "AK", secretKey: "SK", createdMs: 1, randomBytes });
+  expect([given.accessKey, given.secretKey.reveal()]).toEqual(["AK", "SK"]);
+});
 
-  test("without its secret being told", () => {
-    expect(userProblem(made({ keys: [key("AK", "a b c d e f")] }))).not.toContain("a b");
-  });
+const keys = [{ accessKey: "AK", secretKey: new Secret("secretsecret"), createdMs: 1 }];
+const alice = newUser({ name: "alice", createdMs: 1, id: "0123", email: "Alice@X.org", keys });
+
+test("a user reserves its name, ID, email address and access keys as unique claims", () => {
+  expect(claimsOf(alice).map(describeClaim)).toEqual([
+    "name alice",
+    "name 0123",
+    "email address alice@x.org",
+    "access key AK",
+  ]);
+  expect(claimsOf(newUser({ name: "bob", createdMs: 1 }))).toHaveLength(1);
+});
+
+test("claimsWithout returns the claims that a change adds or releases", () => {
+  const changed = { ...alice, email: "ALICE@x.org", keys: [] };
+  expect(claimsWithout(alice, changed)).toEqual([{ kind: "accessKey", text: "AK" }]);
+  expect(claimsWithout(changed, alice)).toEqual([]);
+  expect(claimsWithout(alice, undefined)).toHaveLength(4);
 });

@@ -29,25 +29,25 @@ const { values, positionals } = parseArgs({
 });
 const { suite } = values;
 if (suite === undefined) {
-  process.stderr.write("Say where a checkout of ceph/s3-tests is: --suite DIR\n");
+  process.stderr.write("Pass the path of a ceph/s3-tests checkout with --suite DIR\n");
   process.exit(2);
 }
 
 const folder = await mkdtemp(join(tmpdir(), "kelp-s3tests-"));
 const report = join(folder, "report.tsv");
 
-/** Resolves with what pytest said, if a flag asks it for something; else people read that. */
+/** Runs pytest. With flags, returns its output; otherwise the output goes to the terminal. */
 async function runSuite(port: string, tests: readonly string[], ...flags: readonly string[]) {
   const names = tests.map((name) => `s3tests/functional/${name}`);
   const runner = spawn(join(HERE, "run.sh"), ["127.0.0.1", port, report, ...flags, ...names], {
     env: { ...process.env, S3TESTS: suite },
     stdio: ["inherit", flags.length > 0 ? "pipe" : "inherit", "inherit"],
   });
-  const said = runner.stdout === null ? "" : text(runner.stdout);
+  const output = runner.stdout === null ? "" : text(runner.stdout);
   const [exitCode] = await once(runner, "exit");
-  // 1 says that tests failed, which is what is to be found out.
-  if (exitCode !== 0 && exitCode !== 1) throw new Error(`the suite did not run: ${exitCode}`);
-  return await said;
+  // Exit code 1 only means that some tests failed.
+  if (exitCode !== 0 && exitCode !== 1) throw new Error(`pytest exited with code ${exitCode}`);
+  return await output;
 }
 
 async function recordOutcomes(outcomes: TestTable): Promise<void> {

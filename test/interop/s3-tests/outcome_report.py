@@ -1,12 +1,12 @@
-"""A pytest plugin that writes a line for each test of ceph/s3-tests as it ends, to the file S3T_OUT: its name, its markers, its
-outcome, seconds, and the reason if it did not pass. Outcomes:
+"""A pytest plugin that appends one line per finished test to the file named by S3T_OUT: name, markers,
+outcome, seconds and, unless it passed, the reason. Outcomes:
 
-  passed          the test and its set-up
-  failed          the server's answer is not what the test wants
+  passed          the test and its setup passed
+  failed          the server's response failed an assertion
   timeout         the test ran past its limit
   client-too-old  the client library cannot send the request at all
   server-crash    the endpoint refused the connection
-  not-configured  the test wants a section that the configuration lacks
+  not-configured  the test needs a section that the configuration lacks
   setup-error     the suite's set-up failed
   skipped         the suite skipped it
 

@@ -8,7 +8,7 @@ import {
 } from "./outcomes.ts";
 
 /** Raise this when tests are added to passing.tsv. */
-const PASSING_MIN = 554;
+const MIN_PASSING = 554;
 
 const passing = readTable("passing.tsv");
 const excluded = readTable("excluded.tsv");
@@ -23,7 +23,7 @@ test("every recorded test is on exactly one list, with a reason unless it passes
 });
 
 test("the list of required tests does not shrink", () => {
-  expect(passing.size).toBeGreaterThanOrEqual(PASSING_MIN);
+  expect(passing.size).toBeGreaterThanOrEqual(MIN_PASSING);
 });
 
 test("every required test passed in the recorded run", () => {

@@ -1,14 +1,10 @@
-/** What ceph/s3-tests needs: a cluster, a gateway whose days are short, and the users of suite.conf.in. */
-import { execFile } from "node:child_process";
-import { promisify } from "node:util";
-import { present } from "../../../cluster/base/assert.ts";
-import { Daemon } from "../../monitor/cluster/daemon.ts";
-import { OsdCluster } from "../../osd/process/osd-cluster.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
+/**
+ * Starts the cluster for ceph/s3-tests: a gateway with a short lifecycle day, and the suite's
+ * users.
+ */
+import { TestCluster } from "../../support/cluster/test-cluster.ts";
 
-const execute = promisify(execFile);
-
-/** As the sections of suite.conf.in. */
+/** Must match the sections of suite.conf.in. */
 const USERS = [
   {
     name: "main",
@@ -51,21 +47,11 @@ export interface SuiteCluster {
 }
 
 export async function startSuiteCluster(): Promise<SuiteCluster> {
-  const cluster = await OsdCluster.start({ osds: 3 });
-  const place = ["--coordinator", cluster.coordinator, "--key-file", cluster.keyFile];
-  const flags = ["--listen", "127.0.0.1:0", "--region", "default", "--lifecycle-day", "10s"];
-  const gateway = new Daemon(KELP_SCRIPT, ["gateway", "run", ...flags, ...place]);
+  const cluster = await TestCluster.start({ osds: 3 });
+  const { port } = await cluster.addGateway("--region", "default", "--lifecycle-day", "10s");
   for (const { name, ...user } of USERS) {
-    const options = Object.entries(user).flatMap(([option, value]) => [`--${option}`, value]);
-    const words = ["user", "create", name, ...options, ...place];
-    await execute(process.execPath, [KELP_SCRIPT, ...words]);
+    const flags = Object.entries(user).flatMap(([flag, value]) => [`--${flag}`, value]);
+    await cluster.createUser(name, ...flags);
   }
-  const port = present(/:(\d+)$/.exec(await gateway.line(/serves at/))?.[1], "a port");
-  return {
-    port,
-    async close() {
-      await gateway.end("SIGTERM");
-      await cluster.close();
-    },
-  };
+  return { port: `${port}`, close: () => cluster.close() };
 }

@@ -1,4 +1,4 @@
-"""What is done with boto3. The block of docs/s3-clients.md stands before it and makes `session`, `path_style` and `s3`."""
+"""boto3 scenario. The test prepends the snippet from docs/how-to/s3-clients.md, which defines `session`, `path_style` and `s3`."""
 
 from pathlib import Path
 from urllib.request import Request, urlopen
@@ -29,6 +29,6 @@ assert keys == ["big", name, "parts"], keys
 s3.delete_objects(Bucket="boto3", Delete={"Objects": [{"Key": key} for key in keys]})
 s3.delete_bucket(Bucket="boto3")
 
-# Without what has a "?" in it, as uploads in parts: Debian 12's botocore signs that wrongly by version 2.
+# No subresources such as multipart uploads: Debian 12's botocore signs them incorrectly with version 2.
 version_2 = path_style.merge(Config(signature_version="s3"))
 send_and_fetch(session.client("s3", endpoint_url=s3.meta.endpoint_url, config=version_2), "boto3-v2")

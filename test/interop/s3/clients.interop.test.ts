@@ -1,17 +1,14 @@
-/**
- * Clients of S3 against a whole cluster. One file, so that there is one cluster for all of them: it takes longer to start than
- * most of them run.
- */
+/** Runs real S3 clients against a cluster. They share one file so that they share one cluster. */
 import { afterAll, beforeAll, describe, vi } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
-import { commandLines } from "./command-lines.ts";
-import { libraries } from "./libraries.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { describeCommandLineClients } from "./command-lines.ts";
+import { describeClientLibraries } from "./libraries.ts";
 import { S3Cluster } from "./s3-cluster.ts";
 
-/** Generous: it only decides how long a failure takes on a machine with much else to do. */
-const TEST_MS_MAX = 180_000;
+/** Generous, because it only delays a failure on a busy machine. */
+const TIMEOUT_MS = 180_000;
 
-vi.setConfig({ testTimeout: TEST_MS_MAX, hookTimeout: TEST_MS_MAX });
+vi.setConfig({ testTimeout: TIMEOUT_MS, hookTimeout: TIMEOUT_MS });
 
 describe.concurrent("S3", () => {
   let started: S3Cluster | undefined;
@@ -19,8 +16,8 @@ describe.concurrent("S3", () => {
     started = await S3Cluster.start();
   });
   afterAll(() => started?.close());
-  const cluster = (): S3Cluster => present(started, "a cluster");
+  const cluster = (): S3Cluster => assertDefined(started, "a cluster");
 
-  commandLines(cluster);
-  libraries(cluster);
+  describeCommandLineClients(cluster);
+  describeClientLibraries(cluster);
 });

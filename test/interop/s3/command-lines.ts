@@ -1,4 +1,6 @@
-/** What people type. Contents that come back are compared with `cmp` and `diff -r`, byte for byte. */
+/**
+ * Tests of command-line S3 clients. Downloads are compared byte for byte with `cmp` and `diff -r`.
+ */
 import { createHash } from "node:crypto";
 import { closeSync, openSync } from "node:fs";
 import { readFile } from "node:fs/promises";
@@ -9,19 +11,19 @@ import type { S3Cluster } from "./s3-cluster.ts";
 
 const FUSE = "/dev/fuse";
 
-export function commandLines(cluster: () => S3Cluster): void {
+export function describeCommandLineClients(cluster: () => S3Cluster): void {
   interopTool({ command: "aws", debianPackage: "awscli" })("aws CLI", () => awsCli(cluster));
   interopTool({ command: "s3cmd", debianPackage: "s3cmd" })("s3cmd", () => s3cmd(cluster));
   interopTool({ command: "rclone", debianPackage: "rclone" })("rclone", () => rclone(cluster));
   interopTool({ command: "restic", debianPackage: "restic" })("restic", () => restic(cluster));
   interopTool({ command: "curl", debianPackage: "curl" })("curl", () => curl(cluster));
-  const reason = whyNoFuse();
+  const reason = checkFuse();
   if (reason !== undefined) describe.skip(`s3fs (${reason})`, () => s3fs(cluster));
   else interopTool({ command: "s3fs", debianPackage: "s3fs" })("s3fs", () => s3fs(cluster));
 }
 
 function awsCli(cluster: () => S3Cluster): void {
-  test("copies a folder there and back, and removes it with its bucket", async () => {
+  test("syncs a directory in both directions and removes the bucket", async () => {
     const listing = await cluster().shell(
       "aws CLI",
       `aws s3 mb s3://aws-folder
@@ -34,7 +36,7 @@ function awsCli(cluster: () => S3Cluster): void {
     expect(listing).toMatch(/ 21 tree\/with space\/naïve \+ 100%\.txt\n/);
   });
 
-  test("sends a large file in parts, and gives links to it", async () => {
+  test("does a multipart upload and presigns a URL", async () => {
     await createBucket(cluster(), "aws-large");
     const out = await cluster().shell(
       "aws CLI",
@@ -48,7 +50,7 @@ function awsCli(cluster: () => S3Cluster): void {
     await cluster().expectBig(await link.arrayBuffer());
   });
 
-  test("has a checksum of its choice verified", async () => {
+  test("uploads and verifies a SHA-256 checksum", async () => {
     await createBucket(cluster(), "aws-sums");
     const out = await cluster().shell(
       "aws CLI",
@@ -105,8 +107,8 @@ function rclone(cluster: () => S3Cluster): void {
     expect(out.trimEnd().split("\n").toSorted()).toEqual(left);
   });
 
-  test("the backup procedure in docs/operations.md keeps object metadata", async () => {
-    const manual = await readFile("docs/operations.md", "utf8");
+  test("the backup procedure in docs/how-to/operations.md keeps object metadata", async () => {
+    const manual = await readFile("docs/how-to/operations.md", "utf8");
     const [backUp, check, restore] = (manual.match(/^rclone .*kelp:photos.*$/gm) ?? []).map(
       (line) => line.replace("/backup/", "backup/").replace("kelp:photos", "kelp:backed-up"),
     );
@@ -135,7 +137,7 @@ function rclone(cluster: () => S3Cluster): void {
 }
 
 function restic(cluster: () => S3Cluster): void {
-  test("keeps backups", async () => {
+  test("backs up, restores, prunes and checks", async () => {
     await cluster().shell(
       "restic",
       `restic backup tree big
@@ -151,7 +153,7 @@ function restic(cluster: () => S3Cluster): void {
 }
 
 function curl(cluster: () => S3Cluster): void {
-  test("signs what it sends and fetches", async () => {
+  test("signs uploads and downloads", async () => {
     const unsigned = '-H "x-amz-content-sha256: UNSIGNED-PAYLOAD"';
     const listing = await cluster().shell(
       "curl",
@@ -168,7 +170,7 @@ function curl(cluster: () => S3Cluster): void {
 }
 
 function s3fs(cluster: () => S3Cluster): void {
-  test("shows a bucket as a folder", async () => {
+  test("mounts a bucket as a directory", async () => {
     await createBucket(cluster(), "photos");
     await cluster().shell(
       "s3fs",
@@ -183,8 +185,8 @@ function s3fs(cluster: () => S3Cluster): void {
   });
 }
 
-/** Containers often have the device and may not open it. */
-function whyNoFuse(): string | undefined {
+/** Containers often have the device but no permission to open it. */
+function checkFuse(): string | undefined {
   try {
     closeSync(openSync(FUSE, "r+"));
     return undefined;

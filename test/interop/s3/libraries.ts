@@ -1,4 +1,4 @@
-/** What programs do. */
+/** Tests of S3 client libraries. */
 import { createReadStream } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -13,18 +13,18 @@ import { Upload } from "@aws-sdk/lib-storage";
 import { getSignedUrl } from "@aws-sdk/s3-request-presigner";
 import { Client as MinioClient } from "minio";
 import { describe, expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { interopTool } from "../../support/interop.ts";
 import type { S3Cluster } from "./s3-cluster.ts";
 
-/** The one that Debian's packages are for, whatever else is in PATH. */
+/** Debian's Python packages are installed for this interpreter, which may not be first in PATH. */
 const PYTHON = "/usr/bin/python3";
 const BOTO3 = {
   command: "/usr/lib/python3/dist-packages/boto3/__init__.py",
   debianPackage: "python3-boto3",
 };
 
-export function libraries(cluster: () => S3Cluster): void {
+export function describeClientLibraries(cluster: () => S3Cluster): void {
   interopTool(BOTO3)("boto3", () => boto3(cluster));
   describe("AWS SDK for JavaScript", () => aws(cluster));
   describe("minio for JavaScript", () => minio(cluster));
@@ -43,42 +43,42 @@ function minioSdk(cluster: S3Cluster): MinioClient {
 }
 
 function boto3(cluster: () => S3Cluster): void {
-  test("uploads in parts, signs links, lists and deletes, by signatures of both versions", async () => {
+  test("does multipart uploads, presigns, lists and deletes with signature versions 2 and 4", async () => {
     const scenario = await readFile(new URL("boto3-scenario.py", import.meta.url), "utf8");
     await cluster().run(PYTHON, ["-c", `${cluster().setup("boto3")}\n${scenario}`]);
   });
 }
 
 function aws(cluster: () => S3Cluster): void {
-  test("sends streams whose checksum follows them", async () => {
+  test("uploads a stream with a trailing checksum", async () => {
     const s3 = awsSdk(cluster());
-    const at = { Bucket: "sdk-stream", Key: "naïve + 100%" };
-    await s3.send(new CreateBucketCommand(at));
+    const target = { Bucket: "sdk-stream", Key: "naïve + 100%" };
+    await s3.send(new CreateBucketCommand(target));
     const { length } = await readFile(cluster().big);
     const Body = createReadStream(cluster().big);
-    const put = await s3.send(new PutObjectCommand({ ...at, Body, ContentLength: length }));
-    // It verifies what it fetches by the checksum that it sent.
-    const got = await s3.send(new GetObjectCommand(at));
-    expect(got.ChecksumCRC32).toBe(present(put.ChecksumCRC32, "a checksum by default"));
-    await cluster().expectBig(await present(got.Body, "a body").transformToByteArray());
+    const put = await s3.send(new PutObjectCommand({ ...target, Body, ContentLength: length }));
+    // The SDK verifies the download against the stored checksum.
+    const got = await s3.send(new GetObjectCommand(target));
+    expect(got.ChecksumCRC32).toBe(assertDefined(put.ChecksumCRC32, "a checksum by default"));
+    await cluster().expectBig(await assertDefined(got.Body, "a body").transformToByteArray());
   });
 
-  test("uploads in parts, signs links and lists", async () => {
+  test("does a multipart upload, presigns a URL and lists", async () => {
     const s3 = awsSdk(cluster());
-    const at = { Bucket: "sdk-upload", Key: "folder/big" };
-    await s3.send(new CreateBucketCommand(at));
+    const target = { Bucket: "sdk-upload", Key: "folder/big" };
+    await s3.send(new CreateBucketCommand(target));
     const Body = createReadStream(cluster().big);
-    const done = await new Upload({ client: s3, params: { ...at, Body } }).done();
+    const done = await new Upload({ client: s3, params: { ...target, Body } }).done();
     expect(done.ETag).toMatch(/-4"$/);
-    const link = await fetch(await getSignedUrl(s3, new GetObjectCommand(at)));
+    const link = await fetch(await getSignedUrl(s3, new GetObjectCommand(target)));
     await cluster().expectBig(await link.arrayBuffer());
-    const top = await s3.send(new ListObjectsV2Command({ Bucket: at.Bucket, Delimiter: "/" }));
+    const top = await s3.send(new ListObjectsV2Command({ Bucket: target.Bucket, Delimiter: "/" }));
     expect(top.CommonPrefixes).toEqual([{ Prefix: "folder/" }]);
   });
 }
 
 function minio(cluster: () => S3Cluster): void {
-  test("uploads in parts, lists, takes a form and removes", async () => {
+  test("does a multipart upload and a POST upload, lists and deletes", async () => {
     const s3 = minioSdk(cluster());
     const bucket = "minio";
     await s3.makeBucket(bucket);
@@ -114,7 +114,7 @@ function minio(cluster: () => S3Cluster): void {
   });
 }
 
-/** Runs a block that makes `s3`, given what it imports. */
+/** Evaluates a documented snippet that defines `s3`, supplying its imports. */
 function evaluate<Client>(block: string, imported: Readonly<Record<string, unknown>>): Client {
   const body = `${block.replace(/^import .*$/gm, "")}\nreturn s3;`;
   return new Function(...Object.keys(imported), body)(...Object.values(imported));

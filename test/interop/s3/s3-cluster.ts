@@ -1,68 +1,53 @@
-/** A cluster with one disk and a gateway, all of them processes, and clients that use it as people do. */
+/**
+ * A cluster of real processes with one OSD and one gateway, and helpers that run S3 clients against
+ * it.
+ */
+
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { cp, mkdir, mkdtemp, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
-import { POOLS } from "../../../gateway/store/pools.ts";
-import { Daemon } from "../../monitor/cluster/daemon.ts";
-import { OsdCluster } from "../../osd/process/osd-cluster.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
+import { TestCluster } from "../../support/cluster/test-cluster.ts";
 import { documentedSetup, type S3Access } from "./documented-setup.ts";
 
 const execute = promisify(execFile);
-/** More than any client sends in one part unless it is told to. */
+/** Above every client's default multipart threshold. */
 const BIG_SIZE = 20_000_000;
-const OUTPUT_SIZE_MAX = 2 ** 24;
-const CREATE_USER = ["user", "create", "alice", "--json"];
-const RUN_GATEWAY = ["gateway", "run", "--listen", "127.0.0.1:0", "--log-level", "warn"];
-
-interface Made {
-  readonly cluster: OsdCluster;
-  readonly gateway: Daemon;
-  readonly access: S3Access;
-}
+const MAX_OUTPUT_BYTES = 2 ** 24;
 
 export class S3Cluster {
-  readonly #cluster: OsdCluster;
-  readonly #gateway: Daemon;
+  readonly #cluster: TestCluster;
   readonly #access: S3Access;
 
-  private constructor({ cluster, gateway, access }: Made) {
+  private constructor(cluster: TestCluster, access: S3Access) {
     this.#cluster = cluster;
-    this.#gateway = gateway;
     this.#access = access;
   }
 
-  /** Resolves when the gateway serves and has a user. */
+  /** Resolves when the gateway is serving and a user exists. */
   static async start(): Promise<S3Cluster> {
-    const cluster = await OsdCluster.start({ osds: 1 });
+    const cluster = await TestCluster.start({ osds: 1 });
     try {
-      await makeSamples(samplesOf(cluster));
-      // The gateway would make them with three copies.
-      for (const name of Object.values(POOLS)) await cluster.createPool({ name, size: 1 });
-      const place = ["--coordinator", cluster.coordinator, "--key-file", cluster.keyFile];
-      const { stdout } = await execute(process.execPath, [KELP_SCRIPT, ...CREATE_USER, ...place]);
-      const { accessKey, secretKey } = JSON.parse(stdout);
-      const gateway = new Daemon(KELP_SCRIPT, [...RUN_GATEWAY, ...place]);
-      const line = await gateway.line(/serves at/);
-      const port = present(/:(\d+)$/.exec(line)?.[1], "the port of the gateway");
-      return new S3Cluster({ cluster, gateway, access: { port, accessKey, secretKey } });
+      await makeSamples(samplesDirectory(cluster));
+      await cluster.createGatewayPools({ size: 1 });
+      const keys = await cluster.createUser("alice");
+      const { port } = await cluster.addGateway("--log-level", "warn");
+      return new S3Cluster(cluster, { port: `${port}`, ...keys });
     } catch (error) {
       await cluster.close();
       throw error;
     }
   }
 
-  /** A file of 20 MB. */
+  /** Path of a 20 MB sample file. */
   get big(): string {
-    return join(samplesOf(this.#cluster), "big");
+    return join(samplesDirectory(this.#cluster), "big");
   }
 
   async expectBig(bytes: ArrayBuffer | Uint8Array): Promise<void> {
-    // Not toEqual, which would print all of it.
+    // `toEqual` would print the whole file on failure.
     expect((await readFile(this.big)).equals(new Uint8Array(bytes))).toBe(true);
   }
 
@@ -70,40 +55,39 @@ export class S3Cluster {
     return `http://localhost:${this.#access.port}`;
   }
 
-  /** What docs/s3-clients.md says for that client. */
+  /** Returns the client's setup snippet from docs/how-to/s3-clients.md. */
   setup(client: string): string {
     return documentedSetup(client, this.#access);
   }
 
-  /** A new home folder, with the file `big` and the folder `tree` in it. */
+  /** Creates a home directory that contains the file `big` and the directory `tree`. */
   async home(): Promise<string> {
-    const home = await mkdtemp(join(this.#cluster.monitors.directory, "home-"));
-    await cp(samplesOf(this.#cluster), home, { recursive: true });
+    const home = await mkdtemp(join(this.#cluster.directory, "home-"));
+    await cp(samplesDirectory(this.#cluster), home, { recursive: true });
     return home;
   }
 
-  /** Runs a program in a new home folder, with no settings but its own; what it prints. */
+  /** Runs a program in a fresh home directory and a minimal environment. Returns its output. */
   async run(file: string, args: readonly string[]): Promise<string> {
     const home = await this.home();
     const { PATH } = process.env;
     const env = { PATH, HOME: home, LANG: "C.UTF-8" };
-    const { stdout } = await execute(file, args, { cwd: home, env, maxBuffer: OUTPUT_SIZE_MAX });
+    const { stdout } = await execute(file, args, { cwd: home, env, maxBuffer: MAX_OUTPUT_BYTES });
     return stdout;
   }
 
-  /** Sets the client up, and stops at the first command that fails. */
+  /** Runs the client's setup and then the script, stopping at the first failure. */
   shell(client: string, script: string): Promise<string> {
     return this.run("sh", ["-eux", "-c", `${this.setup(client)}\n${script}`]);
   }
 
   async close(): Promise<void> {
-    await this.#gateway.end("SIGTERM");
     await this.#cluster.close();
   }
 }
 
-function samplesOf({ monitors }: OsdCluster): string {
-  return join(monitors.directory, "samples");
+function samplesDirectory({ directory }: TestCluster): string {
+  return join(directory, "samples");
 }
 
 async function makeSamples(folder: string): Promise<void> {

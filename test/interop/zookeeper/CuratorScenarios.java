@@ -17,8 +17,8 @@ import org.apache.curator.retry.RetryForever;
 import org.apache.zookeeper.CreateMode;
 
 /**
- * What Curator's recipes do on three servers: one scenario a run, named on the command line. Where
- * the test must act in between it says what it waits for, and reads a line.
+ * Scenarios for Curator's recipes on a three-server ensemble. The command line names the one to run.
+ * To let the test inject a fault, a scenario prints a marker and waits for a line of input.
  */
 public final class CuratorScenarios {
     private static final int WAIT_SECONDS = 20;
@@ -33,7 +33,7 @@ public final class CuratorScenarios {
             default: throw new IllegalArgumentException(words[0]);
         }
         System.out.println("done");
-        // Clients that a scenario left open end with the process, as after a crash.
+        // Exit without closing the remaining clients.
         Runtime.getRuntime().halt(0);
     }
 
@@ -158,7 +158,7 @@ public final class CuratorScenarios {
             check(System.nanoTime() < endNanos, "it comes back");
         }
         node.close();
-        // It is gone at the owner's server; the other's may be a moment behind.
+        // The other client's server may not have applied the deletion yet.
         other.sync().forPath("/persistent");
         check(other.checkExists().forPath("/persistent") == null, "it goes with its owner");
     }

@@ -1,52 +1,59 @@
 /**
- * The differential test against Apache ZooKeeper, and first of all of itself: two real ones must
- * agree, and what is planted must be found. `npm run zkdiff` does the same for longer.
+ * Differential test against Apache ZooKeeper. It first validates itself: two Apache servers must
+ * agree, and injected differences must be detected. `npm run zkdiff` runs more seeds.
  */
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
+
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { Ensemble } from "../../support/cluster/ensemble.ts";
+import {
+  APACHE,
+  APACHE_TOOL,
+  INTEROP_SETTINGS,
+  KELP,
+  type ServerKind,
+} from "../../support/cluster/server-kind.ts";
 import { interopTool } from "../../support/interop.ts";
 import { Differential } from "./differential.ts";
-import { type Ensemble, startEnsemble } from "./reference-ensemble.ts";
 import { printScript } from "./script.ts";
 import { targetOf } from "./script-run.ts";
-import { APACHE, KELP, type ServerKind, whyNot } from "./server-kind.ts";
 import type { Transcript } from "./transcript.ts";
 
 const STEP_COUNT = 150;
 const SEEDS = [1, 2, 3, 4];
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
-const START_MS_MAX = 60_000;
+const START_TIMEOUT_MS = 60_000;
 
-const PLANTED = { stepCount: STEP_COUNT, trialsMax: 150 };
+const INJECTION_OPTIONS = { stepCount: STEP_COUNT, maxTrials: 150 };
 
-const suite = interopTool({ command: "java", debianPackage: "default-jre-headless" });
+const suite = interopTool(APACHE_TOOL);
 
-suite("two servers of Apache ZooKeeper", () => {
+suite("two Apache ZooKeeper servers", () => {
   const differential = useDifferential(APACHE, APACHE, 1);
 
-  test.each([...SEEDS, RANDOM_SEED])("agree about seed %i", async (seed) => {
+  test.each([...SEEDS, RANDOM_SEED])("agree on seed %i", async (seed) => {
     expect((await differential().check(seed, { stepCount: STEP_COUNT }))?.text).toBeUndefined();
   });
 
   test.each<[what: string, tamper: (line: string) => string, smallest: RegExp]>([
     [
-      "a version that is wrong after the second change",
+      "a wrong version after the second update",
       (line) => line.replace(/^(session.*reply.*\{ stat: \{.* version: )2,/, "$13,"),
       /setData/,
     ],
     [
-      "an event that is missing",
+      "a missing event",
       (line) => (/event nodeDeleted/.test(line) ? "" : line),
       /delete|close|setWatches/,
     ],
-    ["an error that is another", (line) => line.replace("NOTEMPTY", "NONODE"), /delete/],
+    ["a different error code", (line) => line.replace("NOTEMPTY", "NONODE"), /delete/],
     [
-      "a write that takes two zxids",
+      "a write that consumes two zxids",
       (line) => line.replace(/(to setACL: ok zxid \+)/, "$11"),
       /setACL/,
     ],
-  ])("%s is found and told in few steps", async (_, tamper, smallest) => {
-    const options = { ...PLANTED, tamper: tampering(tamper) };
+  ])("detects and shrinks %s", async (_, tamper, smallest) => {
+    const options = { ...INJECTION_OPTIONS, tamper: tampering(tamper) };
     for (const seed of SEEDS) {
       const found = await differential().check(seed, options);
       if (found === undefined) continue;
@@ -55,61 +62,55 @@ suite("two servers of Apache ZooKeeper", () => {
       expect(found.text).toContain("expected:");
       return;
     }
-    throw new Error("nothing was found");
+    throw new Error("the injected difference was not detected");
   });
 
-  test("an event that comes after the reply that shows the change is found", async () => {
+  test("detects an event that arrives after the reply that reveals the change", async () => {
     const late = (transcript: Transcript): Transcript =>
       transcript.map((lines) => afterReplies(lines));
-    const found = await differential().check(1, { ...PLANTED, tamper: late });
+    const found = await differential().check(1, { ...INJECTION_OPTIONS, tamper: late });
     expect(found?.text).toMatch(/event/);
     expect(found?.script.length).toBeLessThanOrEqual(4);
   });
 });
 
-describe.each([1, 3] as const)("Kelp as %i", (size) => {
-  const reason = whyNot(KELP) ?? whyNot(APACHE);
-  if (reason !== undefined) {
-    test.skip(`does what Apache ZooKeeper does (${reason})`, () => {});
-    return;
-  }
-  const differential = useDifferential(APACHE, KELP, size);
-  test.each([...SEEDS, RANDOM_SEED])(
-    "does what Apache ZooKeeper does with seed %i",
-    async (seed) => {
+for (const size of [1, 3] as const) {
+  suite(`Kelp with ${size} servers`, () => {
+    const differential = useDifferential(APACHE, KELP, size);
+    test.each([...SEEDS, RANDOM_SEED])("matches Apache ZooKeeper on seed %i", async (seed) => {
       expect((await differential().check(seed, { stepCount: STEP_COUNT }))?.text).toBeUndefined();
-    },
-  );
-});
+    });
+  });
+}
 
-/** Both sides, started for a block of tests. */
+/** Starts both ensembles for the enclosing suite. */
 function useDifferential(left: ServerKind, right: ServerKind, size: 1 | 3): () => Differential {
   const started: Ensemble[] = [];
   let differential: Differential | undefined;
   beforeAll(async () => {
     const [reference, subject] = await Promise.all(
       [left, right].map(async (kind) => {
-        const ensemble = await startEnsemble({ kind, size });
+        const ensemble = await Ensemble.start({ kind, size, settings: INTEROP_SETTINGS });
         started.push(ensemble);
         return targetOf(ensemble);
       }),
     );
     differential = new Differential({
-      reference: present(reference, "the reference"),
-      subject: present(subject, "the subject"),
+      reference: assertDefined(reference, "the reference"),
+      subject: assertDefined(subject, "the subject"),
     });
-  }, START_MS_MAX);
+  }, START_TIMEOUT_MS);
   afterAll(async () => {
-    for (const ensemble of started) await ensemble.stop();
+    for (const ensemble of started) await ensemble.close();
   });
-  return () => present(differential, "both sides");
+  return () => assertDefined(differential, "both sides");
 }
 
 function tampering(change: (line: string) => string): (transcript: Transcript) => Transcript {
   return (transcript) => transcript.map((lines) => lines.map(change).filter((line) => line !== ""));
 }
 
-/** Within what each session saw in a step, replies first. */
+/** Reorders each session's lines within a step so that replies precede events. */
 function afterReplies(lines: readonly string[]): readonly string[] {
   const owner = (line: string): string => line.slice(0, line.indexOf(":"));
   const owners = [...new Set(lines.map(owner))];

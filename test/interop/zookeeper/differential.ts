@@ -1,11 +1,11 @@
 /**
- * The differential test: one script to two servers, whose transcripts must agree. If they do not,
- * the script is made smaller, and what is left is told in words.
+ * Runs the same script against two servers and compares the transcripts. On a difference, shrinks
+ * the script and reports it.
  *
- * Both servers get the same runs from their start on, so that what one run leaves (numbers of
- * nodes, zxids, child versions of the root) is the same for the next.
+ * Both servers must see the same sequence of runs from startup, so that leftover state (sequence
+ * numbers, zxids, the root's child version) is identical.
  */
-import { drawScript } from "./op-stream.ts";
+import { generateScript } from "./generate-script.ts";
 import { printScript, type Script } from "./script.ts";
 import { runScript, type Target } from "./script-run.ts";
 import { shrinkScript } from "./shrink.ts";
@@ -16,13 +16,13 @@ import {
   type Transcript,
 } from "./transcript.ts";
 
-const TRIALS_MAX = 400;
+const MAX_TRIALS = 400;
 
 export interface Counterexample {
   readonly seed: number;
   readonly script: Script;
   readonly disagreement: Disagreement;
-  /** All of it, for a person. */
+  /** Human-readable report. */
   readonly text: string;
 }
 
@@ -33,12 +33,12 @@ export interface DifferentialOptions {
 
 export interface CheckOptions {
   readonly stepCount: number;
-  readonly trialsMax?: number;
-  /** Changes what the subject is seen to do: tests plant disagreements with it. */
+  readonly maxTrials?: number;
+  /** Alters the subject's transcript, to test that differences are detected. */
   readonly tamper?: (transcript: Transcript) => Transcript;
 }
 
-/** One for as long as the two servers run. */
+/** Use one instance for the lifetime of the two servers. */
 export class Differential {
   readonly #options: DifferentialOptions;
   #runCount = 0;
@@ -47,27 +47,27 @@ export class Differential {
     this.#options = options;
   }
 
-  /** Undefined if both agree about the seed's script. */
+  /** Returns undefined if the servers agree on the seed's script. */
   async check(seed: number, options: CheckOptions): Promise<Counterexample | undefined> {
-    const { stepCount, trialsMax = TRIALS_MAX, tamper } = options;
-    const script = drawScript(seed, stepCount);
+    const { stepCount, maxTrials = MAX_TRIALS, tamper } = options;
+    const script = generateScript(seed, stepCount);
     const found = await this.run(script, tamper);
     if (found === undefined) return undefined;
     const fails = async (candidate: Script): Promise<boolean> =>
       (await this.run(candidate, tamper)) !== undefined;
-    const beginning = script.slice(0, found.step + 1);
-    // What does not come again cannot be made smaller, only looked for at length.
-    if (!(await fails(beginning))) {
-      return this.#counterexample(seed, beginning, { ...found, isFleeting: true });
+    const prefix = script.slice(0, found.step + 1);
+    // A difference that does not reproduce cannot be shrunk.
+    if (!(await fails(prefix))) {
+      return this.#counterexample(seed, prefix, { ...found, isFlaky: true });
     }
-    const small = await shrinkScript(beginning, { fails, trialsMax });
+    const small = await shrinkScript(prefix, { fails, maxTrials });
     const shown = await this.run(small, tamper);
     return shown === undefined
-      ? this.#counterexample(seed, beginning, { ...found, isFleeting: true })
-      : this.#counterexample(seed, small, { ...shown, isFleeting: false });
+      ? this.#counterexample(seed, prefix, { ...found, isFlaky: true })
+      : this.#counterexample(seed, small, { ...shown, isFlaky: false });
   }
 
-  /** Where the two disagree about a script, if they do. */
+  /** Returns the first difference, if any. */
   async run(script: Script, tamper: CheckOptions["tamper"]): Promise<Disagreement | undefined> {
     this.#runCount += 1;
     const { reference, subject } = this.#options;
@@ -81,16 +81,14 @@ export class Differential {
   #counterexample(
     seed: number,
     script: Script,
-    { isFleeting, ...disagreement }: Disagreement & { readonly isFleeting: boolean },
+    { isFlaky, ...disagreement }: Disagreement & { readonly isFlaky: boolean },
   ): Counterexample {
     const { reference, subject } = this.#options;
-    const remark = isFleeting ? " (not each time: it depends on more than the script)" : "";
-    const place =
-      disagreement.step < script.length
-        ? `in step ${disagreement.step + 1}`
-        : "in the tree as it was at the end";
+    const remark = isFlaky ? " (not reproducible on every run)" : "";
+    const location =
+      disagreement.step < script.length ? `in step ${disagreement.step + 1}` : "in the final tree";
     const text = [
-      `seed ${seed}: ${subject.name} differs from ${reference.name} ${place}${remark}`,
+      `seed ${seed}: ${subject.name} differs from ${reference.name} ${location}${remark}`,
       printScript(script),
       printDisagreement(disagreement),
     ].join("\n");

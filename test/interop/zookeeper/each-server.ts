@@ -1,23 +1,20 @@
-/**
- * Suites that every server must pass: first Apache ZooKeeper, which proves the suite, then Kelp.
- */
-import { afterAll, beforeAll, describe, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
-import { type InteropTool, interopTool } from "../../support/interop.ts";
-import { type Ensemble, startEnsemble } from "./reference-ensemble.ts";
-import { APACHE, KELP, whyNot } from "./server-kind.ts";
+/** Runs a suite against Apache ZooKeeper, which validates the suite, and then against Kelp. */
 
-const START_MS_MAX = 60_000;
+import { afterAll, beforeAll, describe } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { Ensemble } from "../../support/cluster/ensemble.ts";
+import { APACHE, APACHE_TOOL, INTEROP_SETTINGS, KELP } from "../../support/cluster/server-kind.ts";
+import { type InteropTool, interopTool } from "../../support/interop.ts";
+
+const START_TIMEOUT_MS = 60_000;
 
 export interface ServerSuite {
-  /** What it is about: "zkCli.sh". */
+  /** The client under test, such as "zkCli.sh". */
   readonly name: string;
   readonly size: 1 | 3;
-  /** What it needs beside the servers. */
+  /** External programs that the suite needs besides the servers. */
   readonly tools: readonly InteropTool[];
 }
-
-const JAVA: InteropTool = { command: "java", debianPackage: "default-jre-headless" };
 
 export function eachServer(
   { name, size, tools }: ServerSuite,
@@ -25,24 +22,19 @@ export function eachServer(
 ): void {
   for (const kind of [APACHE, KELP]) {
     const title = `${name} with ${kind.name}`;
-    const reason = whyNot(kind);
-    if (kind === KELP && reason !== undefined) {
-      describe.skip(`${title} (${reason})`, () => test("is skipped", () => {}));
-      continue;
-    }
     const inside = (): void => {
       let started: Ensemble | undefined;
       beforeAll(async () => {
-        started = await startEnsemble({ kind, size });
-      }, START_MS_MAX);
-      afterAll(() => started?.stop());
-      body(() => present(started, "the ensemble"));
+        started = await Ensemble.start({ kind, size, settings: INTEROP_SETTINGS });
+      }, START_TIMEOUT_MS);
+      afterAll(() => started?.close());
+      body(() => assertDefined(started, "the ensemble"));
     };
-    withTools(kind === APACHE ? [JAVA, ...tools] : tools, title, inside);
+    withTools(kind === APACHE ? [APACHE_TOOL, ...tools] : tools, title, inside);
   }
 }
 
-/** Declares the suite by the first tool that is missing, or runs it. */
+/** Runs the suite, or skips it naming the first missing tool. */
 function withTools(tools: readonly InteropTool[], title: string, body: () => void): void {
   const [tool, ...others] = tools;
   if (tool === undefined) describe(title, body);

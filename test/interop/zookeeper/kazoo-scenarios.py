@@ -1,4 +1,4 @@
-"""What kazoo's recipes do on three servers: one scenario a run, named on the command line.
+"""Scenarios for kazoo's recipes on a three-server ensemble. The command line names the one to run.
 
 Reads lines from standard input where the test must act in between ("killed"), and says what it
 waits for. Anything that goes wrong is an exception and an exit code other than 0.
@@ -89,7 +89,7 @@ def party(hosts):
     one, two = first.Party("/party", "one"), second.Party("/party", "two")
 
     def members():
-        # What another client did at another server may come later to this one.
+        # This server may lag behind the one that the other client wrote to.
         first.sync("/party")
         return sorted(one)
 
@@ -220,7 +220,7 @@ SCENARIOS = {
 if __name__ == "__main__":
     SCENARIOS[sys.argv[1]](sys.argv[2])
     say("done")
-    # Clients that a scenario left open end with the process, as after a crash.
+    # Exit without closing the remaining clients.
     sys.stdout.flush()
     import os
 

@@ -1,16 +1,22 @@
 /**
- * npm run zkdiff -- [--seed N] [--seeds COUNT] [--steps COUNT] [--size 1|3] [--subject NAME] [--all]
+ * npm run zkdiff -- [--seed N] [--seeds COUNT] [--steps COUNT] [--size 1|3] [--subject NAME]
+ * [--all]
  *
- * The differential test for as long as one likes. It ends at the first disagreement, which it
- * prints in its smallest form, or with --all goes on and prints every one. Exit codes: 0 no
- * disagreement, 1 some, 2 usage.
+ * Runs the differential test and prints the first difference as a minimal script; --all continues
+ * after it. Exit codes: 0 no difference, 1 differences found, 2 usage error.
  */
+
 import { Command, CommanderError, Option } from "commander";
+import { Ensemble } from "../../support/cluster/ensemble.ts";
+import {
+  APACHE,
+  checkApacheInstalled,
+  INTEROP_SETTINGS,
+  KELP,
+} from "../../support/cluster/server-kind.ts";
 import { parseCount, randomSeed } from "../../support/run-options.ts";
 import { Differential } from "./differential.ts";
-import { type Ensemble, startEnsemble } from "./reference-ensemble.ts";
 import { type Target, targetOf } from "./script-run.ts";
-import { APACHE, KELP, whyNot } from "./server-kind.ts";
 
 const SUBJECTS = { kelp: KELP, apache: APACHE };
 const USAGE_EXIT_CODE = 2;
@@ -26,17 +32,17 @@ interface Arguments {
 
 async function main(argv: readonly string[]): Promise<number> {
   const command = new Command("npm run zkdiff --")
-    .description("Does the same to Apache ZooKeeper and to Kelp, and compares what they do.")
+    .description("Sends the same requests to Apache ZooKeeper and Kelp and compares the responses.")
     .option("--seed <n>", "the first seed", parseCount, randomSeed())
-    .option("--seeds <count>", "so many seeds", parseCount, 100)
-    .option("--steps <count>", "so many steps for each", parseCount, 150)
+    .option("--seeds <count>", "number of seeds", parseCount, 100)
+    .option("--steps <count>", "steps per seed", parseCount, 150)
     .addOption(new Option("--size <n>", "servers on each side").choices(["1", "3"]).default("1"))
     .addOption(
-      new Option("--subject <name>", "what is compared with Apache ZooKeeper")
+      new Option("--subject <name>", "server to compare with Apache ZooKeeper")
         .choices(Object.keys(SUBJECTS))
         .default("kelp"),
     )
-    .option("--all", "go on after a disagreement")
+    .option("--all", "continue after a difference")
     .exitOverride();
   try {
     command.parse(argv, { from: "user" });
@@ -47,7 +53,9 @@ async function main(argv: readonly string[]): Promise<number> {
   return (await compare(command.opts<Arguments>())) === 0 ? 0 : 1;
 }
 
-/** How many seeds show a disagreement. After one, both sides start anew: it left its mark on them. */
+/**
+ * Counts the seeds that differ. Both sides restart after each, because their state has diverged.
+ */
 async function compare({ seed, seeds, all, ...options }: Arguments): Promise<number> {
   const end = seed + seeds;
   let failures = 0;
@@ -60,18 +68,21 @@ async function compare({ seed, seeds, all, ...options }: Arguments): Promise<num
   return failures;
 }
 
-/** From a fresh start to the first disagreement. */
+/** Starts both sides and runs seeds until the first difference. */
 async function compareUntil(
   from: number,
   end: number,
   { steps, size, subject }: Pick<Arguments, "steps" | "size" | "subject">,
 ): Promise<{ readonly found: boolean; readonly checked: number }> {
   const kinds = [APACHE, SUBJECTS[subject]];
-  for (const reason of kinds.map(whyNot)) if (reason !== undefined) throw new Error(reason);
+  const missing = checkApacheInstalled();
+  if (missing !== undefined) throw new Error(missing);
   const started: Ensemble[] = [];
   try {
     for (const kind of kinds) {
-      started.push(await startEnsemble({ kind, size: size === "1" ? 1 : 3 }));
+      started.push(
+        await Ensemble.start({ kind, size: size === "1" ? 1 : 3, settings: INTEROP_SETTINGS }),
+      );
     }
     const [reference, other] = started.map(targetOf) as [Target, Target];
     const differential = new Differential({ reference, subject: other });
@@ -82,11 +93,13 @@ async function compareUntil(
     }
     return { found: false, checked: end - from };
   } catch (error) {
-    for (const ensemble of started)
-      print(`${ensemble.kind.name} (${ensemble.addresses}): ${await ensemble.logTails()}\n`);
+    for (const { kind, members } of started) {
+      for (const { address, daemon } of members)
+        print(`${kind.name} (${address}): ${daemon.outputTail}\n`);
+    }
     throw error;
   } finally {
-    for (const ensemble of started) await ensemble.stop();
+    for (const ensemble of started) await ensemble.close();
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * node npm-scenarios.mjs FOLDER CLIENT HOSTS: what two clients from npm do, one a run. They are not
- * among the project's packages: FOLDER is where somebody has installed them.
+ * node npm-scenarios.mjs DIRECTORY CLIENT HOSTS: runs the scenario for one npm client that is
+ * installed in DIRECTORY.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -62,7 +62,7 @@ async function nodeZookeeperClient() {
   await ended;
 }
 
-/** The C client in a package. */
+/** Bindings to the C client. */
 async function zookeeper() {
   const ZooKeeper = load("zookeeper");
   const { ZOO_EPHEMERAL, ZOO_SEQUENCE } = ZooKeeper.constants;

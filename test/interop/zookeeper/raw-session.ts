@@ -1,50 +1,45 @@
 /**
- * One connection of a session, spoken to in packets: sends exactly what it is told, one request or
- * many at once, and keeps what arrives in the order in which it did. It does nothing by itself: no
- * pings, no reconnecting, no watches set again.
+ * A packet-level ZooKeeper connection. It sends exactly the given requests and records what
+ * arrives, in order. It does not ping, reconnect or restore watches by itself.
  */
 import { connect, type Socket } from "node:net";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
-import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
-import {
-  replyHeader,
-  requestHeader,
-  XIDS,
-} from "../../../cluster/zookeeper/protocol/header-records.ts";
-import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
   JUTE_MAXBUFFER,
   PacketDecoder,
-} from "../../../cluster/zookeeper/protocol/packet-decoder.ts";
-import { PacketEncoder } from "../../../cluster/zookeeper/protocol/packet-encoder.ts";
+  PacketEncoder,
+} from "../../../cluster/zookeeper/protocol/packets.ts";
 import {
   type ConnectResponse,
   connectRequest,
   connectResponse,
   NO_SESSION,
+  OPCODES,
   PASSWORD_SIZE,
   PROTOCOL_VERSION,
-} from "../../../cluster/zookeeper/protocol/session-records.ts";
-import {
+  replyHeader,
+  requestHeader,
   type WatcherEvent,
   watcherEvent,
-} from "../../../cluster/zookeeper/protocol/watch-records.ts";
+  XIDS,
+} from "../../../cluster/zookeeper/protocol/records.ts";
 
-export interface SessionTicket {
+export interface SessionCredentials {
   readonly id: bigint;
   readonly password: Uint8Array;
 }
 
 export interface ConnectOptions {
   readonly port: number;
-  /** A new session if it is left out. */
-  readonly ticket?: SessionTicket;
+  /** Omit to create a new session. */
+  readonly ticket?: SessionCredentials;
   readonly lastZxidSeen?: number;
   readonly timeoutMs?: number;
   /**
-   * Pings when an answer takes longer than this, and again and again; by default never. An ensemble
-   * of Apache ZooKeeper now and then sits on a request until it gets another.
+   * Ping at this interval while a response is outstanding. An Apache ZooKeeper ensemble
+   * occasionally holds a request until the next one arrives.
    */
   readonly nudgeMs?: number;
 }
@@ -60,30 +55,30 @@ export interface RawReply {
   readonly zxid: number;
   readonly err: number;
   readonly body: Uint8Array;
-  /** What it answers; undefined if nothing that was sent. */
+  /** The matching request, if there is one. */
   readonly request: RawRequest | undefined;
 }
 
 export interface RawEvent extends WatcherEvent {
   readonly kind: "event";
-  /** What stands in the event's header. */
+  /** The zxid in the event's reply header. */
   readonly headerZxid: number;
   readonly headerErr: number;
 }
 
 export type Arrival = RawReply | RawEvent | { readonly kind: "closed" };
 
-const ANSWER_MS_MAX = 15_000;
+const RESPONSE_TIMEOUT_MS = 15_000;
 const SESSION_TIMEOUT_MS = 30_000;
-/** In the answer to an unknown operation. */
+/** The zxid in the response to an unknown operation. */
 const UNKNOWN_ZXID = -1;
-const PACKET_SIZE_MAX = 16 * JUTE_MAXBUFFER;
+const MAX_PACKET_BYTES = 16 * JUTE_MAXBUFFER;
 export const NO_PASSWORD = new Uint8Array(PASSWORD_SIZE);
 
-/** Of the harness, as opposed to those of a script. */
-export const OWN_PING: RawRequest = { type: OPCODES.ping, body: new Uint8Array(0) };
+/** A ping sent by the harness rather than by the script. */
+export const HARNESS_PING: RawRequest = { type: OPCODES.ping, body: new Uint8Array(0) };
 
-/** Requests that are answered under a number of their own, which the client does not choose. */
+/** Requests that use a reserved xid. */
 const FIXED_XIDS: ReadonlyMap<number, number> = new Map([
   [OPCODES.ping, XIDS.ping],
   [OPCODES.auth, XIDS.auth],
@@ -91,22 +86,22 @@ const FIXED_XIDS: ReadonlyMap<number, number> = new Map([
   [OPCODES.setWatches2, XIDS.setWatches],
 ]);
 
-interface Waiting {
+interface Waiter {
   readonly isDone: () => boolean;
   readonly resolve: () => void;
 }
 
 export class RawSession {
-  /** Undefined if the server refused to begin or go on with the session by closing. */
-  answer: ConnectResponse | undefined;
-  /** What arrived since it was last taken. */
+  /** Undefined if the server closed the connection instead of responding. */
+  connectResponse: ConnectResponse | undefined;
+  /** Packets received since the last `takeArrivals`. */
   readonly #arrivals: Arrival[] = [];
   readonly #socket: Socket;
   readonly #nudgeMs: number | undefined;
-  readonly #decoder = new PacketDecoder(PACKET_SIZE_MAX);
+  readonly #decoder = new PacketDecoder(MAX_PACKET_BYTES);
   readonly #encoder = new PacketEncoder();
-  readonly #unanswered: { readonly xid: number; readonly request: RawRequest }[] = [];
-  readonly #waiting: Waiting[] = [];
+  readonly #pending: { readonly xid: number; readonly request: RawRequest }[] = [];
+  readonly #waiters: Waiter[] = [];
   #nextXid = 1;
   #lastZxid = 0;
   #isClosed = false;
@@ -128,27 +123,27 @@ export class RawSession {
     return this.#isClosed;
   }
 
-  /** It asked for something that nothing is; the server ends it, though maybe a little later. */
+  /** The server rejected an unknown operation and is about to close the connection. */
   get isRefused(): boolean {
     return this.#isRefused;
   }
 
-  /** The greatest zxid that this connection was told. */
+  /** The highest zxid received on this connection. */
   get lastZxid(): number {
     return this.#lastZxid;
   }
 
-  get ticket(): SessionTicket {
-    const { sessionId: id, passwd } = present(this.answer, "the session");
+  get ticket(): SessionCredentials {
+    const { sessionId: id, passwd } = assertDefined(this.connectResponse, "the session");
     return { id, password: passwd ?? NO_PASSWORD };
   }
 
-  /** All in one write, so that the server has them together. */
+  /** Sends all requests in one write, so that the server receives them together. */
   send(requests: readonly RawRequest[]): void {
     for (const request of requests) {
       const { type, body } = request;
       const xid = FIXED_XIDS.get(type) ?? this.#nextXid++;
-      this.#unanswered.push({ xid, request });
+      this.#pending.push({ xid, request });
       this.#encoder.append((out) => {
         requestHeader.encode(out, { xid, type });
         out.raw(body);
@@ -157,33 +152,33 @@ export class RawSession {
     this.#socket.write(this.#encoder.take());
   }
 
-  /** Resolves when everything sent is answered, or the connection has ended. */
-  async answered(): Promise<void> {
-    const isDone = (): boolean => this.#unanswered.length === 0 || this.#isClosed;
+  /** Resolves when every request has a response or the connection has closed. */
+  async waitForResponses(): Promise<void> {
+    const isDone = (): boolean => this.#pending.length === 0 || this.#isClosed;
     if (isDone()) return;
     const nudge = (): void => {
-      if (!this.#isClosed) this.send([OWN_PING]);
+      if (!this.#isClosed) this.send([HARNESS_PING]);
     };
     const nudges = this.#nudgeMs === undefined ? undefined : setInterval(nudge, this.#nudgeMs);
     try {
-      await this.#until(isDone, "an answer");
+      await this.#until(isDone, "a response");
     } finally {
       clearInterval(nudges);
     }
   }
 
   closed(): Promise<void> {
-    return this.#until(() => this.#isClosed, "the end of the connection");
+    return this.#until(() => this.#isClosed, "connection close");
   }
 
-  /** What arrived since the last time. */
+  /** Returns and clears the received packets. */
   takeArrivals(): Arrival[] {
     return this.#arrivals.splice(0);
   }
 
   /**
-   * Ends the connection; the session goes on. Waits until the server has closed its side too: to
-   * Apache ZooKeeper an old connection that it notices late can cost the new one.
+   * Closes the connection but keeps the session. Waits for the server's close, because Apache
+   * ZooKeeper may drop the new connection if it notices the old one late.
    */
   async drop(): Promise<void> {
     this.#socket.end();
@@ -207,14 +202,14 @@ export class RawSession {
     );
     this.#socket.write(this.#encoder.take());
     this.#lastZxid = lastZxidSeen;
-    return this.#until(() => this.answer !== undefined || this.#isClosed, "a session");
+    return this.#until(() => this.connectResponse !== undefined || this.#isClosed, "a session");
   }
 
   #take(chunk: Uint8Array): void {
     this.#decoder.push(chunk);
     for (let packet = this.#decoder.next(); packet !== undefined; packet = this.#decoder.next()) {
       const input = new Reader(packet);
-      if (this.answer === undefined) this.answer = connectResponse.decode(input);
+      if (this.connectResponse === undefined) this.connectResponse = connectResponse.decode(input);
       else this.#arrivals.push(this.#arrival(input));
     }
     this.#wake();
@@ -228,18 +223,18 @@ export class RawSession {
     }
     this.#lastZxid = Math.max(this.#lastZxid, zxid);
     if (err === ERRORS.UNIMPLEMENTED && zxid === UNKNOWN_ZXID) this.#isRefused = true;
-    const index = this.#unanswered.findIndex((sent) => sent.xid === xid);
-    const [answered] = index < 0 ? [] : this.#unanswered.splice(index, 1);
-    // The packet is a view of a chunk that the socket will not use again, so it may be kept.
+    const index = this.#pending.findIndex((sent) => sent.xid === xid);
+    const [matched] = index < 0 ? [] : this.#pending.splice(index, 1);
+    // The socket does not reuse its chunks, so this view can be kept.
     const body = input.raw(input.remaining);
-    return { kind: "reply", xid, zxid, err, body, request: answered?.request };
+    return { kind: "reply", xid, zxid, err, body, request: matched?.request };
   }
 
   #until(isDone: () => boolean, what: string): Promise<void> {
     if (isDone()) return Promise.resolve();
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => reject(this.#overdue(what)), ANSWER_MS_MAX);
-      this.#waiting.push({
+      const timer = setTimeout(() => reject(this.#timeoutError(what)), RESPONSE_TIMEOUT_MS);
+      this.#waiters.push({
         isDone,
         resolve: () => {
           clearTimeout(timer);
@@ -249,24 +244,24 @@ export class RawSession {
     });
   }
 
-  #overdue(what: string): Error {
-    const sent = this.#unanswered.map(
+  #timeoutError(what: string): Error {
+    const sent = this.#pending.map(
       ({ xid, request }) =>
         `${xid}: type ${request.type}, ${Buffer.from(request.body).toString("hex")}`,
     );
-    const from = `${what} did not come from port ${this.#socket.remotePort}`;
-    return new Error(`${from} within ${ANSWER_MS_MAX} ms; sent: ${sent.join("; ")}`);
+    const from = `timed out waiting for ${what} from port ${this.#socket.remotePort}`;
+    return new Error(`${from} after ${RESPONSE_TIMEOUT_MS} ms; pending: ${sent.join("; ")}`);
   }
 
   #wake(): void {
-    for (const waiting of this.#waiting.splice(0)) {
-      if (waiting.isDone()) waiting.resolve();
-      else this.#waiting.push(waiting);
+    for (const waiter of this.#waiters.splice(0)) {
+      if (waiter.isDone()) waiter.resolve();
+      else this.#waiters.push(waiter);
     }
   }
 }
 
-/** Resolves when the server has answered, or closed the connection instead. */
+/** Resolves when the server responds to the connect request or closes the connection. */
 export async function connectRaw(options: ConnectOptions): Promise<RawSession> {
   const socket = connect({ host: "127.0.0.1", port: options.port, noDelay: true });
   await new Promise<void>((resolve, reject) => {

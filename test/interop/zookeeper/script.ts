@@ -1,6 +1,6 @@
 /**
- * What is done to a server, as plain data: it can be drawn from a seed, made smaller, printed, and
- * done again. Paths begin with ~, which stands for a node of the run's own.
+ * A test script as plain data, so that it can be generated, shrunk, printed and replayed. In paths,
+ * a leading ~ stands for the run's root znode.
  */
 import { encode } from "../../../cluster/wire/codec.ts";
 import {
@@ -10,7 +10,7 @@ import {
 } from "../../../cluster/zookeeper/client/operations.ts";
 import type { RawRequest } from "./raw-session.ts";
 
-/** In the place of a zxid: the last one that the session was told. */
+/** Stands for the last zxid that the session has seen. */
 export const LAST_SEEN = Number.MAX_SAFE_INTEGER;
 
 type Typed = {
@@ -19,39 +19,39 @@ type Typed = {
 
 export type ScriptRequest =
   | Typed
-  /** Whatever the server makes of it. */
+  /** An arbitrary, possibly malformed packet. */
   | { readonly op: "raw"; readonly type: number; readonly hex: string };
 
 export type Step =
-  /** The requests leave at once, and the step ends when all are answered. */
+  /** Pipelines the requests and waits for all responses. */
   | { readonly act: "send"; readonly session: number; readonly requests: readonly ScriptRequest[] }
-  /** The session ends. */
+  /** Closes the session. */
   | { readonly act: "close"; readonly session: number }
-  /** The connection ends, the session goes on, and the requests are the first that it sends. */
+  /** Reconnects the session and sends the requests first. */
   | {
       readonly act: "reconnect";
       readonly session: number;
       readonly requests: readonly ScriptRequest[];
     }
-  /** Somebody tries to take the session over who does not know its password. */
+  /** Tries to attach to the session with a wrong password. */
   | { readonly act: "intrude"; readonly session: number };
 
 export type Script = readonly Step[];
 
 export const ROOT_MARK = "~";
 
-/** As it goes over the wire, with the run's own node in the place of the mark. */
+/** Encodes a request, substituting the run's root for ~. */
 export function toRaw(request: ScriptRequest, root: string, lastZxid: number): RawRequest {
   if (request.op === "raw") {
     return { type: request.type, body: Buffer.from(request.hex, "hex") };
   }
-  const placed = place(request, root, lastZxid);
-  const { code, request: codec } = OPERATIONS[placed.op];
-  return { type: code, body: encode(codec as never, placed.body as never) as Uint8Array };
+  const resolved = substitute(request, root, lastZxid);
+  const { code, request: codec } = OPERATIONS[resolved.op];
+  return { type: code, body: encode(codec as never, resolved.body as never) as Uint8Array };
 }
 
-/** Every text that begins with the mark, wherever it stands, is a path. */
-function place<T>(value: T, root: string, lastZxid: number): T {
+/** Replaces ~ at the start of every string, and LAST_SEEN, at any depth. */
+function substitute<T>(value: T, root: string, lastZxid: number): T {
   const visit = (part: unknown): unknown => {
     if (typeof part === "string") return part.startsWith(ROOT_MARK) ? root + part.slice(1) : part;
     if (part === LAST_SEEN) return lastZxid;
@@ -62,7 +62,7 @@ function place<T>(value: T, root: string, lastZxid: number): T {
   return visit(value) as T;
 }
 
-/** One line a request, to be read by whoever looks for the reason. */
+/** Formats a script with one request per line. */
 export function printScript(script: Script): string {
   return script.map((step, index) => printStep(step, index)).join("\n");
 }
@@ -70,10 +70,10 @@ export function printScript(script: Script): string {
 function printStep(step: Step, index: number): string {
   const head = `${String(index + 1).padStart(3)}. session ${step.session + 1} `;
   if (step.act === "close") return `${head}closes`;
-  if (step.act === "intrude") return `${head}is asked for with a wrong password`;
+  if (step.act === "intrude") return `${head}is attached with a wrong password`;
   const lines = step.requests.map((request) => printRequest(request));
   if (step.act === "reconnect") {
-    return [`${head}drops its connection and comes back`, ...lines].join(`\n${" ".repeat(7)}`);
+    return [`${head}reconnects`, ...lines].join(`\n${" ".repeat(7)}`);
   }
   return `${head}${lines.join(`\n${" ".repeat(head.length)}`)}`;
 }

@@ -1,19 +1,19 @@
 /**
- * Makes a script smaller for as long as it still does what it was found to do: whole parts of it
- * are left out first, large ones before small ones, then single requests, then parts of a multi.
+ * Shrinks a failing script. It drops ranges of steps, largest first, then single requests, then
+ * elements of a request.
  */
 import type { Script, ScriptRequest, Step } from "./script.ts";
 
 export interface ShrinkOptions {
-  /** Whether a script still shows the disagreement. */
+  /** Whether a script still produces a difference. */
   readonly fails: (script: Script) => Promise<boolean>;
-  /** Each trial is a run on both servers, so their number is bounded. */
-  readonly trialsMax: number;
+  /** Bounds the work: each trial runs on both servers. */
+  readonly maxTrials: number;
 }
 
 export async function shrinkScript(script: Script, options: ShrinkOptions): Promise<Script> {
   let best = script;
-  let trialsLeft = options.trialsMax;
+  let trialsLeft = options.maxTrials;
   const accepts = async (candidate: Script): Promise<boolean> => {
     if (trialsLeft === 0) return false;
     trialsLeft -= 1;
@@ -33,7 +33,7 @@ export async function shrinkScript(script: Script, options: ShrinkOptions): Prom
 
 type Accepts = (candidate: Script) => Promise<boolean>;
 
-/** From the end, because what comes last depends on what comes first. */
+/** Works backwards, because later steps depend on earlier ones. */
 async function dropParts(best: () => Script, part: number, accepts: Accepts): Promise<void> {
   for (let from = best().length - part; from >= 0; from -= part) {
     await accepts(best().toSpliced(from, part));
@@ -66,7 +66,7 @@ function smallerSteps(step: Step | undefined): Step[] {
   return [...without, ...within].map((fewer) => ({ ...step, requests: fewer }));
 }
 
-/** The same with one element less of one list: a part of a multi, an entry of an ACL, a path. */
+/** Returns variants with one list element removed: a multi operation, an ACL entry or a path. */
 function smallerRequests(request: ScriptRequest): ScriptRequest[] {
   if (request.op === "raw") return [];
   return smallerValues(request.body).map((body) => ({ ...request, body }) as ScriptRequest);

@@ -1,26 +1,24 @@
 /**
- * What a server did in answer to a script, in words that do not depend on which server it was and
- * when: times are left out, zxids count from the run's beginning, sessions have the script's
- * numbers, paths begin with the script's mark. What a server may list in any order is sorted.
+ * Normalised record of a server's responses to a script. Timestamps are omitted, zxids are relative
+ * to the start of the run, sessions and paths use the script's names, and unordered lists are
+ * sorted.
  *
- * Two transcripts agree if all their lines do. So a line holds everything that a client can see:
- * the reply with its header, its error and its body, or the event with its header, in the order in
- * which the session got them.
+ * Transcripts are compared line by line, so a line contains everything that a client can observe:
+ * header, error code and body of a reply or event, in order of arrival.
  */
 import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
-import { errorName } from "../../../cluster/zookeeper/protocol/error-codes.ts";
-import { opName } from "../../../cluster/zookeeper/protocol/op-codes.ts";
-import { eventTypeOf } from "../../../cluster/zookeeper/protocol/watch-records.ts";
+import { errorName } from "../../../cluster/zookeeper/protocol/errors.ts";
+import { eventTypeOf, opName } from "../../../cluster/zookeeper/protocol/records.ts";
 import type { Arrival, RawReply } from "./raw-session.ts";
 import { printValue, ROOT_MARK } from "./script.ts";
 
-/** What happened in each step, each line beginning with who saw it. */
+/** Lines per step, each prefixed with its session. */
 export type Transcript = readonly (readonly string[])[];
 
 export interface Disagreement {
-  /** Index of the step; one past the last is the tree as it was at the end. */
+  /** Step index. One past the last step denotes the final tree. */
   readonly step: number;
   readonly expected: readonly string[];
   readonly got: readonly string[];
@@ -28,7 +26,7 @@ export interface Disagreement {
 
 const SHOWN_LINES = 8;
 
-/** Each of these requests is a change of its own, also one that fails. */
+/** Requests that consume a zxid even when they fail. */
 const TAKES_ZXID: ReadonlySet<string> = new Set([
   "create",
   "create2",
@@ -41,7 +39,7 @@ const TAKES_ZXID: ReadonlySet<string> = new Set([
   "multi",
 ]);
 
-/** Undefined if both saw the same. */
+/** Returns undefined if the transcripts are equal. */
 export function compareTranscripts(
   expected: Transcript,
   got: Transcript,
@@ -56,7 +54,7 @@ export function compareTranscripts(
   return undefined;
 }
 
-/** The lines of the step, of many only those that differ. */
+/** Formats both sides of the step. For a long step, shows only the differing lines. */
 export function printDisagreement({ expected, got }: Disagreement): string {
   const side = (lines: readonly string[], others: readonly string[]): string[] => {
     const own = lines.filter((line) => !others.includes(line));
@@ -66,7 +64,7 @@ export function printDisagreement({ expected, got }: Disagreement): string {
   return ["expected:", ...side(expected, got), "got:", ...side(got, expected)].join("\n");
 }
 
-/** What names mean in one run on one server. */
+/** Maps one run's paths, zxids and session ids to server-independent names. */
 export class Normaliser {
   readonly #root: string;
   readonly #baseZxid: number;
@@ -81,10 +79,7 @@ export class Normaliser {
     this.#sessions.set(id, name);
   }
 
-  /**
-   * How far a server had come when it answered a read depends, among the requests of a burst, on
-   * how soon it does the writes behind it.
-   */
+  /** Within a burst, the zxid of a read depends on timing and is not compared. */
   line(arrival: Arrival, isBurst = false): string {
     if (arrival.kind === "closed") return "connection closed";
     if (arrival.kind === "reply") return this.#reply(arrival, isBurst);
@@ -126,7 +121,7 @@ export class Normaliser {
     );
   }
 
-  /** All lists of answers are sets, but for the results of a multi. */
+  /** Lists in responses are unordered, except for the results of a multi. */
   #list(parts: readonly unknown[], name: string): unknown[] {
     const visited = parts.map((part) => this.#visit(part));
     if (name === "") return visited;
@@ -137,7 +132,7 @@ export class Normaliser {
     return text.startsWith(this.#root) ? ROOT_MARK + text.slice(this.#root.length) : text;
   }
 
-  /** 0 and -1 stand for "none"; nothing of a run is older than its beginning. */
+  /** 0 and -1 mean "none". Other zxids are shown relative to the start of the run. */
   #zxid(zxid: number): string {
     if (zxid <= 0) return String(zxid);
     const offset = zxid - this.#baseZxid;
@@ -145,7 +140,7 @@ export class Normaliser {
   }
 
   #owner(owner: bigint): string {
-    if (owner === 0n) return "nobody";
+    if (owner === 0n) return "none";
     return this.#sessions.get(owner) ?? `0x${BigInt.asUintN(64, owner).toString(16)}`;
   }
 }

@@ -1,18 +1,30 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { readEntries } from "../../../monitor/config/properties.ts";
 import {
-  coordinatorOf,
-  dynamicConfigFileOf,
-  memberOf,
+  buildConnectString,
+  findDynamicConfigFile,
+  identifyMember,
   parseZooCfg,
   type ZooCfg,
 } from "../../../monitor/config/zoo-cfg.ts";
+import {
+  findIgnoreReason,
+  isZooKey,
+  UNSUPPORTED_SECURITY_SETTINGS,
+  ZOO_SETTINGS,
+} from "../../../monitor/config/zoo-cfg-keys.ts";
+import {
+  formatServer,
+  parseServer,
+  parseServerId,
+} from "../../../monitor/config/zoo-cfg-server.ts";
 
 const parse = (...lines: string[]): ZooCfg =>
   parseZooCfg({ path: "zoo.cfg", text: ["dataDir=/data", ...lines].join("\n") });
 
-function refusal(run: () => unknown): string[] {
+function problemsOf(run: () => unknown): string[] {
   try {
     run();
   } catch (error) {
@@ -30,7 +42,7 @@ const ENSEMBLE = [
   "server.3=c:2888:3888:observer;2183",
 ];
 
-test("an ordinary file of an ensemble", () => {
+test("parses a typical ensemble configuration", () => {
   const cfg = parse(
     "dataLogDir=/log",
     "tickTime=2000",
@@ -55,15 +67,15 @@ test("an ordinary file of an ensemble", () => {
     maxClientCnxns: 0,
     client: { host: "127.0.0.1", port: 2181 },
   });
-  expect([...cfg.wordsWhitelist]).toEqual(["stat", "ruok", "*"]);
+  expect([...cfg.commandWhitelist]).toEqual(["stat", "ruok", "*"]);
   expect(cfg.servers.map(({ id }) => id)).toEqual([1, 2, 3]);
-  expect(cfg.remarks).toEqual([
-    "zoo.cfg:10:1: autopurge.purgeInterval is ignored: Kelp keeps no snapshots or logs to purge",
-    "zoo.cfg:2:1: dataLogDir is not used: everything is in one store; kelp.dataDir says where",
+  expect(cfg.warnings).toEqual([
+    "zoo.cfg:10:1: autopurge.purgeInterval is ignored: Kelp has no snapshot or log files to purge",
+    "zoo.cfg:2:1: dataLogDir is not used: the log is kept in the store, which kelp.dataDir can relocate",
   ]);
 });
 
-test("what is not said has ZooKeeper's default", () => {
+test("uses ZooKeeper's defaults", () => {
   expect(parse("clientPort=2181")).toMatchObject({
     tickTimeMs: 3000,
     maxClientCnxns: 60,
@@ -77,11 +89,11 @@ test("what is not said has ZooKeeper's default", () => {
     servers: [],
     clusterKeyFile: undefined,
     http: undefined,
-    wordsWhitelist: new Set(["srvr"]),
+    commandWhitelist: new Set(["srvr"]),
   });
 });
 
-test("options that change results are found under both spellings", () => {
+test("accepts settings with and without the zookeeper. prefix", () => {
   for (const prefix of ["", "zookeeper."]) {
     const cfg = parse(
       `${prefix}DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=`,
@@ -94,12 +106,12 @@ test("options that change results are found under both spellings", () => {
       skipAcl: true,
       extendedTypes: true,
       juteMaxBuffer: 4_194_304,
-      remarks: [],
+      warnings: [],
     });
   }
 });
 
-test("Kelp's own options, and the port of ZooKeeper's metrics where they say nothing", () => {
+test("parses kelp.* settings, and falls back to metricsProvider.httpPort", () => {
   const own = parse(
     "kelp.clusterKeyFile=/key",
     "kelp.dataDir=/fast",
@@ -111,82 +123,88 @@ test("Kelp's own options, and the port of ZooKeeper's metrics where they say not
   expect(parse("metricsProvider.httpPort=7001").http).toEqual({ host: "0.0.0.0", port: 7001 });
 });
 
-describe("what is wrong is told with its place", () => {
+describe("errors are reported with their position", () => {
   const cases: [what: string, lines: string[], problems: RegExp[]][] = [
     ["a value", ["clientPort=x"], [/^zoo\.cfg:2:12: clientPort is "x", expected a port from 1 /]],
     [
-      "a request that no message can carry",
+      "jute.maxbuffer above the message limit",
       ["jute.maxbuffer=10485760"],
       [
         /^zoo\.cfg:2:16: jute\.maxbuffer is "10485760", expected a number from 1024 to 4194304, because a request /,
       ],
     ],
-    ["a server line", ["server.1=a:1:b"], [/^zoo\.cfg:2:14: server\.1 has the port "b"/]],
-    ["a server id", ["server.one=a:1:2"], [/^zoo\.cfg:2:1: .*"one" is no server id/]],
+    ["a server line", ["server.1=a:1:b"], [/^zoo\.cfg:2:14: server\.1 has an invalid port "b"/]],
+    ["a server id", ["server.one=a:1:2"], [/^zoo\.cfg:2:1: .*invalid server id "one"/]],
     [
       "an id given twice",
       ["server.1=a:1:2", "server.1=b:1:2"],
       [/^zoo\.cfg:3:1: server\.1 is .* twice/],
     ],
-    ["groups", ["group.1=1:2:3"], [/^zoo\.cfg:2:1: group\.1: .*majorities/]],
+    ["groups", ["group.1=1:2:3"], [/^zoo\.cfg:2:1: group\.1: quorum groups and weights/]],
     [
-      "an own key",
+      "a misspelt kelp.* key",
       ["kelp.clusterKeyfile=x"],
-      [/no setting .*did you mean kelp\.clusterKeyFile\?$/],
+      [/unknown setting .*did you mean kelp\.clusterKeyFile\?$/],
     ],
     [
       "timeouts",
       ["minSessionTimeout=9", "maxSessionTimeout=8"],
-      [/minSessionTimeout \(9\) is more/],
+      [/minSessionTimeout \(9\) is greater/],
     ],
-    ["an address with a port that is none", ["clientPort=x", "clientPortAddress=::1"], [/"x"/]],
+    ["an address with an invalid port", ["clientPort=x", "clientPortAddress=::1"], [/"x"/]],
     ["an address without port", ["clientPortAddress=::1"], [/^zoo\.cfg:2:1: .* clientPort is not/]],
-    ["demanded protection", ["sslQuorum=true"], [/^zoo\.cfg:2:1: sslQuorum: peers are not enc/]],
+    [
+      "an unsupported security setting",
+      ["sslQuorum=true"],
+      [/^zoo\.cfg:2:1: sslQuorum: peer encryption/],
+    ],
     ["only observers", ["server.1=a:1:2:observer"], [/all servers are observers/]],
     ["several at once", ["tickTime=0", "clientPort="], [/tickTime is "0"/, /clientPort is ""/]],
   ];
   test.each(cases)("%s", (_, lines, problems) => {
-    const found = refusal(() => parse(...lines));
+    const found = problemsOf(() => parse(...lines));
     expect(found).toHaveLength(problems.length);
     for (const [index, problem] of problems.entries()) expect(found[index]).toMatch(problem);
   });
 
   test("a missing dataDir", () => {
-    const found = refusal(() => parseZooCfg({ path: "zoo.cfg", text: "clientPort=1" }));
-    expect(found).toEqual(["zoo.cfg: dataDir is missing; write dataDir=/var/lib/zookeeper"]);
+    const found = problemsOf(() => parseZooCfg({ path: "zoo.cfg", text: "clientPort=1" }));
+    expect(found).toEqual([
+      "zoo.cfg: dataDir is missing; set it, for example dataDir=/var/lib/zookeeper",
+    ]);
   });
 
   test("a super digest is not repeated in the message", () => {
-    const [line] = refusal(() => parse("DigestAuthenticationProvider.superDigest=secret"));
+    const [line] = problemsOf(() => parse("DigestAuthenticationProvider.superDigest=secret"));
     expect(line).toContain("expected super:");
     expect(line).not.toContain("secret");
   });
 });
 
-describe("remarks", () => {
+describe("warnings", () => {
   test.each([
-    ["clientport=2181", /ignored: Kelp knows no such setting; did you mean clientPort\?/],
-    ["secureClientPort=2281", /TLS is not served yet/],
-    ["whatever=1", /whatever is ignored: Kelp knows no such setting$/],
+    ["clientport=2181", /ignored: unknown setting; did you mean clientPort\?/],
+    ["secureClientPort=2281", /TLS is not supported/],
+    ["whatever=1", /whatever is ignored: unknown setting$/],
     ["sslQuorum=false", /sslQuorum is ignored/],
     ["dataDir=/other", /zoo\.cfg:2:1: dataDir replaces the value at 1:1/],
-  ])("%s", (line, remark) => {
-    expect(parse(line).remarks).toEqual([expect.stringMatching(remark)]);
+  ])("%s", (line, warning) => {
+    expect(parse(line).warnings).toEqual([expect.stringMatching(warning)]);
   });
 
-  test("observers are left out, as they have no vote", () => {
+  test("observers are ignored", () => {
     const cfg = parse(...ENSEMBLE);
     expect(cfg.servers.map(({ id }) => id)).toEqual([1, 2]);
-    expect(cfg.remarks).toContain(
-      "zoo.cfg: server.3 is an observer and is left out: it has no vote",
+    expect(cfg.warnings).toContain(
+      "zoo.cfg: server.3 is an observer and is ignored: observers are not supported",
     );
   });
 });
 
-describe("which member this is", () => {
-  const at = (cfg: ZooCfg, text: string | undefined) => memberOf(cfg, { path: "myid", text });
+describe("identifyMember", () => {
+  const at = (cfg: ZooCfg, text: string | undefined) => identifyMember(cfg, { path: "myid", text });
 
-  test("the server line's client address counts, or clientPort", () => {
+  test("takes the client address from the server line or clientPort", () => {
     expect(at(parse(...ENSEMBLE), "2\n")).toEqual({
       id: 2,
       client: { host: "0.0.0.0", port: 2182 },
@@ -195,37 +213,39 @@ describe("which member this is", () => {
     expect(at(plain, "1")).toEqual({ id: 1, client: { host: "0.0.0.0", port: 5 } });
   });
 
-  test("a single monitor needs no myid", () => {
+  test("needs no myid for a standalone monitor", () => {
     expect(at(parse("clientPort=5"), undefined)).toMatchObject({ id: 0, client: { port: 5 } });
   });
 
   test.each([
     [[...ENSEMBLE], undefined, /myid is missing; .*one of 1, 2/],
-    [[...ENSEMBLE], "x", /myid:1:1: "x" is no server id/],
-    [[...ENSEMBLE], "9", /there is no line server\.9/],
+    [[...ENSEMBLE], "x", /myid:1:1: invalid server id "x"/],
+    [[...ENSEMBLE], "9", /has no server\.9 line/],
     [[...ENSEMBLE], "3", /server\.3 is an observer/],
     [
       ["clientPort=9", ...ENSEMBLE],
       "1",
-      /clientPort says 0\.0\.0\.0:9 and server\.1 0\.0\.0\.0:2181/,
+      /clientPort \(0\.0\.0\.0:9\) conflicts with server\.1 \(0\.0\.0\.0:2181\)/,
     ],
     [["server.1=a:1:2"], "1", /no client port/],
     [[], undefined, /no client port/],
-  ])("%j with myid %j is refused", (lines, myid, problem) => {
-    expect(refusal(() => at(parse(...lines), myid))).toEqual([expect.stringMatching(problem)]);
+  ])("rejects %j with myid %j", (lines, myid, problem) => {
+    expect(problemsOf(() => at(parse(...lines), myid))).toEqual([expect.stringMatching(problem)]);
   });
 });
 
-test("the membership may stand in a dynamic file", () => {
+test("reads server lines from a dynamic config file", () => {
   const main = { path: "zoo.cfg", text: "dataDir=/d\ndynamicConfigFile=/d/zoo.cfg.dynamic.1" };
-  expect(dynamicConfigFileOf(main)).toBe("/d/zoo.cfg.dynamic.1");
+  expect(findDynamicConfigFile(main)).toBe("/d/zoo.cfg.dynamic.1");
   const dynamic = { path: "dyn", text: "server.1=a:1:2:participant;9\nserver.x=1" };
-  expect(refusal(() => parseZooCfg(main, dynamic))).toEqual([expect.stringMatching(/^dyn:2:1: /)]);
+  expect(problemsOf(() => parseZooCfg(main, dynamic))).toEqual([
+    expect.stringMatching(/^dyn:2:1: /),
+  ]);
   const cfg = parseZooCfg(main, { path: "dyn", text: "server.1=a:1:2:participant;9" });
   expect(cfg.servers).toHaveLength(1);
 });
 
-test("any text gives a configuration or an explanation", () => {
+test("any text parses or throws CONFIG_INVALID", () => {
   const line = fc.constantFrom(
     "server.1=",
     "clientPort",
@@ -238,15 +258,15 @@ test("any text gives a configuration or an explanation", () => {
   );
   fc.assert(
     fc.property(fc.array(line), (parts) => {
-      refusal(() => parse(parts.join("")));
+      problemsOf(() => parse(parts.join("")));
     }),
   );
 });
 
-describe("a controller in the monitor's process", () => {
+describe("the embedded controller", () => {
   const key = "kelp.clusterKeyFile=/key";
 
-  test("is asked where the file says, and is not there if it says nothing", () => {
+  test("is enabled only if its address is configured", () => {
     const here = ["kelp.controllerAddress=10.0.0.1", "kelp.controllerPort=6789"];
     expect(parse(key, ...here).controller).toEqual({ host: "10.0.0.1", port: 6789 });
     expect(parse(key).controller).toBeUndefined();
@@ -260,31 +280,177 @@ describe("a controller in the monitor's process", () => {
     ],
     ["without an address", [key, "kelp.controllerPort=1"], /kelp\.controllerAddress=/],
     ["without a port", [key, "kelp.controllerAddress=a"], /kelp\.controllerPort is not/],
-  ])("%s it is refused", (_, lines, problem) => {
+  ])("is rejected %s", (_, lines, problem) => {
     expect(() => parse(...lines)).toThrow(problem);
   });
 });
 
-describe("the coordinator as a client of the ensemble names it", () => {
-  test("has this member first, and the others where their lines say", () => {
+describe("buildConnectString", () => {
+  test("lists this member first, then the other server lines", () => {
     const cfg = parse(
       "server.1=a:1:2;2181",
       "server.2=b:1:2;10.0.0.2:2182",
       "server.3=[::1]:1:2;2183",
     );
-    const self = memberOf(cfg, { path: "myid", text: "2" });
-    expect(coordinatorOf(cfg, self)).toBe("10.0.0.2:2182,a:2181,[::1]:2183");
+    const self = identifyMember(cfg, { path: "myid", text: "2" });
+    expect(buildConnectString(cfg, self)).toBe("10.0.0.2:2182,a:2181,[::1]:2183");
   });
 
-  test("takes one client port for all where the lines have none", () => {
+  test("uses clientPort for server lines without a client port", () => {
     const cfg = parse("clientPort=2181", "server.1=a:1:2", "server.2=b:1:2", "server.3=c:1:2");
-    const self = memberOf(cfg, { path: "myid", text: "1" });
-    expect(coordinatorOf(cfg, self)).toBe("127.0.0.1:2181,b:2181,c:2181");
+    const self = identifyMember(cfg, { path: "myid", text: "1" });
+    expect(buildConnectString(cfg, self)).toBe("127.0.0.1:2181,b:2181,c:2181");
   });
 
-  test("of a single monitor is its own port", () => {
+  test("gives a standalone monitor's own port", () => {
     const cfg = parse("clientPort=2181");
-    const self = memberOf(cfg, { path: "myid", text: undefined });
-    expect(coordinatorOf(cfg, self)).toBe("127.0.0.1:2181");
+    const self = identifyMember(cfg, { path: "myid", text: undefined });
+    expect(buildConnectString(cfg, self)).toBe("127.0.0.1:2181");
+  });
+});
+
+const read = (text: string): string[] =>
+  readEntries({ path: "zoo.cfg", text }).map(
+    ({ key, value, position, valuePosition }) =>
+      `${key}|${value}|${position.line}:${position.column}|${valuePosition.line}:${valuePosition.column}`,
+  );
+
+describe("lines of a properties file", () => {
+  const cases: [what: string, text: string, expected: string[]][] = [
+    ["an equals sign", "a=b", ["a|b|1:1|1:3"]],
+    ["whitespace around the separator and the value", "  a  =  b  ", ["a|b|1:3|1:9"]],
+    ["a colon", "a:b", ["a|b|1:1|1:3"]],
+    ["whitespace as the separator", "a\tb c", ["a|b c|1:1|1:3"]],
+    ["a separator inside the value", "server.1=h:1:2", ["server.1|h:1:2|1:1|1:10"]],
+    ["no value", "a=", ["a||1:1|1:3"]],
+    ["a key alone", "a", ["a||1:1|1:2"]],
+    ["comments and empty lines", "# a=b\n\n ! c\n\nd=e", ["d|e|5:1|5:3"]],
+    ["a continued line", "a=b\\\n   c", ["a|bc|1:1|1:3"]],
+    ["a value on the next line", "a=\\\n  c", ["a|c|1:1|2:3"]],
+    ["a continued last line", "a=b\\", ["a|b|1:1|1:3"]],
+    [
+      "an even number of backslashes ends the line",
+      "a=b\\\\\nc=d",
+      ["a|b\\|1:1|1:3", "c|d|2:1|2:3"],
+    ],
+    ["escapes", "a\\ b=\\u0041\\tx\\q", ["a b|A\txq|1:1|1:6"]],
+    ["CRLF and CR line endings", "a=1\r\nb=2\rc=3", ["a|1|1:1|1:3", "b|2|2:1|2:3", "c|3|3:1|3:3"]],
+    ["nothing", "", []],
+  ];
+  test.each(cases)("%s", (_, text, expected) => {
+    expect(read(text)).toEqual(expected);
+  });
+});
+
+test("parses any text, with positions inside it", () => {
+  fc.assert(
+    fc.property(fc.string({ unit: fc.constantFrom(..."a=:\\ \n\t#!u0".split("")) }), (text) => {
+      const lines = text.split(/\r\n|\r|\n/);
+      for (const { position, valuePosition } of readEntries({
+        path: "p",
+        text,
+      })) {
+        for (const { line, column } of [position, valuePosition]) {
+          const length = lines[line - 1]?.length ?? -1;
+          expect(column).toBeGreaterThan(0);
+          expect(column).toBeLessThanOrEqual(length + 1);
+        }
+      }
+    }),
+  );
+});
+
+describe("zoo.cfg keys", () => {
+  test("no supported key is also listed as ignored or unsupported", () => {
+    const used = Object.keys(ZOO_SETTINGS).filter((key) => !key.startsWith("metricsProvider."));
+    expect(
+      used.filter(
+        (key) => findIgnoreReason(key) !== undefined || UNSUPPORTED_SECURITY_SETTINGS.has(key),
+      ),
+    ).toEqual([]);
+  });
+
+  test("inherited object properties are not keys", () => {
+    expect(isZooKey("clientPort")).toBe(true);
+    expect(isZooKey("toString")).toBe(false);
+  });
+
+  test.each([
+    ["clientPort", "2181", 2181],
+    ["clientPort", "0", undefined],
+    ["tickTime", "+2000", 2000],
+    ["tickTime", "2s", undefined],
+    ["minSessionTimeout", "-1", -1],
+    ["skipACL", "yes", true],
+    ["skipACL", "true", undefined],
+    ["extendedTypesEnabled", "TRUE", true],
+    ["quorumListenOnAllIPs", "1", undefined],
+    ["dataDir", "", undefined],
+    ["jute.maxbuffer", "4194304", 4 << 20],
+    ["jute.maxbuffer", "4194305", undefined],
+    ["kelp.reapIntervalMs", "1000", 1000],
+    ["kelp.reapIntervalMs", "999", undefined],
+  ] as const)("%s=%s", (key, text, value) => {
+    expect(ZOO_SETTINGS[key].parse(text)).toBe(value);
+  });
+});
+
+describe("server lines", () => {
+  const cases: [text: string, expected: string][] = [
+    ["zoo1:2888:3888", "zoo1 2888 3888 participant -"],
+    ["zoo1:2888:3888:participant", "zoo1 2888 3888 participant -"],
+    ["zoo1:2888:3888:OBSERVER", "zoo1 2888 3888 observer -"],
+    ["10.0.0.1:2888:3888;2181", "10.0.0.1 2888 3888 participant 0.0.0.0:2181"],
+    ["zoo1:2888:3888:participant;10.0.0.1:2181", "zoo1 2888 3888 participant 10.0.0.1:2181"],
+    ["[::1]:2888:3888;[fe80::1]:2181", "::1 2888 3888 participant fe80::1:2181"],
+    ["a:1:2|b:3:4:observer", "a 1 2,b 3 4 observer -"],
+    ["[2001:db8::1]:1:2|10.0.0.1:3:4;5", "2001:db8::1 1 2,10.0.0.1 3 4 participant 0.0.0.0:5"],
+  ];
+  test.each(cases)("%s", (text, expected) => {
+    const line = parseServer(1, text);
+    if ("problem" in line) throw new Error(line.problem);
+    const addresses = line.addresses.map((a) => `${a.host} ${a.peerPort} ${a.electionPort}`);
+    const client = line.client === undefined ? "-" : `${line.client.host}:${line.client.port}`;
+    expect(`${addresses.join(",")} ${line.role} ${client}`).toBe(expected);
+    expect(line).toMatchObject({ id: 1, text });
+  });
+
+  const wrong: [text: string, offset: number, part: string][] = [
+    ["zoo1", 0, "two ports"],
+    ["zoo1:2888", 0, "two ports"],
+    ["zoo1:2888:3888:participant:x", 0, "two ports"],
+    [":2888:3888", 0, "no host"],
+    ["zoo1:x:3888", 5, '"x"'],
+    ["zoo1:2888:70000", 10, '"70000"'],
+    ["zoo1:2888:2888", 0, "must differ"],
+    ["zoo1:2888:3888:leader", 15, '"leader"'],
+    ["a:1:2:observer|b:3:4:participant", 15, "two roles"],
+    ["a:1:2|b:3:x", 10, '"x"'],
+    ["[::1:2888:3888", 0, '"["'],
+    ["a:1:2;b:c:3", 6, "client address"],
+    ["a:1:2;x", 6, "client address"],
+    ["a:1:2;1;2", 0, '";"'],
+    ["", 0, "no host"],
+  ];
+  test.each(wrong)("rejects %s", (text, offset, part) => {
+    const line = parseServer(1, text);
+    expect(line).toMatchObject({ offset, problem: expect.stringContaining(part) });
+  });
+
+  test.each([
+    ["a:1:2", "a:1:2:participant"],
+    ["a:1:2;3", "a:1:2:participant;0.0.0.0:3"],
+    ["[::1]:1:2|b:3:4:observer;[::2]:5", "[::1]:1:2|b:3:4:observer;[::2]:5"],
+  ])("formats %s as ZooKeeper does", (text, expected) => {
+    const line = parseServer(1, text);
+    if ("problem" in line) throw new Error(line.problem);
+    expect(formatServer(line)).toBe(expected);
+  });
+
+  test("ids are non-negative 32-bit integers", () => {
+    expect(["0", "1", "255", "2147483647"].map(parseServerId)).toEqual([0, 1, 255, 2147483647]);
+    expect(["", "-1", "x", "1.5", "2147483648"].map(parseServerId)).toEqual(
+      new Array(5).fill(undefined),
+    );
   });
 });

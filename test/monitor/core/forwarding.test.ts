@@ -1,26 +1,30 @@
 import { describe, expect, test } from "vitest";
-import { assertWithinLimits } from "../../../cluster/net/outgoing.ts";
+import { assertWithinLimits } from "../../../cluster/net/transport.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import {
   decodeEntries,
   encodeEntries,
   entryBytes,
-  FORWARD_BYTES_MAX,
-  isFit,
+  fitsInBatch,
+  isSubmitted,
+  MAX_FORWARD_BYTES,
+  markSubmitted,
+  reattachingSessions,
   splitEntries,
+  unmarkSubmitted,
 } from "../../../monitor/core/forwarding.ts";
 import {
-  ENTRY_BYTES_MAX,
-  IDENTITY_BYTES_MAX,
-  REQUEST_BYTES_MAX,
+  MAX_ENTRY_BYTES,
+  MAX_IDENTITY_BYTES,
+  MAX_REQUEST_BYTES,
 } from "../../../monitor/message/limits.ts";
-import { BATCH_ENTRY_COUNT_MAX, type Entry, identityBytes } from "../../../monitor/tree/batch.ts";
+import { type Entry, identityBytes, MAX_ENCODED_ENTRIES } from "../../../monitor/tree/batch.ts";
 import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
 
 function request(sequence: number, size: number): Entry {
   const identities = [{ scheme: "ip", id: "10.0.0.1" }];
-  const place = { session: 1, server: 2, connection: 3 };
-  return { type: "request", ...place, sequence, identities, op: 1, body: new Uint8Array(size) };
+  const source = { session: 1, server: 2, connection: 3 };
+  return { type: "request", ...source, sequence, identities, op: 1, body: new Uint8Array(size) };
 }
 
 const EXPIRE: Entry = { type: "expireSession", session: 9 };
@@ -29,19 +33,19 @@ function many(count: number, id: string) {
   return Array.from({ length: count }, () => ({ scheme: "digest", id }));
 }
 
-describe("entries on their way to the leader", () => {
-  test("come back as they were", () => {
+describe("forwarded entries", () => {
+  test("round-trip", () => {
     const entries: Entry[] = [request(1, 5), { type: "expireSession", session: 9 }];
     expect(decodeEntries(encodeEntries(entries))).toEqual(entries);
     expect(decodeEntries(encodeEntries([]))).toEqual([]);
   });
 
-  test("are refused if they are none", () => {
+  test("fail to decode from garbage", () => {
     expect(() => decodeEntries(Uint8Array.of(0, 0, 0, 1, 99))).toThrow(CodecError);
   });
 
   test.each([0, 1, 1_000, 100_000])(
-    "take at most the bytes that are counted, with %i of body",
+    "are no larger than estimated, with a body of %i bytes",
     (size) => {
       const entry = request(1, size);
       expect(encodeEntries([entry]).byteLength).toBeLessThanOrEqual(entryBytes(entry));
@@ -56,46 +60,103 @@ describe("entries on their way to the leader", () => {
       "settings",
       { type: "settings", settings: { ...DEFAULT_SETTINGS, config: new Uint8Array(9_000) } },
     ],
-    ["nothing of its own", { type: "expireSession", session: 2 ** 52 }],
-  ])("take at most the bytes that are counted, with %s", (_what, entry) => {
+    ["no variable fields", { type: "expireSession", session: 2 ** 52 }],
+  ])("are no larger than estimated, with %s", (_what, entry) => {
     const counted = entryBytes(entry);
     expect(encodeEntries([entry]).byteLength).toBeLessThanOrEqual(counted);
     expect(counted).toBeLessThan(encodeEntries([entry]).byteLength + 200);
   });
 
-  test("fit into a batch and a message as the largest request with the most identities", () => {
-    const identities = [{ scheme: "digest", id: "x".repeat(IDENTITY_BYTES_MAX - 14) }];
-    const largest = { ...request(1, REQUEST_BYTES_MAX), identities } as Entry;
-    expect(identityBytes(identities)).toBe(IDENTITY_BYTES_MAX);
-    expect(isFit(largest)).toBe(true);
-    expect(isFit(request(1, ENTRY_BYTES_MAX))).toBe(false);
+  test("fit into a batch and a message at the maximum request and identity sizes", () => {
+    const identities = [{ scheme: "digest", id: "x".repeat(MAX_IDENTITY_BYTES - 14) }];
+    const largest = { ...request(1, MAX_REQUEST_BYTES), identities } as Entry;
+    expect(identityBytes(identities)).toBe(MAX_IDENTITY_BYTES);
+    expect(fitsInBatch(largest)).toBe(true);
+    expect(fitsInBatch(request(1, MAX_ENTRY_BYTES))).toBe(false);
     const payload = encodeEntries([largest]);
     expect(() => assertWithinLimits(0, payload.byteLength)).not.toThrow();
   });
 
-  test("are split where they are more than one list can have", () => {
-    const entries = Array.from({ length: BATCH_ENTRY_COUNT_MAX + 1 }, () => EXPIRE);
-    expect(splitEntries(entries).map((part) => part.length)).toEqual([BATCH_ENTRY_COUNT_MAX, 1]);
+  test("are split at the maximum entry count", () => {
+    const entries = Array.from({ length: MAX_ENCODED_ENTRIES + 1 }, () => EXPIRE);
+    expect(splitEntries(entries).map((part) => part.length)).toEqual([MAX_ENCODED_ENTRIES, 1]);
   });
 
-  test("are split in order, each part small enough for a message", () => {
-    const size = FORWARD_BYTES_MAX / 4;
+  test("are split in order into parts that fit into a message", () => {
+    const size = MAX_FORWARD_BYTES / 4;
     const entries = Array.from({ length: 10 }, (_, index) => request(index + 1, size));
     const parts = splitEntries(entries);
     expect(parts.flat()).toEqual(entries);
     expect(parts.length).toBeGreaterThan(2);
     for (const part of parts) {
-      expect(encodeEntries(part).byteLength).toBeLessThanOrEqual(FORWARD_BYTES_MAX);
+      expect(encodeEntries(part).byteLength).toBeLessThanOrEqual(MAX_FORWARD_BYTES);
     }
   });
 
-  test("stay together if they fit, and none are no part", () => {
+  test("are not split unnecessarily", () => {
     expect(splitEntries([request(1, 10), request(2, 10)])).toHaveLength(1);
     expect(splitEntries([])).toEqual([]);
   });
 
-  test("are a part of their own if they are larger than that", () => {
-    const parts = splitEntries([request(1, 1), request(2, FORWARD_BYTES_MAX), request(3, 1)]);
+  test("are sent alone if they exceed the message budget", () => {
+    const parts = splitEntries([request(1, 1), request(2, MAX_FORWARD_BYTES), request(3, 1)]);
     expect(parts.map((part) => part.length)).toEqual([1, 1, 1]);
   });
+});
+
+const requestEntry = (connection: number, sequence: number): Entry => ({
+  type: "request",
+  session: 1,
+  server: 7,
+  connection,
+  sequence,
+  identities: [],
+  op: 1,
+  body: new Uint8Array(0),
+});
+const creation = (connection: number): Entry => ({
+  type: "createSession",
+  server: 7,
+  connection,
+  timeoutMs: 4_000,
+  password: new Uint8Array(16),
+});
+
+test("an entry counts as submitted until it is applied", () => {
+  const submitted = new Map();
+  const entries = [requestEntry(1, 2), creation(1)];
+  for (const entry of entries) markSubmitted(submitted, entry);
+  for (const entry of entries) expect(isSubmitted(submitted, entry)).toBe(true);
+  for (const other of [requestEntry(1, 3), requestEntry(2, 2), creation(2)]) {
+    expect(isSubmitted(submitted, other)).toBe(false);
+  }
+  for (const entry of entries) unmarkSubmitted(submitted, entry);
+  expect(submitted.size).toBe(0);
+});
+
+test("entries that the leader originates are not deduplicated", () => {
+  const submitted = new Map();
+  const expiry: Entry = { type: "expireSession", session: 1 };
+  markSubmitted(submitted, expiry);
+  expect([submitted.size, isSubmitted(submitted, expiry)]).toEqual([0, false]);
+});
+
+test("a session is reattaching from submission until apply", () => {
+  const submitted = new Map();
+  const attachment = (session: number, connection: number): Entry => ({
+    type: "attachSession",
+    session,
+    server: 7,
+    connection,
+    timeoutMs: 4_000,
+    password: new Uint8Array(16),
+    from: { server: 0, connection: 0 },
+  });
+  for (const entry of [requestEntry(1, 1), attachment(5, 2), attachment(5, 3), attachment(6, 4)]) {
+    markSubmitted(submitted, entry);
+  }
+  unmarkSubmitted(submitted, attachment(5, 2));
+  unmarkSubmitted(submitted, attachment(6, 4));
+  const reattaching = reattachingSessions(submitted);
+  expect([1, 5, 6].filter((session) => reattaching.has(session))).toEqual([5]);
 });

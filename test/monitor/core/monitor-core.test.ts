@@ -1,226 +1,225 @@
-/**
- * The core of one monitor alone, step by step: what it sends, when it serves, and what it makes of what others say.
- * Whole ensembles are simulated in test/sim/monitor.
- */
+/** Step-by-step tests of one monitor core. Whole ensembles are simulated in test/sim/monitor. */
 import { describe, expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { decodeEntries, encodeEntries } from "../../../monitor/core/forwarding.ts";
-import { ENTRY_BYTES_MAX } from "../../../monitor/message/limits.ts";
+import { buildFollowingLog, buildServingLog, whyNotServing } from "../../../monitor/core/status.ts";
+import { MAX_ENTRY_BYTES } from "../../../monitor/message/limits.ts";
+import { type ConsensusState, createConsensus, getPeer } from "../../../monitor/paxos/state.ts";
 import { batch, type Entry } from "../../../monitor/tree/batch.ts";
 import {
-  Core,
+  CoreFixture,
   CREATE_BODY,
   CREATE_OP,
-  QUIET_MS,
+  QUORUM_LEASE_MS,
   SYNC_OP,
   TIMEOUT_MS,
   withSession,
-} from "./lone-core.ts";
+} from "./core-fixture.ts";
 
-describe("a monitor alone", () => {
-  test("serves, and makes its settings the tree's", () => {
-    const core = Core.serving();
-    expect(core.state.machine.tree.settings.extendedTypes).toBe(true);
-    expect(core.state.ledEpoch).toBe(core.state.machine.tree.epoch);
+describe("a standalone monitor", () => {
+  test("serves and applies its settings to the tree", () => {
+    const core = CoreFixture.serving();
+    expect(core.state.stateMachine.tree.settings.extendedTypes).toBe(true);
+    expect(core.state.leaderEpoch).toBe(core.state.stateMachine.tree.epoch);
   });
 
-  test("makes sessions, answers writes and confirms syncs by itself", () => {
-    const core = Core.serving();
+  test("handles sessions, writes and syncs by itself", () => {
+    const core = CoreFixture.serving();
     core.connect(1);
-    core.ask(1, 1, CREATE_OP, CREATE_BODY);
-    core.ask(1, 2, SYNC_OP, Buffer.from("\0\0\0\u0001/", "latin1"));
-    expect(core.taken()).toEqual(["write", "write", "write"]);
-    expect(core.state.machine.tree.znodes.find("/a")).toBeDefined();
+    core.request(1, 1, CREATE_OP, CREATE_BODY);
+    core.request(1, 2, SYNC_OP, Buffer.from("\0\0\0\u0001/", "latin1"));
+    expect(core.takeEffects()).toEqual(["write", "write", "write"]);
+    expect(core.state.stateMachine.tree.znodes.find("/a")).toBeDefined();
   });
 
-  test("ends a session that is silent, and none that speaks", () => {
-    const core = Core.serving();
+  test("expires an idle session but not an active one", () => {
+    const core = CoreFixture.serving();
     core.connect(1);
     core.connect(2);
     for (let passed = 0; passed < 2 * TIMEOUT_MS; passed += 1_000) {
-      core.pass(1_000);
-      core.ask(2, -2, 11);
+      core.advanceClock(1_000);
+      core.request(2, -2, 11);
     }
-    expect(core.state.machine.tree.sessions.count).toBe(1);
+    expect(core.state.stateMachine.tree.sessions.count).toBe(1);
     expect(core.state.server.bySession.size).toBe(1);
   });
 
-  test("ends none for the time in which it stood still", () => {
-    const core = Core.serving();
+  test("does not expire sessions because of its own stall", () => {
+    const core = CoreFixture.serving();
     core.connect(1);
     core.nowMs += 3 * TIMEOUT_MS;
-    core.pass(50, 3 * TIMEOUT_MS);
-    core.pass(500);
-    expect(core.state.machine.tree.sessions.count).toBe(1);
+    core.advanceClock(50, 3 * TIMEOUT_MS);
+    core.advanceClock(500);
+    expect(core.state.stateMachine.tree.sessions.count).toBe(1);
   });
 
-  test.each([1_000, 60_000])("takes containers away that have become empty, every %i ms", (ms) => {
-    const core = Core.serving([1], ms);
+  test.each([1_000, 60_000])("reaps expired TTL znodes every %i ms", (ms) => {
+    const core = CoreFixture.serving([1], ms);
     core.connect(1);
     const ttlNode = Buffer.concat([CREATE_BODY, Buffer.from("\0\0\0\0\0\0\0\u0001", "latin1")]);
     ttlNode[CREATE_BODY.byteLength - 1] = 5;
-    core.ask(1, 1, 21, ttlNode);
-    expect(core.state.machine.tree.znodes.find("/a")).toBeDefined();
+    core.request(1, 1, 21, ttlNode);
+    expect(core.state.stateMachine.tree.znodes.find("/a")).toBeDefined();
     let passedMs = 0;
-    for (; core.state.machine.tree.znodes.find("/a") !== undefined; passedMs += 500) {
+    for (; core.state.stateMachine.tree.znodes.find("/a") !== undefined; passedMs += 500) {
       expect(passedMs).toBeLessThan(2 * ms);
-      core.pass(500);
-      core.ask(1, -2, 11);
+      core.advanceClock(500);
+      core.request(1, -2, 11);
     }
     expect(passedMs).toBeGreaterThanOrEqual(ms / 2);
   });
 
-  test("is not disturbed by what cannot be read", () => {
-    const core = Core.serving();
-    core.asked(2, { type: "forward" }, Uint8Array.of(0, 0, 0, 1, 99));
-    expect(core.taken()).toEqual([]);
+  test("ignores a malformed forward", () => {
+    const core = CoreFixture.serving();
+    core.receiveSession(2, { type: "forward" }, Uint8Array.of(0, 0, 0, 1, 99));
+    expect(core.takeEffects()).toEqual([]);
   });
 
-  test("has resigned at once: there is nobody to hand over to", () => {
-    const core = Core.serving();
+  test("resigns at once", () => {
+    const core = CoreFixture.serving();
     core.step({ type: "resign" });
-    expect(core.taken()).toEqual(["resigned"]);
+    expect(core.takeEffects()).toEqual(["resigned"]);
   });
 });
 
 describe("a follower", () => {
-  test("listens to members alone, and says which of them makes no sense", () => {
-    const core = Core.serving([1, 2, 3]);
+  test("ignores non-members and logs malformed messages from members", () => {
+    const core = CoreFixture.serving([1, 2, 3]);
     const payload = encodeEntries([{ type: "expireSession", session: 1 }]);
-    core.asked(4, { type: "forward" }, payload);
-    core.asked(4, { type: "syncAsk", tag: 1 });
-    expect(core.taken()).toEqual([]);
-    core.asked(3, { type: "forward" }, Uint8Array.of(0, 0, 0, 1, 99));
+    core.receiveSession(4, { type: "forward" }, payload);
+    core.receiveSession(4, { type: "syncRequest", tag: 1 });
+    expect(core.takeEffects()).toEqual([]);
+    core.receiveSession(3, { type: "forward" }, Uint8Array.of(0, 0, 0, 1, 99));
     expect(core.effects).toMatchObject([{ type: "log", level: "error" }]);
-    expect(JSON.stringify(core.effects)).toContain("mon.3 sent");
+    expect(JSON.stringify(core.effects)).toContain("invalid message from mon.3");
   });
 
-  test("passes nothing on that no batch can have, neither its own nor others'", () => {
+  test("drops oversized entries, both its own and forwarded ones", () => {
     const core = withSession();
-    const body = new Uint8Array(ENTRY_BYTES_MAX);
-    core.ask(1, 1, CREATE_OP, body);
-    expect(core.told("forward")).toEqual([]);
+    const body = new Uint8Array(MAX_ENTRY_BYTES);
+    core.request(1, 1, CREATE_OP, body);
+    expect(core.sent("forward")).toEqual([]);
     expect(core.effects).toMatchObject([{ type: "log", level: "error" }]);
-    core.pass(1_000);
+    core.advanceClock(1_000);
     core.effects.length = 0;
-    const place = { session: 1, server: 9, connection: 1, sequence: 1, identities: [], op: 5 };
-    const large: Entry = { type: "request", ...place, body };
-    core.asked(3, { type: "forward" }, encodeEntries([large]));
+    const source = { session: 1, server: 9, connection: 1, sequence: 1, identities: [], op: 5 };
+    const large: Entry = { type: "request", ...source, body };
+    core.receiveSession(3, { type: "forward" }, encodeEntries([large]));
     expect(core.effects).toMatchObject([{ type: "log", level: "error" }]);
-    expect(JSON.stringify(core.effects)).toContain(`where ${ENTRY_BYTES_MAX} fit`);
+    expect(JSON.stringify(core.effects)).toContain(`exceeds the limit of ${MAX_ENTRY_BYTES}`);
   });
 
-  test("takes no session whose timeout is none", () => {
-    const core = Core.serving([1, 2, 3]);
+  test("rejects a session with a zero timeout", () => {
+    const core = CoreFixture.serving([1, 2, 3]);
     const session = { server: 1, connection: 1, timeoutMs: 1, password: new Uint8Array(16) };
     const payload = encodeEntries([{ type: "createSession", ...session }]);
     const at = payload.lastIndexOf(1, -17);
     payload[at] = 0;
-    core.asked(3, { type: "forward" }, payload);
-    expect(core.taken()).toEqual(["log"]);
+    core.receiveSession(3, { type: "forward" }, payload);
+    expect(core.takeEffects()).toEqual(["log"]);
   });
 
-  test("forwards its clients' writes to the leader, and answers when they are applied", () => {
+  test("forwards writes to the leader and responds when they are applied", () => {
     const core = withSession();
-    core.ask(1, 1, CREATE_OP, CREATE_BODY);
-    const [forward] = core.told("forward");
+    core.request(1, 1, CREATE_OP, CREATE_BODY);
+    const [forward] = core.sent("forward");
     expect(forward?.to).toBe(2);
     core.effects.length = 0;
-    core.accept(3, decodeEntries(present(forward?.payload, "entries")));
-    expect(core.taken()).toContain("write");
+    core.accept(3, decodeEntries(assertDefined(forward?.payload, "entries")));
+    expect(core.takeEffects()).toContain("write");
   });
 
-  test("sends again when the connection to the leader is back, or another leads", () => {
+  test("resends after reconnecting to the leader or a leader change", () => {
     const core = withSession();
-    core.ask(1, 1, CREATE_OP, CREATE_BODY);
+    core.request(1, 1, CREATE_OP, CREATE_BODY);
     core.effects.length = 0;
     core.step({ type: "linkChanged", node: 3, isUp: true });
-    expect(core.told("forward")).toEqual([]);
+    expect(core.sent("forward")).toEqual([]);
     core.step({ type: "linkChanged", node: 2, isUp: true });
-    expect(core.told("forward").map(({ to }) => to)).toEqual([2]);
+    expect(core.sent("forward").map(({ to }) => to)).toEqual([2]);
     core.effects.length = 0;
     core.heartbeat(2, { round: 2, from: 3 });
-    expect(core.told("forward").map(({ to }) => to)).toEqual([3]);
+    expect(core.sent("forward").map(({ to }) => to)).toEqual([3]);
   });
 
-  test("sends again a little after the leader took not all of it", () => {
+  test("resends shortly after the leader rejects a forward", () => {
     const core = withSession();
-    core.ask(1, 1, CREATE_OP, CREATE_BODY);
+    core.request(1, 1, CREATE_OP, CREATE_BODY);
     core.effects.length = 0;
-    core.asked(2, { type: "forwardRefused" });
+    core.receiveSession(2, { type: "forwardRefused" });
     core.heartbeat(2);
-    expect(core.told("forward")).toEqual([]);
-    core.pass(100);
-    expect(core.told("forward")).toHaveLength(1);
-    core.pass(500);
-    expect(core.told("forward")).toHaveLength(1);
+    expect(core.sent("forward")).toEqual([]);
+    core.advanceClock(100);
+    expect(core.sent("forward")).toHaveLength(1);
+    core.advanceClock(500);
+    expect(core.sent("forward")).toHaveLength(1);
   });
 
-  test("refuses what is forwarded to it", () => {
-    const core = Core.serving([1, 2, 3]);
+  test("rejects entries forwarded to it", () => {
+    const core = CoreFixture.serving([1, 2, 3]);
     const payload = encodeEntries([{ type: "expireSession", session: 1 }]);
-    core.asked(3, { type: "forward" }, payload);
-    expect(core.taken()).toEqual(["forwardRefused -> 3"]);
+    core.receiveSession(3, { type: "forward" }, payload);
+    expect(core.takeEffects()).toEqual(["forwardRefused -> 3"]);
   });
 
-  test("tells whom it heard before it acknowledges a heartbeat, and each once", () => {
+  test("reports each active session once, before acknowledging a heartbeat", () => {
     const core = withSession();
     core.heartbeat(2);
-    core.ask(1, -2, 11);
+    core.request(1, -2, 11);
     core.effects.length = 0;
     core.heartbeat(2);
-    expect(core.taken()).toEqual(["touched -> 2", "heartbeatAck -> 2"]);
+    expect(core.takeEffects()).toEqual(["touched -> 2", "heartbeatAck -> 2"]);
     core.heartbeat(2);
-    expect(core.taken()).toEqual(["heartbeatAck -> 2"]);
-    core.ask(1, -2, 11);
+    expect(core.takeEffects()).toEqual(["heartbeatAck -> 2"]);
+    core.request(1, -2, 11);
     core.effects.length = 0;
     for (const [round, from] of [
       [0, 3],
       [1, 4],
     ] as const) {
       core.heartbeat(2, { round, from });
-      expect(core.told("touched")).toEqual([]);
+      expect(core.sent("touched")).toEqual([]);
     }
     core.heartbeat(2, { round: 2, from: 3 });
-    expect(core.told("touched").map(({ to }) => to)).toEqual([3]);
+    expect(core.sent("touched").map(({ to }) => to)).toEqual([3]);
   });
 
-  test("is silent when it has not heard of a majority for long, and serves again when it has", () => {
+  test("stops serving when the quorum lease expires, and resumes when it is renewed", () => {
     const core = withSession();
-    core.pass(QUIET_MS - 50);
+    core.advanceClock(QUORUM_LEASE_MS - 50);
     core.heartbeat(2, { backed: false });
     expect(core.state.isServing).toBe(true);
-    core.pass(100);
+    core.advanceClock(100);
     expect(core.state.isServing).toBe(false);
-    expect(core.taken()).toContain("destroy");
+    expect(core.takeEffects()).toContain("destroy");
     core.heartbeat(2);
     expect(core.state.isServing).toBe(true);
   });
 
-  test("goes on serving through an election, if that is short", () => {
+  test("keeps serving through a short election", () => {
     const core = withSession();
     core.step({ type: "linkChanged", node: 2, isUp: false });
     expect(core.state.leadership.leader).toBeUndefined();
-    core.ask(1, 1, CREATE_OP, CREATE_BODY);
+    core.request(1, 1, CREATE_OP, CREATE_BODY);
     expect(core.state.isServing).toBe(true);
-    expect(core.told("forward")).toEqual([]);
+    expect(core.sent("forward")).toEqual([]);
     core.heartbeat(4, { round: 2, from: 3 });
     expect(core.state.isServing).toBe(true);
-    expect(core.told("forward").map(({ to }) => to)).toEqual([3]);
+    expect(core.sent("forward").map(({ to }) => to)).toEqual([3]);
   });
 
-  test("does not begin to serve before it stands where the leader stood", () => {
+  test("does not start serving before it has caught up with the leader", () => {
     const core = withSession();
-    core.pass(2 * QUIET_MS);
+    core.advanceClock(2 * QUORUM_LEASE_MS);
     core.heartbeat(4, { round: 2, from: 3 });
     expect(core.state.isServing).toBe(false);
   });
 
-  test("has resigned at once", () => {
-    const core = Core.serving([1, 2, 3]);
+  test("resigns at once", () => {
+    const core = CoreFixture.serving([1, 2, 3]);
     core.step({ type: "resign" });
-    expect(core.taken()).toEqual(["resigned"]);
+    expect(core.takeEffects()).toEqual(["resigned"]);
   });
 });
 
@@ -234,21 +233,21 @@ describe("a leader", () => {
     password: new Uint8Array(16),
   });
 
-  /** Of three, with nothing chosen since member 2 backed it. */
-  function led(): Core {
-    const core = Core.serving([1, 2, 3]);
+  /** The newly elected leader of three members, with nothing chosen in its round. */
+  function electedLeader(): CoreFixture {
+    const core = CoreFixture.serving([1, 2, 3]);
     const { consensus } = core.state.replica;
-    core.pass(1_300);
+    core.advanceClock(1_300);
     const { role } = consensus;
-    if (role.type !== "preCandidate") throw new Error("it hears no leader");
+    if (role.type !== "preCandidate") throw new Error("no election started");
     const { round } = role;
     core.receive(2, { type: "preVoted", round, granted: true, promised: 1, commit: 1 });
-    core.receive(2, { type: "promised", round, life: 11, commit: 1, accepted: [] });
+    core.receive(2, { type: "promised", round, incarnation: 11, commit: 1, accepted: [] });
     return core;
   }
 
-  /** The batches in its log that are behind what is chosen, by the connections in them. */
-  function batches({ state }: Core): (readonly number[])[] {
+  /** The connection ids in each uncommitted batch. */
+  function batches({ state }: CoreFixture): (readonly number[])[] {
     const { log, commit } = state.replica.consensus;
     return log
       .slice(commit + 1, log.last, Number.POSITIVE_INFINITY)
@@ -257,18 +256,18 @@ describe("a leader", () => {
       );
   }
 
-  function choose(core: Core): void {
+  function choose(core: CoreFixture): void {
     const { consensus } = core.state.replica;
     const { role, log } = consensus;
     const round = role.type === "leader" ? role.round : 0;
-    core.receive(2, { type: "accepted", round, life: 102, to: log.last, gap: false });
+    core.receive(2, { type: "accepted", round, incarnation: 102, to: log.last, gap: false });
   }
 
-  test("takes once what comes again while it waits, and again what was applied", () => {
-    const core = led();
+  test("deduplicates resent entries until they are applied", () => {
+    const core = electedLeader();
     choose(core);
     const forward = (...connections: number[]): void =>
-      core.asked(3, { type: "forward" }, encodeEntries(connections.map(creation)));
+      core.receiveSession(3, { type: "forward" }, encodeEntries(connections.map(creation)));
     forward(1, 2);
     forward(1, 2, 3);
     forward(3);
@@ -280,12 +279,12 @@ describe("a leader", () => {
     expect(core.state.submitted.size).toBe(0);
     forward(1);
     expect(batches(core).flat()).toEqual([1]);
-    expect(core.told("forwardRefused")).toEqual([]);
+    expect(core.sent("forwardRefused")).toEqual([]);
   });
 
-  test("of another round takes again what the one before it took", () => {
-    const core = led();
-    core.asked(3, { type: "forward" }, encodeEntries([creation(1)]));
+  test("does not deduplicate against an earlier round", () => {
+    const core = electedLeader();
+    core.receiveSession(3, { type: "forward" }, encodeEntries([creation(1)]));
     expect(core.state.submitted.size).toBe(1);
     core.heartbeat(1, { round: 9, from: 3 });
     expect(core.state.submitted.size).toBe(0);
@@ -295,12 +294,93 @@ describe("a leader", () => {
       message: { type: "takeOver", round: 9 },
       payload: EMPTY,
     });
-    core.receive(2, { type: "promised", round: 10, life: 11, commit: 1, accepted: [] });
-    core.asked(3, { type: "forward" }, encodeEntries([creation(1)]));
+    core.receive(2, { type: "promised", round: 10, incarnation: 11, commit: 1, accepted: [] });
+    core.receiveSession(3, { type: "forward" }, encodeEntries([creation(1)]));
     expect(
       batches(core)
         .flat()
         .filter((connection) => connection > 0),
     ).toContain(1);
+  });
+});
+
+describe("the reason for not serving", () => {
+  function member(members: readonly number[] = [1, 2, 3]): ConsensusState {
+    return createConsensus({
+      self: 1,
+      members,
+      incarnation: 10,
+      seed: 20,
+      newEnsembleId: 30,
+      recovered: { identity: undefined, promise: undefined, entries: [], applied: 0 },
+      nowMs: 0,
+    });
+  }
+
+  function markContacted(state: ConsensusState, ...nodes: readonly number[]): void {
+    for (const node of nodes) getPeer(state, node).incarnation = 100 + node;
+  }
+
+  function acceptor(members?: readonly number[]): ConsensusState {
+    const state = member(members);
+    state.memberState = "acceptor";
+    markContacted(state, ...state.others);
+    return state;
+  }
+
+  test("an empty member names the members it is waiting for", () => {
+    const state = member();
+    markContacted(state, 2);
+    expect(whyNotServing(state, 0)).toMatch(
+      /store is empty.*to bootstrap the ensemble; no contact yet with mon.3$/,
+    );
+    markContacted(state, 3);
+    expect(whyNotServing(state, 0)).toMatch(/to bootstrap the ensemble$/);
+  });
+
+  test("a bootstrapping member reports that it is bootstrapping", () => {
+    const state = member();
+    state.memberState = "forming";
+    expect(whyNotServing(state, 0)).toMatch(/bootstrapping the ensemble.*mon.2, mon.3$/);
+  });
+
+  test("a rejoining member names the missing members, then its target slot", () => {
+    const state = member();
+    state.memberState = "rejoining";
+    markContacted(state, 2);
+    expect(whyNotServing(state, 0)).toMatch(/rejoining.*waiting for the other members.*mon.3$/);
+    state.rejoinTarget = { slot: 77, promise: { round: 1, node: 2 } };
+    expect(whyNotServing(state, 0)).toMatch(/catching up to slot 77$/);
+  });
+
+  test("a member without a leader states the quorum size", () => {
+    expect(whyNotServing(acceptor(), 0)).toBe("no leader: a quorum needs 2 of the members 1, 2, 3");
+    expect(whyNotServing(acceptor([1]), 0)).toBe("leader election in progress");
+  });
+
+  test("a member with a leader reports what it is waiting for", () => {
+    const state = acceptor();
+    state.leader = 2;
+    state.catchUpSlot = 10;
+    expect(whyNotServing(state, 9)).toBe("catching up with the leader, mon.2");
+    expect(whyNotServing(state, 10)).toMatch(/no recent quorum confirmation.*mon.2$/);
+    state.leader = 1;
+    expect(whyNotServing(state, 10)).toBe("elected leader; waiting for a quorum to confirm");
+  });
+
+  test("not serving is logged as a warning, serving and following as info", () => {
+    const consensus = acceptor();
+    consensus.promise = { round: 7, node: 2 };
+    expect(buildServingLog({ consensus, applied: 0 }, true)).toMatchObject({
+      level: "info",
+      message: "serving clients",
+    });
+    expect(buildServingLog({ consensus, applied: 0 }, false)).toMatchObject({
+      level: "warn",
+      message: expect.stringMatching(/^not serving clients: no leader/),
+    });
+    expect(buildFollowingLog(consensus, 2)).toMatchObject({
+      message: "following mon.2 in round 7",
+    });
   });
 });

@@ -1,21 +1,23 @@
 import { describe, expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import {
+  addConfirmedSync,
   awaitConfirmation,
   confirmSyncs,
-  createSyncs,
-  forgetSyncs,
+  createSyncQueue,
+  dropUnconfirmedSyncs,
+  MAX_PENDING_SYNCS,
   needsConfirmation,
-  SYNCS_MAX,
   startConfirmation,
-  syncConfirmed,
   takeDoneSyncs,
 } from "../../../monitor/core/syncs.ts";
+import { SYNC_OP, withSession } from "./core-fixture.ts";
 
 const own = (tag: number) => ({ from: undefined, tag });
 
-describe("a leader that is asked to confirm itself", () => {
-  test("needs a round that begins afterwards, and one for all that wait", () => {
-    const syncs = createSyncs();
+describe("the leader's sync queue", () => {
+  test("confirms all waiting syncs with one later heartbeat round", () => {
+    const syncs = createSyncQueue();
     expect(needsConfirmation(syncs)).toBe(false);
     awaitConfirmation(syncs, own(1));
     awaitConfirmation(syncs, { from: 2, tag: 7 });
@@ -26,8 +28,8 @@ describe("a leader that is asked to confirm itself", () => {
     expect(confirmSyncs(syncs, 6)).toEqual([]);
   });
 
-  test("lets those who come during a round wait for the next", () => {
-    const syncs = createSyncs();
+  test("defers syncs that arrive during a round to the next one", () => {
+    const syncs = createSyncQueue();
     awaitConfirmation(syncs, own(1));
     startConfirmation(syncs, 5);
     awaitConfirmation(syncs, own(2));
@@ -38,48 +40,74 @@ describe("a leader that is asked to confirm itself", () => {
     expect(confirmSyncs(syncs, 9)).toEqual([own(2)]);
   });
 
-  test("starts no round for nobody, nor a second one", () => {
-    const syncs = createSyncs();
-    expect(() => startConfirmation(syncs, 1)).toThrow("for somebody");
+  test("does not start an empty or a concurrent round", () => {
+    const syncs = createSyncQueue();
+    expect(() => startConfirmation(syncs, 1)).toThrow("none is waiting");
     awaitConfirmation(syncs, own(1));
     startConfirmation(syncs, 1);
-    expect(() => startConfirmation(syncs, 2)).toThrow("one at a time");
+    expect(() => startConfirmation(syncs, 2)).toThrow("a confirmation is in progress");
   });
 
-  test("forgets them with its leadership, but not what was confirmed to it", () => {
-    const syncs = createSyncs();
-    syncConfirmed(syncs, { slot: 3, tag: 1 });
+  test("drops only unconfirmed syncs on losing leadership", () => {
+    const syncs = createSyncQueue();
+    addConfirmedSync(syncs, { slot: 3, tag: 1 });
     awaitConfirmation(syncs, own(2));
     startConfirmation(syncs, 5);
     awaitConfirmation(syncs, own(3));
-    forgetSyncs(syncs);
+    dropUnconfirmedSyncs(syncs);
     expect(needsConfirmation(syncs)).toBe(false);
     expect(confirmSyncs(syncs, 9)).toEqual([]);
     expect(takeDoneSyncs(syncs, 3)).toEqual([1]);
   });
 
-  test("takes up no more than it has room for", () => {
-    const syncs = createSyncs();
-    for (let tag = 0; tag < SYNCS_MAX + 5; tag++) awaitConfirmation(syncs, own(tag));
+  test("is bounded", () => {
+    const syncs = createSyncQueue();
+    for (let tag = 0; tag < MAX_PENDING_SYNCS + 5; tag++) awaitConfirmation(syncs, own(tag));
     startConfirmation(syncs, 1);
-    expect(confirmSyncs(syncs, 1)).toHaveLength(SYNCS_MAX);
+    expect(confirmSyncs(syncs, 1)).toHaveLength(MAX_PENDING_SYNCS);
   });
 });
 
 describe("a confirmed sync", () => {
-  test("is done when its slot is applied, and once", () => {
-    const syncs = createSyncs();
-    syncConfirmed(syncs, { slot: 10, tag: 1 });
-    syncConfirmed(syncs, { slot: 8, tag: 2 });
+  test("completes once, when its slot is applied", () => {
+    const syncs = createSyncQueue();
+    addConfirmedSync(syncs, { slot: 10, tag: 1 });
+    addConfirmedSync(syncs, { slot: 8, tag: 2 });
     expect(takeDoneSyncs(syncs, 7)).toEqual([]);
     expect(takeDoneSyncs(syncs, 9)).toEqual([2]);
     expect(takeDoneSyncs(syncs, 10)).toEqual([1]);
     expect(takeDoneSyncs(syncs, 10)).toEqual([]);
   });
 
-  test("is one of a bounded number", () => {
-    const syncs = createSyncs();
-    for (let tag = 0; tag < SYNCS_MAX + 5; tag++) syncConfirmed(syncs, { slot: 1, tag });
-    expect(takeDoneSyncs(syncs, 1)).toHaveLength(SYNCS_MAX);
+  test("is dropped when too many are waiting", () => {
+    const syncs = createSyncQueue();
+    for (let tag = 0; tag < MAX_PENDING_SYNCS + 5; tag++) addConfirmedSync(syncs, { slot: 1, tag });
+    expect(takeDoneSyncs(syncs, 1)).toHaveLength(MAX_PENDING_SYNCS);
+  });
+});
+
+describe("a follower", () => {
+  test("completes a sync once the leader's confirmed slot is applied", () => {
+    const core = withSession();
+    core.request(1, 1, SYNC_OP, Buffer.from("\0\0\0\u0001/", "latin1"));
+    const [request] = core.sent("syncRequest");
+    const message = assertDefined(request, "the sync request").message as { tag: number };
+    core.effects.length = 0;
+    core.receiveSession(2, { type: "syncResponse", tag: message.tag, slot: 3 });
+    expect(core.takeEffects()).toEqual([]);
+    core.accept(3, []);
+    expect(core.takeEffects()).toContain("write");
+  });
+
+  test("ignores sync responses meant for an earlier incarnation", () => {
+    const core = withSession();
+    core.request(1, 1, SYNC_OP, Buffer.from("\0\0\0\u0001/", "latin1"));
+    core.effects.length = 0;
+    for (const tag of [0, 1, 500, 1_000, 1_002, 5_000, 2 ** 52]) {
+      core.receiveSession(2, { type: "syncResponse", tag, slot: 0 });
+    }
+    expect(core.takeEffects()).toEqual([]);
+    core.receiveSession(2, { type: "syncResponse", tag: 1_001, slot: 0 });
+    expect(core.takeEffects()).toEqual(["write"]);
   });
 });

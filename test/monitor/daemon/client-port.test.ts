@@ -1,14 +1,16 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { openTree, treeIdentity } from "../../../cluster/coordination/identity.ts";
-import { THIS_MACHINE } from "../../../cluster/runtime/machine.ts";
+import {
+  deriveCoordinatorIdentity,
+  openCoordinator,
+} from "../../../cluster/coordination/identity.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { existsRequest } from "../../../cluster/zookeeper/protocol/node-records.ts";
-import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
-import { type ClientPort, PROVISIONAL_MS } from "../../../monitor/daemon/client-port.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
+import { existsRequest, OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
+import { type ClientPort, PROVISIONAL_TIMEOUT_MS } from "../../../monitor/daemon/client-port.ts";
+import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
-import { rawPacket } from "../zookeeper/server-world.ts";
+import { rawPacket } from "../zookeeper/server-fixture.ts";
 import { RawClient } from "./raw-client.ts";
 import {
   type SingleMonitor,
@@ -42,7 +44,7 @@ const exists = (xid: number, path: string): Uint8Array =>
   rawPacket(xid, OPCODES.exists, encode(existsRequest, { path, watch: false }));
 const xidOf = (packet: Uint8Array): number => Buffer.from(packet).readInt32BE(0);
 
-test("packets cut anywhere are answered in order", async () => {
+test("packets split at any byte are answered in order", async () => {
   const one = client(await start());
   const [connected] = [await one.connect()];
   expect(connected.byteLength).toBe(37);
@@ -56,26 +58,26 @@ test("packets cut anywhere are answered in order", async () => {
   for (const xid of [1, 2, 3]) expect(xidOf(await one.packet())).toBe(xid);
 });
 
-describe("four-letter words", () => {
-  test("are answered, and the connection ends", async () => {
+describe("four-letter commands", () => {
+  test("are answered, and the connection is closed", async () => {
     const one = client(await start());
     one.socket.write("ruok");
     await one.closed();
     expect(one.text).toBe("imok");
   });
 
-  test("are answered also when the tool has ended its side already", async () => {
+  test("are answered after the client half-closes", async () => {
     const monitor = await start();
-    for (const word of ["srvr", "mntr", "envi", "stat"]) {
+    for (const command of ["srvr", "mntr", "envi", "stat"]) {
       const one = client(monitor);
-      one.socket.end(word);
+      one.socket.end(command);
       await one.closed();
       expect(one.text.length).toBeGreaterThan(20);
     }
     await until(() => monitor.port.connectionCount === 0);
   });
 
-  test("are none once a session is there", async () => {
+  test("are not recognized after the handshake", async () => {
     const one = client(await start());
     await one.connect();
     one.socket.write("ruok");
@@ -84,11 +86,11 @@ describe("four-letter words", () => {
   });
 });
 
-describe("sizes", () => {
+describe("packet lengths", () => {
   test.each([
     ["larger than jute.maxbuffer", 0xfffff + 1],
     ["negative", -1],
-  ])("%s close the connection with a line that says so", async (_, size) => {
+  ])("%s: close the connection and log the limit", async (_, size) => {
     const monitor = await start();
     const [bad, good] = [client(monitor), client(monitor)];
     await good.connect();
@@ -101,7 +103,7 @@ describe("sizes", () => {
     expect(xidOf(await good.packet())).toBe(1);
   });
 
-  test("what came whole before a bad one is still taken up", async () => {
+  test("packets received before an invalid length are still processed", async () => {
     const one = client(await start());
     await one.connect();
     const packet = exists(7, "/");
@@ -113,8 +115,8 @@ describe("sizes", () => {
   });
 });
 
-test("packets that arrive in parts are bounded in total: one more large part is closed", async () => {
-  const monitor = await start({ port: { partialBytesMax: 1_500_000 } });
+test("a large partial packet over the global limit closes its connection", async () => {
+  const monitor = await start({ port: { maxPartialBytes: 1_500_000 } });
   const part = (bytes: number): Buffer => {
     const packet = Buffer.alloc(4 + bytes);
     packet.writeInt32BE(900_000);
@@ -125,15 +127,15 @@ test("packets that arrive in parts are bounded in total: one more large part is 
   small.socket.write(part(10));
   for (const large of [one, two]) large.socket.write(part(800_000));
   const left = await Promise.race([one.closed().then(() => two), two.closed().then(() => one)]);
-  expect(monitor.logs.at(-1)).toContain("too many large packets arrive at once");
+  expect(monitor.logs.at(-1)).toContain("too many large packets are being received at once");
   expect(monitor.port.connectionCount).toBe(2);
   left.socket.write(Buffer.alloc(100_000));
   await until(() => monitor.server.counts.received === 4);
 });
 
-describe("how many may connect", () => {
+describe("the number of connections", () => {
   test("is bounded per address", async () => {
-    const monitor = await start({ port: { connectionsPerAddressMax: 2 } });
+    const monitor = await start({ port: { maxConnectionsPerAddress: 2 } });
     const [one, two] = [client(monitor), client(monitor)];
     await Promise.all([one.connect(), two.connect()]);
     const three = client(monitor);
@@ -146,14 +148,14 @@ describe("how many may connect", () => {
   });
 
   test("is bounded in total", async () => {
-    const monitor = await start({ port: { connectionsMax: 1 } });
+    const monitor = await start({ port: { maxConnections: 1 } });
     await client(monitor).connect();
     await client(monitor).closed();
     expect(monitor.port.rejectedCount).toBe(1);
   });
 });
 
-test("a full queue of the loop holds connections back and loses nothing", async () => {
+test("a full event queue pauses connections without losing requests", async () => {
   const monitor = await start({ queueCapacity: 2 });
   const all = Array.from({ length: 20 }, () => client(monitor));
   await Promise.all(all.map((one) => one.connect()));
@@ -165,8 +167,8 @@ test("a full queue of the loop holds connections back and loses nothing", async 
   }
 });
 
-test("a client that reads nothing is not answered without end", async () => {
-  const monitor = await start({ limits: { outputBytesPaused: 200_000 } });
+test("responses to a client that does not read are paused", async () => {
+  const monitor = await start({ limits: { pauseOutputBytes: 200_000 } });
   const [slow, fine] = [client(monitor), client(monitor)];
   await Promise.all([slow.connect(), fine.connect()]);
   slow.socket.pause();
@@ -184,7 +186,7 @@ test("a client that reads nothing is not answered without end", async () => {
   }
 });
 
-test("a connection that breaks is forgotten, and closing the port ends all", async () => {
+test("a reset connection is released, and closing the port closes all connections", async () => {
   const monitor = await start();
   const [one, two] = [client(monitor), client(monitor)];
   await Promise.all([one.connect(), two.connect()]);
@@ -200,33 +202,38 @@ test("a connection over the public limits is closed unless it authenticates in t
   const scheduler = new Scheduler();
   const clock = virtualClock(scheduler);
   const monitor = await start({
-    port: { clock, connectionsPerAddressMax: 1, isClusterClient: (id) => id === 2 },
+    port: { clock, maxConnectionsPerAddress: 1, isClusterClient: (id) => id === 2 },
   });
   await client(monitor).connect();
   await client(monitor).connect();
-  const stranger = client(monitor);
-  await stranger.connect();
-  await scheduler.run(() => false, scheduler.nowMs + PROVISIONAL_MS + 1);
+  const outsider = client(monitor);
+  await outsider.connect();
+  await scheduler.run(() => false, scheduler.nowMs + PROVISIONAL_TIMEOUT_MS + 1);
   expect(monitor.port.connectionCount).toBe(2);
-  await stranger.closed();
+  await outsider.closed();
 });
 
 test("watch capacity is reserved for the cluster, and a refused client logs why", async () => {
   const { address: coordinator, server } = await start({ limits: { watchBytes: 4_000 } });
   const key = new Uint8Array(32).fill(1);
-  const quota = { maxBytes: 1 << 20, clusterDigest: treeIdentity(key).digest };
+  const quota = { maxBytes: 1 << 20, clusterDigest: deriveCoordinatorIdentity(key).digest };
   server.tree.settings = { ...server.tree.settings, quota };
   const log = { ...SILENT_LOG, warn: vi.fn() };
-  const stranger = openTree({ ...THIS_MACHINE, coordinator, key: new Uint8Array(32), log });
-  const daemon = openTree({ ...THIS_MACHINE, coordinator, key });
+  const outsider = openCoordinator({
+    ...DEFAULT_MACHINE,
+    coordinator,
+    key: new Uint8Array(32),
+    log,
+  });
+  const daemon = openCoordinator({ ...DEFAULT_MACHINE, coordinator, key });
   const watch = (): void => {};
-  await stranger.exists("/".padEnd(2_800, "x"), { watch });
+  await outsider.exists("/".padEnd(2_800, "x"), { watch });
   for (const path of ["/a", "/b"]) {
-    await expect(stranger.exists(path, { watch })).rejects.toMatchObject({ code: "THROTTLEDOP" });
+    await expect(outsider.exists(path, { watch })).rejects.toMatchObject({ code: "THROTTLEDOP" });
     await daemon.exists(path, { watch });
   }
   expect(log.warn.mock.calls).toEqual([
     [expect.stringContaining("watch limit"), { operation: "exists", path: "/a" }],
   ]);
-  await Promise.all([stranger.close(), daemon.close()]);
+  await Promise.all([outsider.close(), daemon.close()]);
 });

@@ -1,42 +1,41 @@
-/** A process's parts in this process: one monitor. As processes they are tested in process/. */
-import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+/** Runs one monitor inside the test process. Tests with separate processes are in process/. */
+import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { createConnection } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
-import { openTree } from "../../../cluster/coordination/identity.ts";
+import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { createKeyFile } from "../../../cluster/coordination/key-file.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import {
+  buildTreeSettings,
   type RunningMonitor,
   randomNumber,
   readMonitorConfig,
   readZooCfg,
   runMonitor,
-  settingsOf,
 } from "../../../monitor/daemon/monitor-process.ts";
-import { fourLetterWord } from "../../interop/zookeeper/four-letter-word.ts";
+import { fourLetterWord } from "../../support/cluster/four-letter-word.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 import { RawClient } from "./raw-client.ts";
 
 let directory: string;
 let path: string;
 beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), "kelp-monitor-process-"));
+  directory = temporaryDirectory();
   path = join(directory, "zoo.cfg");
   await mkdir(join(directory, "data"));
 });
-afterEach(() => rm(directory, { recursive: true }));
 
 const inDirectory = (...lines: string[]): string =>
   [`dataDir=${join(directory, "data")}`, ...lines].join("\n");
 
-describe("the configuration of a monitor", () => {
-  test("tells who it is by myid", async () => {
+describe("a monitor's configuration", () => {
+  test("identifies the member by myid", async () => {
     await writeFile(path, inDirectory("server.1=a:1:2;2181", "server.2=b:1:2;2182"));
     await writeFile(join(directory, "data", "myid"), "2\n");
     const { member, cfg } = await readMonitorConfig(path);
@@ -44,7 +43,7 @@ describe("the configuration of a monitor", () => {
     expect(cfg.servers).toHaveLength(2);
   });
 
-  test("lacks a myid where there are servers", async () => {
+  test("requires myid if there are server lines", async () => {
     await writeFile(path, inDirectory("clientPort=2181", "server.1=a:1:2", "server.2=b:1:2"));
     await expect(readMonitorConfig(path)).rejects.toMatchObject({
       code: "CONFIG_INVALID",
@@ -53,24 +52,24 @@ describe("the configuration of a monitor", () => {
     expect((await readZooCfg(path)).servers).toHaveLength(2);
   });
 
-  test("is what clients read at /zookeeper/config, as ZooKeeper spells it", async () => {
+  test("is published at /zookeeper/config in ZooKeeper's format", async () => {
     await writeFile(path, inDirectory("server.2=b:1:2;2182", "server.1=a:1:2;2181"));
-    const { config } = settingsOf(await readZooCfg(path));
+    const { config } = buildTreeSettings(await readZooCfg(path));
     expect(Buffer.from(config).toString()).toBe(
       "server.1=a:1:2:participant;0.0.0.0:2181\nserver.2=b:1:2:participant;0.0.0.0:2182\nversion=0",
     );
   });
 
-  test("may have its servers in a file beside it", async () => {
+  test("can list the servers in a dynamic config file", async () => {
     await writeFile(path, inDirectory("dynamicConfigFile=members.cfg"));
     await writeFile(join(directory, "members.cfg"), "server.1=a:1:2;2181\nserver.2=b:1:2;2181");
     expect((await readZooCfg(path)).servers.map(({ id }) => id)).toEqual([1, 2]);
   });
 
   test.each([
-    ["the file", "zoo.cfg", ""],
-    ["the file of its servers", "members.cfg", "dynamicConfigFile=members.cfg"],
-  ])("is refused if %s cannot be read", async (_, missing, line) => {
+    ["zoo.cfg", "zoo.cfg", ""],
+    ["the dynamic config file", "members.cfg", "dynamicConfigFile=members.cfg"],
+  ])("is rejected if %s cannot be read", async (_, missing, line) => {
     if (line !== "") await writeFile(path, inDirectory(line));
     await expect(readZooCfg(path)).rejects.toMatchObject({
       code: "CONFIG_INVALID",
@@ -79,14 +78,14 @@ describe("the configuration of a monitor", () => {
   });
 });
 
-test("random numbers are whole, above zero and exact", () => {
+test("randomNumber returns positive safe integers", () => {
   for (let count = 0; count < 1_000; count++) {
     const number = randomNumber();
     expect(Number.isSafeInteger(number) && number > 0).toBe(true);
   }
 });
 
-describe("a monitor that runs", () => {
+describe("a running monitor", () => {
   let shutdown: Shutdown;
   const lines: string[] = [];
   const log: Log = {
@@ -118,7 +117,7 @@ describe("a monitor that runs", () => {
     return { running, port };
   }
 
-  test("serves clients, words and HTTP where its file says", async () => {
+  test("serves clients, four-letter commands and HTTP on the configured ports", async () => {
     const [http = 0] = await freePorts(1);
     const { running, port } = await run(
       `kelp.httpPort=${http}`,
@@ -141,11 +140,11 @@ describe("a monitor that runs", () => {
     await client.close();
   });
 
-  test("says who it is, what it ignores, and when it serves", async () => {
+  test("logs its identity, ignored settings and the start of service", async () => {
     await run("autopurge.purgeInterval=1");
-    expect(lines[0]).toBe("starts as mon.0 of a single monitor");
+    expect(lines[0]).toBe("starting mon.0 (standalone)");
     expect(lines[1]).toMatch(/zoo\.cfg:4:1: autopurge\.purgeInterval is ignored/);
-    await expect.poll(() => lines).toContain("serves clients");
+    await expect.poll(() => lines).toContain("serving clients");
   });
 
   test("refuses to run with several members and no key file", async () => {
@@ -155,7 +154,7 @@ describe("a monitor that runs", () => {
     );
   });
 
-  test("serves the cluster after strangers have filled the tree and the port", async () => {
+  test("serves the cluster after unauthenticated clients have filled the tree and the port", async () => {
     const keyFile = join(directory, "key");
     const key = await createKeyFile(keyFile);
     const { running } = await run(
@@ -165,19 +164,19 @@ describe("a monitor that runs", () => {
     );
     const servers = running.clientAddress;
     const machine = { network: tcpNetwork, clock: realClock };
-    const stranger = new ZooKeeperClient({ ...machine, servers, seed: 1 });
+    const outsider = new ZooKeeperClient({ ...machine, servers, seed: 1 });
     const data = new Uint8Array(400_000);
-    await stranger.create("/a", data);
-    await expect(stranger.create("/b", data)).rejects.toMatchObject({ code: "QUOTAEXCEEDED" });
+    await outsider.create("/a", data);
+    await expect(outsider.create("/b", data)).rejects.toMatchObject({ code: "QUOTAEXCEEDED" });
     for (let count = 0; count < 6; count++) await new RawClient(servers).connect();
-    const daemon = openTree({ ...machine, coordinator: servers, key });
+    const daemon = openCoordinator({ ...machine, coordinator: servers, key });
     await daemon.create("/b", data);
     await new RawClient(servers).closed();
     expect(daemon.status).toBe("connected");
-    await Promise.all([stranger.close(), daemon.close()]);
+    await Promise.all([outsider.close(), daemon.close()]);
   });
 
-  test("leaves nothing open when it has closed", async () => {
+  test("releases its ports and store on shutdown", async () => {
     const { port } = await run();
     await shutdown.close();
     expect(shutdown.open).toEqual([]);
@@ -185,12 +184,12 @@ describe("a monitor that runs", () => {
       createConnection(port, "127.0.0.1").once("error", resolve);
     });
     expect(await refused).toMatchObject({ code: "ECONNREFUSED" });
-    // Another one may have the directory now.
+    // The directory is no longer locked.
     shutdown = new Shutdown(log);
     await run();
   });
 
-  test("does not take a directory that one has", async () => {
+  test("refuses a directory that another monitor has locked", async () => {
     await run();
     const first = shutdown;
     shutdown = new Shutdown(log);
@@ -198,7 +197,7 @@ describe("a monitor that runs", () => {
     await first.close();
   });
 
-  test("names the way out where LevelDB finds damage", async () => {
+  test("suggests rejoining when LevelDB detects corruption", async () => {
     await run();
     await shutdown.close();
     shutdown = new Shutdown(log);

@@ -1,17 +1,17 @@
-/** The shell around a monitor's core: what it starts from, whom it hears, and how it ends. */
+/** Tests of the Monitor class: startup, peer messages and shutdown. */
 import { describe, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
-import type { Outgoing, TransportHandler } from "../../../cluster/net/transport.ts";
-import { Monitor, nameOf, nodeOf } from "../../../monitor/daemon/monitor.ts";
+import type { OutboundMessage, TransportHandler } from "../../../cluster/net/transport.ts";
+import { Monitor, monitorName, parseMonitorName } from "../../../monitor/daemon/monitor.ts";
 import type { MonitorMessage } from "../../../monitor/message/registry.ts";
-import { encodeRows } from "../../../monitor/message/snapshot.ts";
+import { encodeSnapshotChunk } from "../../../monitor/message/registry.ts";
 import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
+import { Scheduler } from "../../sim/engine/scheduler.ts";
 
-interface Shell {
+interface MonitorFixture {
   readonly monitor: Monitor;
   readonly handler: TransportHandler<MonitorMessage>;
   readonly sent: { to: string; type: string }[];
@@ -26,7 +26,7 @@ async function start(
   members: readonly number[],
   store = new MemoryStore(),
   scheduler = new Scheduler(),
-): Promise<Shell> {
+): Promise<MonitorFixture> {
   const sent: { to: string; type: string }[] = [];
   const failures: unknown[] = [];
   let handler: TransportHandler<MonitorMessage> | undefined;
@@ -50,13 +50,13 @@ async function start(
     attach: (given) => {
       handler = given;
       return {
-        self: nameOf(1),
+        self: monitorName(1),
         route: () => {},
-        send: (to, { message }: Outgoing<MonitorMessage>) => {
+        send: (to, { message }: OutboundMessage<MonitorMessage>) => {
           sent.push({ to, type: message.type });
           return true;
         },
-        request: () => Promise.reject(new ClusterError("UNREACHABLE", "nobody is there")),
+        request: () => Promise.reject(new ClusterError("UNREACHABLE", "no peers in this test")),
         close: async () => {},
       };
     },
@@ -64,62 +64,62 @@ async function start(
     server: {
       minSessionTimeoutMs: 4_000,
       maxSessionTimeoutMs: 40_000,
-      wordsWhitelist: new Set(),
+      commandWhitelist: new Set(),
     },
     settings: DEFAULT_SETTINGS,
     fail: (error) => failures.push(error),
   });
-  if (handler === undefined) throw new Error("nothing was attached");
+  if (handler === undefined) throw new Error("the monitor attached no handler");
   const run = async (ms: number): Promise<void> => {
     await scheduler.run(() => false, scheduler.nowMs + ms);
   };
   return { monitor, handler, sent, failures, run };
 }
 
-describe("a monitor's name among the others", () => {
-  test("is made of its number, and tells it", () => {
-    expect(nameOf(12)).toBe("mon.12");
-    expect(nodeOf(peerName("mon.12"))).toBe(12);
-    expect(nodeOf(peerName("osd.12"))).toBeUndefined();
+describe("a monitor's peer name", () => {
+  test("round-trips its id", () => {
+    expect(monitorName(12)).toBe("mon.12");
+    expect(parseMonitorName(peerName("mon.12"))).toBe(12);
+    expect(parseMonitorName(peerName("osd.12"))).toBeUndefined();
   });
 });
 
-/** Of a member of an ensemble that exists already. */
+/** A hello from a member of an existing ensemble. */
 const HELLO = {
   type: "hello",
   members: [1, 2, 3],
-  life: 5,
-  answers: 0,
-  ticket: 1,
-  knows: 0,
-  standing: "acceptor",
-  ensemble: 9,
+  incarnation: 5,
+  replyTo: 0,
+  helloSeq: 1,
+  peerIncarnation: 0,
+  memberState: "acceptor",
+  ensembleId: 9,
   promise: { round: 1, node: 2 },
   last: 7,
   commit: 7,
-  leads: true,
+  isLeader: true,
 } as const;
 
-describe("a monitor in a process", () => {
-  test("alone serves soon, says so, and comes back with what it had", async () => {
+describe("Monitor", () => {
+  test("serves when standalone, and recovers its state after a restart", async () => {
     const [store, scheduler] = [new MemoryStore(), new Scheduler()];
     const { monitor, run, failures } = await start([1], store, scheduler);
-    expect(monitor.whyNotServing).toMatch(/a new ensemble begins/);
+    expect(monitor.whyNotServing).toMatch(/bootstrap the ensemble/);
     await run(2_000);
     expect(monitor.whyNotServing).toBeUndefined();
-    const { epoch } = monitor.state.machine.tree;
+    const { epoch } = monitor.state.stateMachine.tree;
     await Promise.all([monitor.close(), run(2_000)]);
     const again = await start([1], store, scheduler);
-    expect(again.monitor.state.machine.tree.epoch).toBe(epoch);
+    expect(again.monitor.state.stateMachine.tree.epoch).toBe(epoch);
     await again.run(2_000);
-    expect(again.monitor.state.machine.tree.epoch).toBeGreaterThan(epoch);
+    expect(again.monitor.state.stateMachine.tree.epoch).toBeGreaterThan(epoch);
     expect([...failures, ...again.failures]).toEqual([]);
   });
 
   test("refuses to restart with other members than it joined with", async () => {
     const store = new MemoryStore();
     const { monitor, handler, run } = await start([1, 2, 3], store);
-    void handler.receive({ from: nameOf(2), message: HELLO, payload: EMPTY });
+    void handler.receive({ from: monitorName(2), message: HELLO, payload: EMPTY });
     await run(100);
     await Promise.all([monitor.close(), run(2_000)]);
     for (const members of [[1], [1, 2, 4], [1, 2, 3, 4, 5]]) {
@@ -128,68 +128,70 @@ describe("a monitor in a process", () => {
     await start([3, 1, 2], store);
   });
 
-  test("says hello to the others, and does not serve without them", async () => {
+  test("sends hellos to its peers and does not serve without them", async () => {
     const { monitor, sent, run } = await start([1, 2, 3]);
     await run(1_000);
     expect(new Set(sent.map(({ to, type }) => `${type} ${to}`))).toEqual(
       new Set(["hello mon.2", "hello mon.3"]),
     );
-    expect(monitor.whyNotServing).toMatch(/nothing was heard yet of mon.2, mon.3/);
+    expect(monitor.whyNotServing).toMatch(/no contact yet with mon.2, mon.3/);
   });
 
-  test("does not hear who is no monitor", async () => {
+  test("ignores messages from peers that are not monitors", async () => {
     const { monitor, handler, run } = await start([1]);
     await run(2_000);
-    const before = monitor.state.replica.consensus.leaderHeardMs;
+    const before = monitor.state.replica.consensus.leaderContactMs;
     const message = { type: "touched", sessions: [1] } as const;
     expect(handler.receive({ from: peerName("osd.3"), message, payload: EMPTY })).toBeUndefined();
     await run(100);
-    expect(monitor.state.replica.consensus.leaderHeardMs).toBe(before);
+    expect(monitor.state.replica.consensus.leaderContactMs).toBe(before);
   });
 
-  test("answers nothing but rows, and only monitors", async () => {
+  test("handles only snapshot requests, and only from monitors", async () => {
     const { handler } = await start([1, 2, 3]);
     const touched = { message: { type: "touched", sessions: [] }, payload: EMPTY } as const;
-    await expect(handler.answer({ ...touched, from: nameOf(2) }, CONTEXT)).rejects.toThrow(
-      "does not answer touched",
+    await expect(
+      handler.handleRequest({ ...touched, from: monitorName(2) }, CONTEXT),
+    ).rejects.toThrow("unsupported request type touched");
+    const message = { type: "rows", transfer: 1, index: 0, isLast: false } as const;
+    const fromOsd = { message, payload: EMPTY, from: peerName("osd.1") };
+    await expect(handler.handleRequest(fromOsd, CONTEXT)).rejects.toThrow(
+      "unsupported request type rows",
     );
-    const rows = { type: "rows", transfer: 1, index: 0, isLast: false } as const;
-    const fromElse = { message: rows, payload: EMPTY, from: peerName("osd.1") };
-    await expect(handler.answer(fromElse, CONTEXT)).rejects.toThrow("does not answer rows");
   });
 
-  test("answers rows when they are durable, and refuses parts that do not follow", async () => {
+  test("acknowledges snapshot chunks once durable, and rejects out-of-order ones", async () => {
     const { handler, run } = await start([1, 2, 3]);
-    void handler.receive({ from: nameOf(2), message: HELLO, payload: EMPTY });
-    const part = (index: number) => ({
+    void handler.receive({ from: monitorName(2), message: HELLO, payload: EMPTY });
+    const chunk = (index: number) => ({
       message: { type: "rows", transfer: 4, index, isLast: false } as const,
-      payload: encodeRows([]),
-      from: nameOf(2),
+      payload: encodeSnapshotChunk([]),
+      from: monitorName(2),
     });
-    const answers = [0, 1, 3].map((index) => handler.answer(part(index), CONTEXT));
+    const responses = [0, 1, 3].map((index) => handler.handleRequest(chunk(index), CONTEXT));
     await run(100);
-    expect((await Promise.all(answers)).map(({ message }) => message)).toEqual([
-      { type: "rowsTaken", ok: true },
-      { type: "rowsTaken", ok: true },
-      { type: "rowsTaken", ok: false },
+    expect((await Promise.all(responses)).map(({ message }) => message)).toEqual([
+      { type: "snapshotAck", ok: true },
+      { type: "snapshotAck", ok: true },
+      { type: "snapshotAck", ok: false },
     ]);
   });
 
-  test("ends its process with the advice to upgrade it if a newer one wrote what is chosen", async () => {
+  test("exits and suggests upgrading if a newer version wrote a chosen slot", async () => {
     const { handler, run, failures } = await start([1, 2, 3]);
-    void handler.receive({ from: nameOf(2), message: HELLO, payload: EMPTY });
+    void handler.receive({ from: monitorName(2), message: HELLO, payload: EMPTY });
     const entries = [{ round: 1, size: 1 }];
     const message = { type: "chosen", prev: 0, commit: 1, entries } as const;
-    void handler.receive({ from: nameOf(2), message, payload: Uint8Array.of(3) });
+    void handler.receive({ from: monitorName(2), message, payload: Uint8Array.of(3) });
     await run(100);
     expect(failures).toHaveLength(1);
     expect(String(failures[0])).toMatch(
-      /wrote slot 1: version 3, .*; upgrade Kelp on this member$/,
+      /wrote slot 1: unsupported version 3, .*; upgrade Kelp on this member$/,
     );
     expect(failures[0]).toMatchObject({ code: "PROGRAM_OUTDATED" });
   });
 
-  test("ends its process when its store fails", async () => {
+  test("exits when its store fails", async () => {
     const store = new MemoryStore();
     const { run, failures } = await start([1], store);
     store.batch = () => Promise.reject(new ClusterError("STORE_FAILED", "broken"));
@@ -198,7 +200,7 @@ describe("a monitor in a process", () => {
     expect(String(failures[0])).toContain("broken");
   });
 
-  test("closes within a second though nobody takes over, takes nothing up then, and twice is as once", async () => {
+  test("closes within a second, rejects events afterwards, and can be closed twice", async () => {
     const { monitor, run } = await start([1]);
     await run(2_000);
     const closing = monitor.close();
@@ -206,6 +208,6 @@ describe("a monitor in a process", () => {
     await closing;
     await monitor.close();
     expect(monitor.submit({ type: "resign" })).toBe(false);
-    await expect(monitor.room()).rejects.toThrow("stopped");
+    await expect(monitor.waitForCapacity()).rejects.toThrow("stopped");
   });
 });

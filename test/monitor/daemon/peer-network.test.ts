@@ -1,55 +1,61 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
 import type { ByteStream, StreamNetwork } from "../../../cluster/net/stream.ts";
-import { guardedNetwork, KnownHosts } from "../../../monitor/daemon/peer-network.ts";
+import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
+import { parseServer, type ServerLine } from "../../../monitor/config/zoo-cfg-server.ts";
+import {
+  deriveKeyFromServers,
+  KnownHosts,
+  restrictToKnownHosts,
+} from "../../../monitor/daemon/peer-network.ts";
 
-const STILL = { nowMs: () => 0 };
+const FROZEN_CLOCK = { nowMs: () => 0 };
 
-test("names and addresses of members are known, however they come through a socket", async () => {
-  const known = new KnownHosts(["localhost", "10.1.2.3"], STILL);
+test("recognizes members by name, address and IPv4-mapped address", async () => {
+  const known = new KnownHosts(["localhost", "10.1.2.3"], FROZEN_CLOCK);
   expect(await known.has("127.0.0.1")).toBe(true);
   expect(await known.has("::ffff:127.0.0.1")).toBe(true);
   expect(await known.has("10.1.2.3")).toBe(true);
   expect(await known.has("10.1.2.4")).toBe(false);
 });
 
-test("strangers do not make it look up names all the time", async () => {
+test("unknown hosts trigger only rate-limited DNS lookups", async () => {
   let nowMs = 0;
   const hosts = ["10.1.2.3"];
   const known = new KnownHosts(hosts, { nowMs: () => nowMs });
   expect(await known.has("10.1.2.4")).toBe(false);
-  // As if the name of a member had moved.
+  // Simulates a member's name resolving to a new address.
   hosts[0] = "10.1.2.4";
   expect(await known.has("10.1.2.4")).toBe(false);
   nowMs += 5_000;
   expect(await known.has("10.1.2.4")).toBe(true);
 });
 
-test("members that come at the same time all wait for the first look-up", async () => {
-  const known = new KnownHosts(["10.1.2.3", "10.1.2.4"], STILL);
+test("concurrent connections share the first lookup", async () => {
+  const known = new KnownHosts(["10.1.2.3", "10.1.2.4"], FROZEN_CLOCK);
   expect(await Promise.all([known.has("10.1.2.3"), known.has("10.1.2.4")])).toEqual([true, true]);
 });
 
-test("a host that is no name belongs to nobody", async () => {
-  const known = new KnownHosts(["not a host name"], STILL);
+test("an unresolvable name matches no address", async () => {
+  const known = new KnownHosts(["not a host name"], FROZEN_CLOCK);
   expect(await known.has("127.0.0.1")).toBe(false);
 });
 
-/** A network of which connections come in as the test wants them. */
-function scripted(has: (host: string) => Promise<boolean>, clock = STILL) {
+/** A fake network whose incoming connections the test triggers. */
+function scripted(has: (host: string) => Promise<boolean>, clock = FROZEN_CLOCK) {
   const accepted: ByteStream[] = [];
   const refused: string[] = [];
   const warnings: unknown[] = [];
   let accept: ((stream: ByteStream) => void) | undefined;
   const network: StreamNetwork = {
-    connect: () => Promise.reject(new Error("nobody connects here")),
+    connect: () => Promise.reject(new Error("unexpected connect")),
     listen: (address, handler) => {
       accept = handler;
       return Promise.resolve({ address, close: () => Promise.resolve() });
     },
   };
   const log: Log = { ...SILENT_LOG, warn: (_, fields) => warnings.push(fields) };
-  const guarded = guardedNetwork(network, { known: { has }, log, clock });
+  const guarded = restrictToKnownHosts(network, { known: { has }, log, clock });
   const come = async (remoteAddress: string): Promise<void> => {
     const stream = { remoteAddress, destroy: () => refused.push(remoteAddress) };
     accept?.(stream as unknown as ByteStream);
@@ -58,7 +64,7 @@ function scripted(has: (host: string) => Promise<boolean>, clock = STILL) {
   return { guarded, come, accepted, refused, warnings };
 }
 
-test("a member's connection is handed on, a stranger's is closed and told of", async () => {
+test("accepts a member's connection, and closes and logs any other", async () => {
   const { guarded, come, accepted, refused, warnings } = scripted((host) =>
     Promise.resolve(host === "10.0.0.1"),
   );
@@ -70,14 +76,14 @@ test("a member's connection is handed on, a stranger's is closed and told of", a
   expect(warnings).toEqual([{ host: "10.0.0.2", notLogged: 0 }]);
 });
 
-test("who cannot be looked up is a stranger", async () => {
+test("rejects a connection if the lookup fails", async () => {
   const { guarded, come, accepted, refused } = scripted(() => Promise.reject(new Error("no DNS")));
   await guarded.listen("0.0.0.0:1", (stream) => accepted.push(stream));
   await come("10.0.0.1:5000");
   expect({ accepted, refused }).toEqual({ accepted: [], refused: ["10.0.0.1:5000"] });
 });
 
-test("strangers cannot fill the log", async () => {
+test("rate-limits the rejection warnings", async () => {
   let nowMs = 0;
   const { guarded, come, warnings } = scripted(() => Promise.resolve(false), {
     nowMs: () => nowMs,
@@ -90,4 +96,42 @@ test("strangers cannot fill the log", async () => {
     { host: "10.0.0.2", notLogged: 0 },
     { host: "10.0.0.3", notLogged: 9 },
   ]);
+});
+
+describe("a key derived from server lines", () => {
+  const lines = ["a:1:2", "b:1:2;2181", "[::1]:1:2|c:1:2"];
+  const parsed = (id: number, text: string): ServerLine => {
+    const server = parseServer(id, text);
+    if ("problem" in server) throw new Error(server.problem);
+    return server;
+  };
+  const servers = lines.map((text, index) => parsed(index + 1, text));
+  const [one, two, three] = servers as [ServerLine, ServerLine, ServerLine];
+  const hex = (from: readonly ServerLine[]): string =>
+    Buffer.from(deriveKeyFromServers(from)).toString("hex");
+
+  test("does not depend on their order", () => {
+    expect(hex(servers.toReversed())).toBe(hex(servers));
+    expect(deriveKeyFromServers(servers)).toHaveLength(CLUSTER_KEY_SIZE);
+  });
+
+  test.each([
+    ["the default role", 1, "a:1:2:participant"],
+    ["an uppercase role", 1, "a:1:2:PARTICIPANT"],
+    ["spaces", 1, " a:1:2 "],
+    ["the default client host", 2, "b:1:2;0.0.0.0:2181"],
+    ["leading zeros", 1, "a:01:0002"],
+  ])("is the same if a line is written with %s", (_, id, text) => {
+    const others = servers.map((server) => (server.id === id ? parsed(id, text) : server));
+    expect(hex(others)).toBe(hex(servers));
+  });
+
+  test.each([
+    ["is missing", [two, three]],
+    ["has another port", [parsed(1, "a:1:3"), two, three]],
+    ["has another id", [{ ...one, id: 4 }, two, three]],
+    ["has another client port", [one, parsed(2, "b:1:2;2182"), three]],
+  ])("differs if a line %s", (_, others) => {
+    expect(hex(others)).not.toBe(hex(servers));
+  });
 });

@@ -1,9 +1,9 @@
-/** A socket that keeps what it gets, and tells when there is enough of it. */
+/** A raw socket client that buffers its input and waits for complete packets. */
 import { connect, type Socket } from "node:net";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packet-decoder.ts";
-import { connectRequest } from "../../../cluster/zookeeper/protocol/session-records.ts";
+import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packets.ts";
+import { connectRequest } from "../../../cluster/zookeeper/protocol/records.ts";
 
 export class RawClient {
   readonly socket: Socket;
@@ -49,7 +49,7 @@ export class RawClient {
     return this.packet();
   }
 
-  /** The next packet; rejects if the connection ends before. */
+  /** Resolves with the next packet, or rejects if the connection closes first. */
   async packet(): Promise<Uint8Array> {
     for (;;) {
       const packet = this.#decoder.next();

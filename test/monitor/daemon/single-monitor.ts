@@ -1,6 +1,6 @@
 /**
- * A monitor of one without persistence: the server core in a real loop behind a real port, applying
- * what it forwards in the step in which it forwards it.
+ * A standalone server without Paxos or persistence: the server core in a real loop behind a real
+ * port. Forwarded entries are applied in the same step.
  */
 import { randomBytes } from "node:crypto";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
@@ -12,17 +12,16 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { ClientPort, type ClientPortOptions } from "../../../monitor/daemon/client-port.ts";
 import type { Entry } from "../../../monitor/tree/batch.ts";
-import { applyEntry } from "../../../monitor/tree/entry.ts";
-import { applyBatch, createTree } from "../../../monitor/tree/tree.ts";
-import { noteApplied } from "../../../monitor/zookeeper/applied.ts";
+import { applyBatch, applyEntry, createTree } from "../../../monitor/tree/tree.ts";
+import { onEntryApplied } from "../../../monitor/zookeeper/applied.ts";
+import type { ServerInfo } from "../../../monitor/zookeeper/four-letter-commands.ts";
 import { type ServerEvent, stepServer } from "../../../monitor/zookeeper/server-core.ts";
-import type { ClientEffect, ServerEffect } from "../../../monitor/zookeeper/server-effects.ts";
+import type { ClientEffect, ServerEffect } from "../../../monitor/zookeeper/server-state.ts";
 import {
   createServer,
   type ServerLimits,
   type ServerState,
 } from "../../../monitor/zookeeper/server-state.ts";
-import type { WordFacts } from "../../../monitor/zookeeper/word-facts.ts";
 
 export interface SingleMonitorOptions {
   readonly limits?: Partial<ServerLimits>;
@@ -50,7 +49,7 @@ export async function startSingleMonitor(
       tree,
       minSessionTimeoutMs: 4_000,
       maxSessionTimeoutMs: 40_000,
-      wordsWhitelist: new Set(["*"]),
+      commandWhitelist: new Set(["*"]),
       limits: options.limits ?? {},
     },
     clock.nowMs(),
@@ -61,7 +60,8 @@ export async function startSingleMonitor(
   const apply = (entries: readonly Entry[], nowMs: number): readonly ServerEffect[] => {
     const batch = { epoch: 1, index: index++, wallMs: Math.floor(clock.wallMs()), entries: [] };
     applyBatch(tree, batch);
-    for (const entry of entries) noteApplied(server, entry, applyEntry(tree, entry, batch), nowMs);
+    for (const entry of entries)
+      onEntryApplied(server, entry, applyEntry(tree, entry, batch), nowMs);
     return stepServer(server, { type: "applied" }, nowMs);
   };
   const step = (_: ServerState, event: ServerEvent | Tick, nowMs: number): ClientEffect[] => {
@@ -92,11 +92,11 @@ export async function startSingleMonitor(
     clock,
     log: { ...SILENT_LOG, warn: (message) => logs.push(message) },
     juteMaxBuffer: 0xfffff,
-    connectionsPerAddressMax: 0,
-    connectionsMax: 0,
+    maxConnectionsPerAddress: 0,
+    maxConnections: 0,
     submit: (event) => loop.submit(event),
-    room: () => loop.room(),
-    facts: () => factsOf(port.rejectedCount),
+    waitForCapacity: () => loop.waitForCapacity(),
+    serverInfo: () => fakeServerInfo(port.rejectedCount),
     randomBytes,
     ...options.port,
   });
@@ -114,7 +114,7 @@ export async function startSingleMonitor(
   };
 }
 
-export function factsOf(rejectedCount = 0): WordFacts {
+function fakeServerInfo(rejectedCount = 0): ServerInfo {
   const cfg = parseZooCfg({
     path: "zoo.cfg",
     text: "dataDir=/data\ntickTime=2000\nclientPort=2181",
@@ -133,7 +133,7 @@ export function factsOf(rejectedCount = 0): WordFacts {
     dataBytes: 10,
     logBytes: 20,
     openFileCount: 30,
-    openFileCountMax: 40,
+    maxOpenFiles: 40,
     rejectedCount,
   };
 }

@@ -1,10 +1,25 @@
 import { describe, expect, test } from "vitest";
-import { toHex } from "../../../cluster/base/bytes.ts";
+import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
+import { MESSAGE_LIMITS } from "../../../cluster/net/transport.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { createRegistry } from "../../../cluster/wire/registry.ts";
+import {
+  MAX_ENTRY_BYTES,
+  MAX_IDENTITY_BYTES,
+  MAX_REQUEST_BYTES,
+} from "../../../monitor/message/limits.ts";
 import { CONSENSUS_MESSAGES } from "../../../monitor/message/paxos.ts";
-import { ROWS_MESSAGES } from "../../../monitor/message/snapshot.ts";
+import {
+  decodeSnapshotChunk,
+  encodeSnapshotChunk,
+  SNAPSHOT_MESSAGES,
+} from "../../../monitor/message/registry.ts";
+import {
+  MAX_BATCH_BYTES,
+  MAX_BYTES_IN_FLIGHT,
+  MAX_BYTES_SINCE_CHECKPOINT,
+} from "../../../monitor/replica/replica.ts";
 
 function u53(value: number): string {
   return value.toString(16).padStart(2, "0").padEnd(16, "0");
@@ -14,19 +29,19 @@ const M = CONSENSUS_MESSAGES;
 const promise = { round: 3, node: 2 };
 const hello = {
   members: [3],
-  life: 1,
-  answers: 2,
-  ticket: 9,
-  knows: 8,
-  standing: "acceptor",
-  ensemble: 4,
+  incarnation: 1,
+  replyTo: 2,
+  helloSeq: 9,
+  peerIncarnation: 8,
+  memberState: "acceptor",
+  ensembleId: 4,
   promise,
   last: 5,
   commit: 6,
-  leads: true,
+  isLeader: true,
 } as const;
 
-/** Each as it was first written: an ensemble that is upgraded member by member speaks it for a while. */
+/** Golden encodings. They must stay stable for rolling upgrades. */
 const GOLDEN: readonly [string, string, string][] = [
   [
     "hello",
@@ -35,10 +50,17 @@ const GOLDEN: readonly [string, string, string][] = [
   ],
   [
     "hello of an empty member",
-    toHex(encode(M.hello.body, { ...hello, standing: "empty", ensemble: undefined, leads: false })),
+    toHex(
+      encode(M.hello.body, {
+        ...hello,
+        memberState: "empty",
+        ensembleId: undefined,
+        isLeader: false,
+      }),
+    ),
     `02${[1, 2, 9, 8].map(u53).join("")}0000${u53(3)}02000000${u53(5)}${u53(6)}000100000003000000`,
   ],
-  ["form", toHex(encode(M.form.body, { ensemble: 1, life: 2 })), `01${u53(1)}${u53(2)}`],
+  ["form", toHex(encode(M.form.body, { ensembleId: 1, incarnation: 2 })), `01${u53(1)}${u53(2)}`],
   ["preVote", toHex(encode(M.preVote.body, { round: 1, commit: 2 })), `01${u53(1)}${u53(2)}`],
   [
     "preVoted",
@@ -47,13 +69,18 @@ const GOLDEN: readonly [string, string, string][] = [
   ],
   [
     "prepare",
-    toHex(encode(M.prepare.body, { round: 1, life: 2, commit: 3 })),
+    toHex(encode(M.prepare.body, { round: 1, incarnation: 2, commit: 3 })),
     `01${u53(1)}${u53(2)}${u53(3)}`,
   ],
   [
     "promised",
     toHex(
-      encode(M.promised.body, { round: 1, life: 2, commit: 3, accepted: [{ round: 4, size: 5 }] }),
+      encode(M.promised.body, {
+        round: 1,
+        incarnation: 2,
+        commit: 3,
+        accepted: [{ round: 4, size: 5 }],
+      }),
     ),
     `01${u53(1)}${u53(2)}${u53(3)}01000000${u53(4)}05000000`,
   ],
@@ -69,7 +96,7 @@ const GOLDEN: readonly [string, string, string][] = [
   ],
   [
     "accepted",
-    toHex(encode(M.accepted.body, { round: 1, life: 2, to: 3, gap: true })),
+    toHex(encode(M.accepted.body, { round: 1, incarnation: 2, to: 3, gap: true })),
     `01${u53(1)}${u53(2)}${u53(3)}01`,
   ],
   [
@@ -78,9 +105,9 @@ const GOLDEN: readonly [string, string, string][] = [
       encode(M.heartbeat.body, {
         round: 1,
         sequence: 2,
-        life: 3,
+        incarnation: 3,
         commit: 4,
-        backedMs: 0.5,
+        quorumAgeMs: 0.5,
         echoMs: Number.NEGATIVE_INFINITY,
         slot: 5,
         digest: 6,
@@ -90,7 +117,7 @@ const GOLDEN: readonly [string, string, string][] = [
   ],
   [
     "heartbeatAck",
-    toHex(encode(M.heartbeatAck.body, { round: 1, life: 2, sequence: 3, sentMs: 1 })),
+    toHex(encode(M.heartbeatAck.body, { round: 1, incarnation: 2, sequence: 3, sentMs: 1 })),
     `01${u53(1)}${u53(2)}${u53(3)}000000000000f03f`,
   ],
   ["fetch", toHex(encode(M.fetch.body, { from: 1, want: 2 })), `01${u53(1)}${u53(2)}`],
@@ -102,28 +129,28 @@ const GOLDEN: readonly [string, string, string][] = [
   ["takeOver", toHex(encode(M.takeOver.body, { round: 1 })), `01${u53(1)}`],
 ];
 
-describe("what members say to each other", () => {
-  test.each(GOLDEN)("%s, byte by byte", (_what, bytes, golden) => {
+describe("Paxos messages", () => {
+  test.each(GOLDEN)("golden encoding of %s", (_what, bytes, golden) => {
     expect(bytes).toBe(golden);
   });
 
-  test("has a golden form of every message", () => {
+  test("all have a golden encoding", () => {
     const named = new Set(GOLDEN.map(([name]) => name.split(" ")[0]));
     expect([...named].sort()).toEqual(Object.keys(CONSENSUS_MESSAGES).sort());
   });
 
-  test("has one number for each message", () => {
-    expect(() => createRegistry({ ...CONSENSUS_MESSAGES, ...ROWS_MESSAGES })).not.toThrow();
+  test("have unique ids", () => {
+    expect(() => createRegistry({ ...CONSENSUS_MESSAGES, ...SNAPSHOT_MESSAGES })).not.toThrow();
   });
 
-  test("comes back as it was", () => {
+  test("round-trip", () => {
     expect(decode(M.hello.body, encode(M.hello.body, hello))).toEqual(hello);
     const heartbeat = {
       round: 1,
       sequence: 2,
-      life: 3,
+      incarnation: 3,
       commit: 4,
-      backedMs: 12.25,
+      quorumAgeMs: 12.25,
       echoMs: Number.NEGATIVE_INFINITY,
       slot: 5,
       digest: 2 ** 53 - 1,
@@ -131,9 +158,48 @@ describe("what members say to each other", () => {
     expect(decode(M.heartbeat.body, encode(M.heartbeat.body, heartbeat))).toEqual(heartbeat);
   });
 
-  test("a count beyond any message is refused before anything is allocated for it", () => {
+  test("reject an oversized count before allocating", () => {
     const bytes = encode(M.accept.body, { round: 1, prev: 2, commit: 3, sizes: [] });
     bytes.fill(0xff, 25, 29);
     expect(() => decode(M.accept.body, bytes)).toThrow(CodecError);
   });
+});
+
+const { rows, snapshotAck } = SNAPSHOT_MESSAGES;
+
+test("golden encoding of a snapshot chunk", () => {
+  const part = {
+    transfer: 1,
+    index: 2,
+    isLast: true,
+  };
+  const bytes = encode(rows.body, part);
+  expect(toHex(bytes)).toBe("01010000000000000002000000" + "01");
+  expect(decode(rows.body, bytes)).toEqual(part);
+  const pairs = [[utf8("k"), utf8("v")] as const];
+  expect(toHex(encodeSnapshotChunk(pairs))).toBe("0100000001000000" + "6b0100000076");
+  expect(decodeSnapshotChunk(encodeSnapshotChunk(pairs))).toEqual(pairs);
+  expect(() => decodeSnapshotChunk(Uint8Array.of(1, 0, 0, 0, 9))).toThrow(CodecError);
+});
+
+test("golden encoding of a chunk acknowledgement", () => {
+  expect(toHex(encode(snapshotAck.body, { ok: true }))).toBe("0101");
+});
+
+const { maxPayloadSize } = MESSAGE_LIMITS;
+/** Upper bound on a batch's size excluding its entries. */
+const HEADER_BYTES = 100;
+
+test("a promise message can hold every entry accepted after the snapshot", () => {
+  const value = Math.max(MAX_BATCH_BYTES, MAX_ENTRY_BYTES) + HEADER_BYTES;
+  const inFlight = Math.max(MAX_BYTES_IN_FLIGHT, value);
+  expect(MAX_BYTES_SINCE_CHECKPOINT + 2 * inFlight).toBeLessThan(maxPayloadSize);
+});
+
+test("a record built from three maximum requests fits into a message", () => {
+  expect(3 * MAX_REQUEST_BYTES + 2 * MAX_IDENTITY_BYTES).toBeLessThan(maxPayloadSize - (1 << 20));
+});
+
+test("an entry can hold a maximum request and its identities", () => {
+  expect(MAX_ENTRY_BYTES).toBeGreaterThan(MAX_REQUEST_BYTES + MAX_IDENTITY_BYTES);
 });

@@ -1,8 +1,7 @@
 /**
- * Random interleavings of a small ensemble: messages in any order, lost or doubled; syncs that take for ever; crashes,
- * logs that are trimmed, rows that are sent, and disks that are lost, one at a time. It says what went wrong, if
- * anything did: two values in a slot, an assertion, a value that was chosen and is no more, or no progress once all
- * is well again.
+ * Random interleavings of a small ensemble: reordered, lost and duplicated messages, slow syncs,
+ * crashes, log trimming, snapshot transfers, and the loss of one disk at a time. A run fails on two
+ * values in one slot, an assertion, a lost chosen value, or no progress after the faults stop.
  */
 import {
   createPrng,
@@ -12,7 +11,7 @@ import {
   randomPick,
 } from "../../../cluster/base/prng.ts";
 import type { NodeId } from "../../../monitor/paxos/state.ts";
-import { Script } from "./script.ts";
+import { ScriptedEnsemble } from "./scripted-ensemble.ts";
 
 export interface ChaosOptions {
   readonly seed: number;
@@ -21,162 +20,171 @@ export interface ChaosOptions {
   readonly losesDisks?: boolean;
 }
 
-const WIRES_MAX = 200;
+const MAX_IN_FLIGHT = 200;
 const HEAL_ROUNDS = 200;
 
-/** Undefined if nothing did. */
-export function chaos(options: ChaosOptions): string | undefined {
+/** Returns the first violation, or undefined. */
+export function runChaos(options: ChaosOptions): string | undefined {
   const prng = createPrng(options.seed);
-  const script = randomChance(prng, 0.3)
-    ? new Script(options.members)
-    : Script.formed(options.members);
-  const world = new Chaos(prng, script, options);
+  const cluster = randomChance(prng, 0.3)
+    ? new ScriptedEnsemble(options.members)
+    : ScriptedEnsemble.formed(options.members);
+  const run = new Chaos(prng, cluster, options);
   try {
-    for (let step = 0; step < options.steps && script.violations.length === 0; step++) world.act();
-    if (script.violations.length === 0) world.heal();
+    for (let step = 0; step < options.steps && cluster.violations.length === 0; step++) run.act();
+    if (cluster.violations.length === 0) run.heal();
   } catch (error) {
     return error instanceof Error ? (error.stack ?? error.message) : String(error);
   }
-  return script.violations[0];
+  return cluster.violations[0];
 }
 
 class Chaos {
   readonly #prng: Prng;
-  readonly #script: Script;
+  readonly #ensemble: ScriptedEnsemble;
   readonly #options: ChaosOptions;
   readonly #lossChance: number;
-  readonly #copyChance: number;
+  readonly #duplicateChance: number;
   readonly #inOrderChance: number;
   #wiped: NodeId | undefined;
   #proposed = 0;
 
-  constructor(prng: Prng, script: Script, options: ChaosOptions) {
+  constructor(prng: Prng, cluster: ScriptedEnsemble, options: ChaosOptions) {
     this.#prng = prng;
-    this.#script = script;
+    this.#ensemble = cluster;
     this.#options = options;
     this.#lossChance = randomPick(prng, [0, 0.02, 0.2]);
-    this.#copyChance = randomPick(prng, [0, 0.05, 0.3]);
+    this.#duplicateChance = randomPick(prng, [0, 0.05, 0.3]);
     this.#inOrderChance = randomPick(prng, [0, 0.5, 0.95]);
   }
 
   act(): void {
-    const script = this.#script;
+    const cluster = this.#ensemble;
     const node = randomPick(this.#prng, this.#options.members);
     const choice = randomInt(this.#prng, 1_000);
     if (choice < 600) this.#deliverOne();
-    else if (choice < 800) script.sync(node, 1 + randomInt(this.#prng, 3));
-    else if (choice < 900) this.#passTime(node);
+    else if (choice < 800) cluster.sync(node, 1 + randomInt(this.#prng, 3));
+    else if (choice < 900) this.#advanceClock(node);
     else if (choice < 955) this.#propose();
-    else if (choice < 970) script.checkpoint(node, this.#someSlot(node));
+    else if (choice < 970) cluster.checkpoint(node, this.#someSlot(node));
     else if (choice < 980) this.#endTransfer(node);
     else if (choice < 990)
-      script.step(node, { type: "linkChanged", node: this.#other(node), isUp: choice < 985 });
+      cluster.step(node, { type: "linkChanged", node: this.#other(node), isUp: choice < 985 });
     else if (choice < 992) this.#resign();
-    else this.#endLife(node);
+    else this.#crashOrRestart(node);
   }
 
-  /** Everything works from now on: all become acceptors, one leads, all know the same. */
+  /**
+   * Stops injecting faults and waits for all members to become acceptors with the same commit
+   * index.
+   */
   heal(): void {
-    const script = this.#script;
+    const cluster = this.#ensemble;
     const { members } = this.#options;
-    for (const node of members) if (!script.isUp(node)) script.restart(node);
+    for (const node of members) if (!cluster.isUp(node)) cluster.restart(node);
     for (let round = 0; round < HEAL_ROUNDS; round++) {
-      script.settle();
+      cluster.deliverAll();
       for (const node of members) this.#endTransfer(node);
-      script.passMs(60);
-      script.tickAll();
-      const leader = this.#leaderOfAll();
+      cluster.advanceClock(60);
+      cluster.tickAll();
+      const leader = this.#soleLeader();
       if (leader === undefined) continue;
-      const { wantedSlot, log } = script.state(leader);
-      if (wantedSlot > log.last) script.propose(leader, "wanted");
+      const { wantedSlot, log } = cluster.state(leader);
+      if (wantedSlot > log.last) cluster.propose(leader, "wanted");
       if (round % 4 === 0) this.#proposeAt(leader);
-      const commits = members.map((member) => script.state(member).commit);
-      const settled = members.every((member) => script.state(member).standing === "acceptor");
-      if (settled && round > 20 && Math.min(...commits) > 0 && new Set(commits).size === 1) return;
-      if (script.violations.length > 0) return;
+      const commits = members.map((member) => cluster.state(member).commit);
+      const areAllAcceptors = members.every(
+        (member) => cluster.state(member).memberState === "acceptor",
+      );
+      if (areAllAcceptors && round > 20 && Math.min(...commits) > 0 && new Set(commits).size === 1)
+        return;
+      if (cluster.violations.length > 0) return;
     }
-    const standings = members.map((member) => {
-      const { standing, role, commit, promise } = script.state(member);
-      return `${standing} ${role.type} ${promise.round} ${commit}`;
+    const states = members.map((member) => {
+      const { memberState, role, commit, promise } = cluster.state(member);
+      return `${memberState} ${role.type} ${promise.round} ${commit}`;
     });
-    script.violations.push(`no progress after everything was healed: ${standings.join(", ")}`);
+    cluster.violations.push(`no progress after everything was healed: ${states.join(", ")}`);
   }
 
-  #leaderOfAll(): NodeId | undefined {
+  #soleLeader(): NodeId | undefined {
     const leaders = this.#options.members.filter(
-      (node) => this.#script.state(node).role.type === "leader",
+      (node) => this.#ensemble.state(node).role.type === "leader",
     );
     return leaders.length === 1 ? leaders[0] : undefined;
   }
 
   #deliverOne(): void {
-    const script = this.#script;
-    const { wires } = script;
-    while (wires.length > WIRES_MAX) wires.splice(randomInt(this.#prng, wires.length), 1);
-    if (wires.length === 0) return;
+    const cluster = this.#ensemble;
+    const { inFlight: messages } = cluster;
+    while (messages.length > MAX_IN_FLIGHT)
+      messages.splice(randomInt(this.#prng, messages.length), 1);
+    if (messages.length === 0) return;
     const isNext = randomChance(this.#prng, this.#inOrderChance);
-    const index = isNext ? 0 : randomInt(this.#prng, wires.length);
-    const flight = wires[index];
+    const index = isNext ? 0 : randomInt(this.#prng, messages.length);
+    const flight = messages[index];
     if (flight === undefined) return;
-    if (!randomChance(this.#prng, this.#copyChance)) wires.splice(index, 1);
-    if (!randomChance(this.#prng, this.#lossChance)) script.arrive(flight);
+    if (!randomChance(this.#prng, this.#duplicateChance)) messages.splice(index, 1);
+    if (!randomChance(this.#prng, this.#lossChance)) cluster.deliverMessage(flight);
   }
 
-  #passTime(node: NodeId): void {
-    this.#script.passMs(randomPick(this.#prng, [1, 20, 50, 50, 100, 400]));
-    this.#script.tick(node, randomInt(this.#prng, 20) === 0 ? 500 : 0);
+  #advanceClock(node: NodeId): void {
+    this.#ensemble.advanceClock(randomPick(this.#prng, [1, 20, 50, 50, 100, 400]));
+    this.#ensemble.tick(node, randomInt(this.#prng, 20) === 0 ? 500 : 0);
   }
 
   #propose(): void {
     const leaders = this.#options.members.filter(
-      (node) => this.#script.isUp(node) && this.#script.state(node).role.type === "leader",
+      (node) => this.#ensemble.isUp(node) && this.#ensemble.state(node).role.type === "leader",
     );
     if (leaders.length > 0) this.#proposeAt(randomPick(this.#prng, leaders));
   }
 
   #proposeAt(node: NodeId): void {
     this.#proposed += 1;
-    this.#script.propose(node, `value ${this.#proposed} of ${node}`);
+    this.#ensemble.propose(node, `value ${this.#proposed} of ${node}`);
   }
 
   #resign(): void {
-    const leader = this.#leaderOfAll();
-    if (leader !== undefined && this.#script.isUp(leader)) this.#script.resign(leader);
+    const leader = this.#soleLeader();
+    if (leader !== undefined && this.#ensemble.isUp(leader)) this.#ensemble.resign(leader);
   }
 
   #someSlot(node: NodeId): number {
-    const { commit, log } = this.#script.state(node);
+    const { commit, log } = this.#ensemble.state(node);
     return Math.max(log.first - 1, commit - randomInt(this.#prng, 3));
   }
 
   #endTransfer(node: NodeId): void {
-    if (!this.#script.isUp(node) || this.#script.transfersOf(node).length === 0) return;
-    const { commit, log } = this.#script.state(node);
+    if (!this.#ensemble.isUp(node) || this.#ensemble.transfersOf(node).length === 0) return;
+    const { commit, log } = this.#ensemble.state(node);
     const isFailed = randomChance(this.#prng, 0.2);
-    this.#script.endTransfer(node, isFailed ? undefined : Math.max(log.first - 1, commit - 1));
+    this.#ensemble.endTransfer(node, isFailed ? undefined : Math.max(log.first - 1, commit - 1));
   }
 
-  #endLife(node: NodeId): void {
-    const script = this.#script;
-    if (!script.isUp(node)) {
-      script.restart(node);
+  #crashOrRestart(node: NodeId): void {
+    const cluster = this.#ensemble;
+    if (!cluster.isUp(node)) {
+      cluster.restart(node);
       return;
     }
     if (this.#options.losesDisks && this.#mayLoseDisk() && randomChance(this.#prng, 0.5)) {
       this.#wiped = node;
-      script.wipe(node);
+      cluster.wipe(node);
       return;
     }
-    if (randomChance(this.#prng, 0.5)) script.restart(node);
-    else script.crash(node);
+    if (randomChance(this.#prng, 0.5)) cluster.restart(node);
+    else cluster.crash(node);
   }
 
-  /** All hold what they need: the one whose disk was lost is an acceptor again, and that is durable. */
+  /**
+   * Another disk may be lost only once the previously wiped member is durably an acceptor again.
+   */
   #mayLoseDisk(): boolean {
     if (this.#wiped === undefined) return true;
-    const { standing } = this.#script.state(this.#wiped);
-    const isUp = this.#script.isUp(this.#wiped);
-    const isDone = isUp && standing === "acceptor" && this.#script.isSynced(this.#wiped);
+    const { memberState } = this.#ensemble.state(this.#wiped);
+    const isUp = this.#ensemble.isUp(this.#wiped);
+    const isDone = isUp && memberState === "acceptor" && this.#ensemble.isSynced(this.#wiped);
     if (isDone) this.#wiped = undefined;
     return isDone;
   }

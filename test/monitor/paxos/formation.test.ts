@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { isPeer } from "../../../monitor/paxos/formation.ts";
+import { isInSameEnsemble } from "../../../monitor/paxos/formation.ts";
 import type { ConsensusMessage, NodeId } from "../../../monitor/paxos/state.ts";
-import { Script } from "./script.ts";
+import { ScriptedEnsemble } from "./scripted-ensemble.ts";
 
 const THREE = [1, 2, 3];
 const FIVE = [1, 2, 3, 4, 5];
@@ -9,255 +9,306 @@ const EMPTY = new Uint8Array(0);
 
 type Hello = ConsensusMessage & { type: "hello" };
 
-function standings(script: Script): string[] {
-  return script.members.map((node) => script.state(node).standing);
+function memberStates(cluster: ScriptedEnsemble): string[] {
+  return cluster.members.map((node) => cluster.state(node).memberState);
 }
 
-function run(script: Script, ms: number): void {
+function run(cluster: ScriptedEnsemble, ms: number): void {
   for (let passed = 0; passed < ms; passed += 50) {
-    script.passMs(50);
-    script.tickAll();
-    script.settle();
+    cluster.advanceClock(50);
+    cluster.tickAll();
+    cluster.deliverAll();
   }
 }
 
-function hear(script: Script, to: NodeId, from: NodeId, message: ConsensusMessage): void {
-  script.arrive({ from, to, message, payload: EMPTY });
+function deliver(
+  cluster: ScriptedEnsemble,
+  to: NodeId,
+  from: NodeId,
+  message: ConsensusMessage,
+): void {
+  cluster.deliverMessage({ from, to, message, payload: EMPTY });
 }
 
-function helloOf(script: Script, from: NodeId, to: NodeId, changes: Partial<Hello> = {}): Hello {
-  const { life, standing, ensemble, promise, log, commit } = script.state(from);
-  const known = script.state(to).life;
+function helloOf(
+  cluster: ScriptedEnsemble,
+  from: NodeId,
+  to: NodeId,
+  changes: Partial<Hello> = {},
+): Hello {
+  const { incarnation, memberState, ensembleId, promise, log, commit } = cluster.state(from);
+  const known = cluster.state(to).incarnation;
   return {
     type: "hello",
-    life,
-    answers: known,
-    ticket: script.state(to).tickets,
-    knows: known,
-    standing,
-    ensemble,
+    incarnation,
+    replyTo: known,
+    helloSeq: cluster.state(to).lastHelloSeq,
+    peerIncarnation: known,
+    memberState,
+    ensembleId,
     promise,
     last: log.last,
     commit,
-    leads: false,
-    members: script.members,
+    isLeader: false,
+    members: cluster.members,
     ...changes,
   };
 }
 
-describe("an ensemble is formed", () => {
-  test("when all say that they are empty, under the id of the lowest", () => {
-    const script = Script.formed(THREE);
-    const { freshEnsemble } = script.state(1);
-    expect(THREE.map((node) => script.state(node).ensemble)).toEqual(Array(3).fill(freshEnsemble));
+describe("bootstrap", () => {
+  test("forms an ensemble with the lowest member's id when all members are empty", () => {
+    const cluster = ScriptedEnsemble.formed(THREE);
+    const { newEnsembleId } = cluster.state(1);
+    expect(THREE.map((node) => cluster.state(node).ensembleId)).toEqual(
+      Array(3).fill(newEnsembleId),
+    );
   });
 
-  test("by a single member alone", () => {
-    const script = new Script([4]);
-    script.tick(4);
-    script.settle();
-    expect(standings(script)).toEqual(["acceptor"]);
+  test("works for a single member", () => {
+    const cluster = new ScriptedEnsemble([4]);
+    cluster.tick(4);
+    cluster.deliverAll();
+    expect(memberStates(cluster)).toEqual(["acceptor"]);
   });
 
-  test.each([1, 2, 3])("not while member %i is away", (away) => {
-    const script = new Script(THREE);
-    script.crash(away);
-    script.cutOff(away);
-    run(script, 3_000);
-    expect(standings(script)).not.toContain("acceptor");
-    script.restart(away);
-    script.reconnect(away);
-    run(script, 3_000);
-    expect(standings(script)).toEqual(Array(3).fill("acceptor"));
+  test.each([1, 2, 3])("waits while member %i is down", (away) => {
+    const cluster = new ScriptedEnsemble(THREE);
+    cluster.crash(away);
+    cluster.partition(away);
+    run(cluster, 3_000);
+    expect(memberStates(cluster)).not.toContain("acceptor");
+    cluster.restart(away);
+    cluster.reconnect(away);
+    run(cluster, 3_000);
+    expect(memberStates(cluster)).toEqual(Array(3).fill("acceptor"));
   });
 
-  test.each([1, 3])(
-    "without member %i by an operator's word, and it joins as one that lost its disk",
-    (away) => {
-      const script = new Script(THREE, [away]);
-      script.crash(away);
-      script.cutOff(away);
-      run(script, 3_000);
-      const present = THREE.filter((node) => node !== away);
-      expect(present.map((node) => script.state(node).standing)).toEqual(["acceptor", "acceptor"]);
-      const leader = present.find((node) => script.state(node).role.type === "leader") ?? 0;
-      const slot = script.propose(leader, "before it came");
-      run(script, 1_000);
-      script.restart(away);
-      script.reconnect(away);
-      script.passMs(50);
-      script.tickAll();
-      expect(script.state(away).standing).not.toBe("acceptor");
-      run(script, 3_000);
-      expect(standings(script)).toEqual(Array(3).fill("acceptor"));
-      expect(script.state(away).commit).toBeGreaterThanOrEqual(slot);
-      expect(script.violations).toEqual([]);
-    },
-  );
+  test.each([1, 3])("proceeds without excluded member %i, which later rejoins", (away) => {
+    const cluster = new ScriptedEnsemble(THREE, [away]);
+    cluster.crash(away);
+    cluster.partition(away);
+    run(cluster, 3_000);
+    const present = THREE.filter((node) => node !== away);
+    expect(present.map((node) => cluster.state(node).memberState)).toEqual([
+      "acceptor",
+      "acceptor",
+    ]);
+    const leader = present.find((node) => cluster.state(node).role.type === "leader") ?? 0;
+    const slot = cluster.propose(leader, "before the join");
+    run(cluster, 1_000);
+    cluster.restart(away);
+    cluster.reconnect(away);
+    cluster.advanceClock(50);
+    cluster.tickAll();
+    expect(cluster.state(away).memberState).not.toBe("acceptor");
+    run(cluster, 3_000);
+    expect(memberStates(cluster)).toEqual(Array(3).fill("acceptor"));
+    expect(cluster.state(away).commit).toBeGreaterThanOrEqual(slot);
+    expect(cluster.violations).toEqual([]);
+  });
 
-  test("though everybody restarts in the middle", () => {
+  test("survives a restart of all members at any step", () => {
     for (let steps = 1; steps < 12; steps++) {
-      const script = new Script(THREE);
-      script.tickAll();
-      for (let step = 0; step < steps && script.wires.length > 0; step++) script.settleOne();
-      for (const node of THREE) script.restart(node);
-      run(script, 3_000);
-      expect(standings(script)).toEqual(Array(3).fill("acceptor"));
-      expect(new Set(THREE.map((node) => script.state(node).ensemble)).size).toBe(1);
+      const cluster = new ScriptedEnsemble(THREE);
+      cluster.tickAll();
+      for (let step = 0; step < steps && cluster.inFlight.length > 0; step++) cluster.deliverNext();
+      for (const node of THREE) cluster.restart(node);
+      run(cluster, 3_000);
+      expect(memberStates(cluster)).toEqual(Array(3).fill("acceptor"));
+      expect(new Set(THREE.map((node) => cluster.state(node).ensembleId)).size).toBe(1);
     }
   });
 
-  test("for the life that was asked only", () => {
-    const script = new Script(THREE);
-    hear(script, 2, 1, { type: "form", ensemble: 5, life: script.state(2).life + 1 });
-    hear(script, 2, 3, { type: "form", ensemble: 5, life: script.state(2).life });
-    expect(script.state(2).standing).toBe("empty");
-    hear(script, 2, 1, { type: "form", ensemble: 5, life: script.state(2).life });
-    expect(script.state(2)).toMatchObject({ standing: "forming", ensemble: 5 });
+  test("accepts a form message only from the lowest member and for the current incarnation", () => {
+    const cluster = new ScriptedEnsemble(THREE);
+    deliver(cluster, 2, 1, {
+      type: "form",
+      ensembleId: 5,
+      incarnation: cluster.state(2).incarnation + 1,
+    });
+    deliver(cluster, 2, 3, {
+      type: "form",
+      ensembleId: 5,
+      incarnation: cluster.state(2).incarnation,
+    });
+    expect(cluster.state(2).memberState).toBe("empty");
+    deliver(cluster, 2, 1, {
+      type: "form",
+      ensembleId: 5,
+      incarnation: cluster.state(2).incarnation,
+    });
+    expect(cluster.state(2)).toMatchObject({ memberState: "forming", ensembleId: 5 });
   });
 
-  test("and an acceptor leaves it for no other", () => {
-    const script = Script.formed(THREE);
-    const { ensemble } = script.state(2);
-    hear(script, 2, 1, { type: "form", ensemble: 5, life: script.state(2).life });
-    hear(script, 2, 3, helloOf(script, 3, 2, { ensemble: 5 }));
-    expect(script.state(2)).toMatchObject({ standing: "acceptor", ensemble });
+  test("never moves an acceptor to another ensemble", () => {
+    const cluster = ScriptedEnsemble.formed(THREE);
+    const { ensembleId } = cluster.state(2);
+    deliver(cluster, 2, 1, {
+      type: "form",
+      ensembleId: 5,
+      incarnation: cluster.state(2).incarnation,
+    });
+    deliver(cluster, 2, 3, helloOf(cluster, 3, 2, { ensembleId: 5 }));
+    expect(cluster.state(2)).toMatchObject({ memberState: "acceptor", ensembleId });
   });
 
-  test("and a member of another is not listened to", () => {
-    const script = Script.formed(THREE);
-    const stranger = Script.formed(THREE);
-    const foreign = { ensemble: 5, life: stranger.state(3).life + 50, ticket: 99 };
-    script.crash(3);
-    hear(script, 2, 3, helloOf(stranger, 3, 2, { ...foreign, answers: script.state(2).life }));
-    script.lose();
-    hear(script, 2, 3, { type: "prepare", round: 9, life: 1, commit: 9 });
-    expect(script.state(2).promise.round).toBe(0);
-    script.sync(2);
-    const types = script.lose({ from: 2 }).map(({ message }) => message.type);
+  test("ignores Paxos messages from a member of another ensemble", () => {
+    const cluster = ScriptedEnsemble.formed(THREE);
+    const otherEnsemble = ScriptedEnsemble.formed(THREE);
+    const foreign = {
+      ensembleId: 5,
+      incarnation: otherEnsemble.state(3).incarnation + 50,
+      helloSeq: 99,
+    };
+    cluster.crash(3);
+    deliver(
+      cluster,
+      2,
+      3,
+      helloOf(otherEnsemble, 3, 2, { ...foreign, replyTo: cluster.state(2).incarnation }),
+    );
+    cluster.lose();
+    deliver(cluster, 2, 3, { type: "prepare", round: 9, incarnation: 1, commit: 9 });
+    expect(cluster.state(2).promise.round).toBe(0);
+    cluster.sync(2);
+    const types = cluster.lose({ from: 2 }).map(({ message }) => message.type);
     expect(new Set(types)).toEqual(new Set(["hello"]));
   });
 });
 
 describe("a member that lost its disk", () => {
-  /** Slots 1 to 4 are chosen in round 1; 3 has nothing any more. */
-  function lost(members: readonly NodeId[] = THREE): Script {
-    const script = Script.formed(members);
-    script.elect(1);
-    for (const text of ["a", "b", "c"]) script.propose(1, text);
-    script.settle();
-    script.heartbeats(1);
-    script.wipe(3);
-    return script;
+  /** Slots 1 to 4 are chosen in round 1, and member 3 has been wiped. */
+  function withWipedMember(members: readonly NodeId[] = THREE): ScriptedEnsemble {
+    const cluster = ScriptedEnsemble.formed(members);
+    cluster.elect(1);
+    for (const text of ["a", "b", "c"]) cluster.propose(1, text);
+    cluster.deliverAll();
+    cluster.heartbeats(1);
+    cluster.wipe(3);
+    return cluster;
   }
 
-  test("learns what is chosen, promises what may be promised, and is an acceptor again", () => {
-    const script = lost();
-    run(script, 1_000);
-    const state = script.state(3);
-    expect(state.standing).toBe("acceptor");
+  test("catches up, restores the highest promise and becomes an acceptor", () => {
+    const cluster = withWipedMember();
+    run(cluster, 1_000);
+    const state = cluster.state(3);
+    expect(state.memberState).toBe("acceptor");
     expect(state.commit).toBeGreaterThanOrEqual(4);
-    expect(state.promise).toEqual(script.state(1).promise);
-    expect(script.logOf(3).slice(0, 4)).toEqual(script.logOf(1).slice(0, 4));
+    expect(state.promise).toEqual(cluster.state(1).promise);
+    expect(cluster.logOf(3).slice(0, 4)).toEqual(cluster.logOf(1).slice(0, 4));
   });
 
-  test("knows in its next life that it has not finished", () => {
-    const script = lost();
-    script.cutOff(2);
-    run(script, 500);
-    expect(script.state(3).standing).toBe("rejoining");
-    script.restart(3);
-    expect(script.state(3).standing).toBe("rejoining");
-    script.reconnect(2);
-    run(script, 2_000);
-    expect(script.state(3).standing).toBe("acceptor");
+  test("is still rejoining after a restart", () => {
+    const cluster = withWipedMember();
+    cluster.partition(2);
+    run(cluster, 500);
+    expect(cluster.state(3).memberState).toBe("rejoining");
+    cluster.restart(3);
+    expect(cluster.state(3).memberState).toBe("rejoining");
+    cluster.reconnect(2);
+    run(cluster, 2_000);
+    expect(cluster.state(3).memberState).toBe("acceptor");
   });
 
-  test("waits for what is accepted and not yet chosen", () => {
-    const script = lost();
-    script.cutOff(2);
-    script.propose(1, "in flight");
-    script.sync(1);
-    script.lose({ type: "accept" });
-    script.reconnect(2);
-    script.lose({ to: 2 });
-    script.tick(3);
-    script.deliver({ type: "hello" });
-    for (const node of THREE) script.sync(node);
-    script.deliver({ type: "hello" });
-    for (const node of THREE) script.sync(node);
-    script.deliver({ type: "hello" });
-    expect(script.state(3).commit).toBe(0);
-    expect(script.state(3).standing).toBe("rejoining");
-    run(script, 2_000);
-    expect(script.state(3).standing).toBe("acceptor");
-    expect(script.logOf(3)).toContain("in flight@1");
+  test("waits for accepted slots that are not yet chosen", () => {
+    const cluster = withWipedMember();
+    cluster.partition(2);
+    cluster.propose(1, "in flight");
+    cluster.sync(1);
+    cluster.lose({ type: "accept" });
+    cluster.reconnect(2);
+    cluster.lose({ to: 2 });
+    cluster.tick(3);
+    cluster.deliver({ type: "hello" });
+    for (const node of THREE) cluster.sync(node);
+    cluster.deliver({ type: "hello" });
+    for (const node of THREE) cluster.sync(node);
+    cluster.deliver({ type: "hello" });
+    expect(cluster.state(3).commit).toBe(0);
+    expect(cluster.state(3).memberState).toBe("rejoining");
+    run(cluster, 2_000);
+    expect(cluster.state(3).memberState).toBe("acceptor");
+    expect(cluster.logOf(3)).toContain("in flight@1");
   });
 
-  test("is not let down by a hello that a newer one has overtaken", () => {
-    const script = lost();
-    script.tick(3);
-    for (const node of THREE) script.sync(node);
-    hear(script, 3, 2, helloOf(script, 2, 3, { ticket: 1 }));
-    hear(script, 3, 2, helloOf(script, 2, 3, { answers: 0, knows: 0, last: 1, commit: 0 }));
-    expect(script.state(3).heard.get(2)).toMatchObject({ last: 4, commit: 4, knowsUs: true });
+  test("ignores stale values in a reordered hello", () => {
+    const cluster = withWipedMember();
+    cluster.tick(3);
+    for (const node of THREE) cluster.sync(node);
+    deliver(cluster, 3, 2, helloOf(cluster, 2, 3, { helloSeq: 1 }));
+    deliver(
+      cluster,
+      3,
+      2,
+      helloOf(cluster, 2, 3, { replyTo: 0, peerIncarnation: 0, last: 1, commit: 0 }),
+    );
+    expect(cluster.state(3).peers.get(2)).toMatchObject({
+      last: 4,
+      commit: 4,
+      knowsOurIncarnation: true,
+    });
   });
 
-  test("of five is not held up by another that lost its own", () => {
-    const script = lost(FIVE);
-    script.wipe(4);
-    run(script, 2_000);
-    expect(standings(script)).toEqual(Array(5).fill("acceptor"));
-    expect(script.violations).toEqual([]);
+  test("is not blocked by a second wiped member out of five", () => {
+    const cluster = withWipedMember(FIVE);
+    cluster.wipe(4);
+    run(cluster, 2_000);
+    expect(memberStates(cluster)).toEqual(Array(5).fill("acceptor"));
+    expect(cluster.violations).toEqual([]);
   });
 
-  test("of three is, for one alone does not know all", () => {
-    const script = lost();
-    script.wipe(2);
-    run(script, 3_000);
-    expect(standings(script)).toEqual(["acceptor", "rejoining", "rejoining"]);
+  test("is blocked by a second wiped member out of three", () => {
+    const cluster = withWipedMember();
+    cluster.wipe(2);
+    run(cluster, 3_000);
+    expect(memberStates(cluster)).toEqual(["acceptor", "rejoining", "rejoining"]);
   });
 
-  test("does not count before all know that its former life is over", () => {
-    const script = lost();
-    const { ensemble } = script.state(1);
+  test("does not vote until all members have recorded its new incarnation", () => {
+    const cluster = withWipedMember();
+    const { ensembleId } = cluster.state(1);
     for (const from of [1, 2]) {
-      const stale = { answers: script.state(3).life, knows: 0, ticket: 1, ensemble };
-      hear(script, 3, from, helloOf(script, from, 3, stale));
+      const stale = {
+        replyTo: cluster.state(3).incarnation,
+        peerIncarnation: 0,
+        helloSeq: 1,
+        ensembleId,
+      };
+      deliver(cluster, 3, from, helloOf(cluster, from, 3, stale));
     }
-    expect(script.state(3).standing).toBe("rejoining");
+    expect(cluster.state(3).memberState).toBe("rejoining");
   });
 });
 
-describe("a life of a member", () => {
-  test("ends when a later one has answered, and no late word brings it back", () => {
-    const script = Script.formed(THREE);
-    script.elect(1);
-    const former = helloOf(script, 3, 1, { answers: 0 });
-    const formerAnswer = helloOf(script, 3, 1, { ticket: script.state(1).tickets });
-    script.restart(3);
-    script.tick(3);
-    script.settle();
-    const { life } = script.state(3);
-    expect(script.state(1).heard.get(3)?.life).toBe(life);
-    hear(script, 1, 3, former);
-    hear(script, 1, 3, formerAnswer);
-    expect(script.state(1).heard.get(3)?.life).toBe(life);
-    script.settle();
-    expect(script.state(1).heard.get(3)?.life).toBe(life);
+describe("incarnations", () => {
+  test("a delayed hello cannot bring back an old incarnation", () => {
+    const cluster = ScriptedEnsemble.formed(THREE);
+    cluster.elect(1);
+    const oldRequest = helloOf(cluster, 3, 1, { replyTo: 0 });
+    const oldResponse = helloOf(cluster, 3, 1, { helloSeq: cluster.state(1).lastHelloSeq });
+    cluster.restart(3);
+    cluster.tick(3);
+    cluster.deliverAll();
+    const { incarnation } = cluster.state(3);
+    expect(cluster.state(1).peers.get(3)?.incarnation).toBe(incarnation);
+    deliver(cluster, 1, 3, oldRequest);
+    deliver(cluster, 1, 3, oldResponse);
+    expect(cluster.state(1).peers.get(3)?.incarnation).toBe(incarnation);
+    cluster.deliverAll();
+    expect(cluster.state(1).peers.get(3)?.incarnation).toBe(incarnation);
   });
 
-  test("is learnt though both start at once, and both know the other's former one", () => {
-    const script = Script.formed(THREE);
-    for (const node of THREE) script.restart(node);
-    script.greet();
-    const lives = THREE.map((node) => script.state(node).life);
+  test("are learned when all members restart at once", () => {
+    const cluster = ScriptedEnsemble.formed(THREE);
+    for (const node of THREE) cluster.restart(node);
+    cluster.connectAll();
+    const incarnations = THREE.map((node) => cluster.state(node).incarnation);
     for (const node of THREE) {
       for (const other of THREE) {
         if (other === node) continue;
-        expect(script.state(node).heard.get(other)).toMatchObject({
-          life: lives[other - 1],
-          knowsUs: true,
+        expect(cluster.state(node).peers.get(other)).toMatchObject({
+          incarnation: incarnations[other - 1],
+          knowsOurIncarnation: true,
         });
       }
     }
@@ -266,19 +317,19 @@ describe("a life of a member", () => {
 
 describe("a monitor with a different member set", () => {
   test("does not count towards forming an ensemble", () => {
-    const script = new Script(THREE);
-    Object.assign(script.state(3), { members: FIVE });
-    run(script, 2_000);
-    expect(standings(script)).toEqual(["empty", "empty", "empty"]);
+    const cluster = new ScriptedEnsemble(THREE);
+    Object.assign(cluster.state(3), { members: FIVE });
+    run(cluster, 2_000);
+    expect(memberStates(cluster)).toEqual(["empty", "empty", "empty"]);
   });
 
   test("stops being a peer, although its previous incarnation was one", () => {
-    const script = Script.formed(THREE);
-    script.crash(3);
-    script.restart(3);
-    Object.assign(script.state(3), { members: FIVE });
-    run(script, 2_000);
-    expect([2, 3].map((node) => isPeer(script.state(1), node))).toEqual([true, false]);
-    expect(isPeer(script.state(3), 1)).toBe(false);
+    const cluster = ScriptedEnsemble.formed(THREE);
+    cluster.crash(3);
+    cluster.restart(3);
+    Object.assign(cluster.state(3), { members: FIVE });
+    run(cluster, 2_000);
+    expect([2, 3].map((node) => isInSameEnsemble(cluster.state(1), node))).toEqual([true, false]);
+    expect(isInSameEnsemble(cluster.state(3), 1)).toBe(false);
   });
 });

@@ -1,24 +1,38 @@
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
-import { installRows, trimLog } from "../../../monitor/paxos/learner.ts";
-import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
-import { Script } from "./script.ts";
+import {
+  expireTransfers,
+  firstPinnedSlot,
+  installSnapshot,
+  isTransferring,
+  LOG_PIN_MS,
+  onTransferEnded,
+  startTransfer,
+  trimLog,
+} from "../../../monitor/paxos/learner.ts";
+import {
+  type ConsensusMessage,
+  type ConsensusState,
+  createConsensus,
+  type Effects,
+} from "../../../monitor/paxos/state.ts";
+import { ScriptedEnsemble } from "./scripted-ensemble.ts";
 
 const THREE = [1, 2, 3];
 const EMPTY = new Uint8Array(0);
 
-/** Slots 1 to 4 are chosen, and 3 knows of the first alone. */
-function behind(): Script {
-  const script = Script.formed(THREE);
-  script.elect(1);
-  script.heartbeats(2);
-  script.cutOff(3);
-  for (const text of ["a", "b", "c"]) script.propose(1, text);
-  script.settle();
-  script.lose({ to: 3 });
-  script.lose({ from: 3 });
-  return script;
+/** Slots 1 to 4 are chosen, but member 3 has only slot 1. */
+function behind(): ScriptedEnsemble {
+  const cluster = ScriptedEnsemble.formed(THREE);
+  cluster.elect(1);
+  cluster.heartbeats(2);
+  cluster.partition(3);
+  for (const text of ["a", "b", "c"]) cluster.propose(1, text);
+  cluster.deliverAll();
+  cluster.lose({ to: 3 });
+  cluster.lose({ from: 3 });
+  return cluster;
 }
 
 function chosen(prev: number, commit: number, texts: string[], round = 1) {
@@ -27,75 +41,75 @@ function chosen(prev: number, commit: number, texts: string[], round = 1) {
   return { from: 2, to: 3, message, payload: new Uint8Array(Buffer.from(texts.join(""))) };
 }
 
-function fetch(script: Script, from: number, want = 0): ConsensusMessage[] {
+function fetch(cluster: ScriptedEnsemble, from: number, want = 0): ConsensusMessage[] {
   const message: ConsensusMessage = { type: "fetch", from, want };
-  script.arrive({ from: 3, to: 1, message, payload: EMPTY });
-  return script.lose({ from: 1, to: 3 }).map((flight) => flight.message);
+  cluster.deliverMessage({ from: 3, to: 1, message, payload: EMPTY });
+  return cluster.lose({ from: 1, to: 3 }).map((flight) => flight.message);
 }
 
-describe("who is asked for what is chosen", () => {
-  test("sends it from its log, and says how far it goes", () => {
+describe("serving a fetch", () => {
+  test("sends chosen entries and the commit index", () => {
     expect(fetch(behind(), 2)).toEqual([
       { type: "chosen", prev: 1, commit: 4, entries: Array(3).fill({ round: 1, size: 1 }) },
     ]);
   });
 
-  test("says nothing if it knows no more", () => {
+  test("sends nothing if the requester is up to date", () => {
     expect(fetch(behind(), 5)).toEqual([]);
   });
 
-  test("sends rows where its log does not reach, once", () => {
-    const script = behind();
-    script.checkpoint(1, 3);
-    expect(fetch(script, 2)).toEqual([]);
-    expect(fetch(script, 2)).toEqual([]);
-    script.sync(1);
-    expect(script.transfersOf(1)).toEqual([3]);
-    expect(fetch(script, 4)).toMatchObject([{ type: "chosen", prev: 3 }]);
+  test("starts one snapshot transfer if the log is trimmed", () => {
+    const cluster = behind();
+    cluster.checkpoint(1, 3);
+    expect(fetch(cluster, 2)).toEqual([]);
+    expect(fetch(cluster, 2)).toEqual([]);
+    cluster.sync(1);
+    expect(cluster.transfersOf(1)).toEqual([3]);
+    expect(fetch(cluster, 4)).toMatchObject([{ type: "chosen", prev: 3 }]);
   });
 
-  test("remembers which slot is wanted", () => {
-    const script = behind();
-    fetch(script, 5, 9);
-    fetch(script, 5, 7);
-    expect(script.state(1).wantedSlot).toBe(9);
+  test("records the highest wanted slot", () => {
+    const cluster = behind();
+    fetch(cluster, 5, 9);
+    fetch(cluster, 5, 7);
+    expect(cluster.state(1).wantedSlot).toBe(9);
   });
 });
 
-describe("who hears what is chosen", () => {
-  test("knows it, writes it down, and asks for the rest", () => {
-    const script = behind();
-    script.arrive(chosen(1, 4, ["a", "b"]));
-    expect(script.state(3).commit).toBe(3);
-    expect(script.flights({ type: "fetch", from: 3 }).map(({ message }) => message)).toEqual([
+describe("receiving chosen entries", () => {
+  test("commits and persists them, and fetches the rest", () => {
+    const cluster = behind();
+    cluster.deliverMessage(chosen(1, 4, ["a", "b"]));
+    expect(cluster.state(3).commit).toBe(3);
+    expect(cluster.pending({ type: "fetch", from: 3 }).map(({ message }) => message)).toEqual([
       { type: "fetch", from: 4, want: 0 },
     ]);
-    script.sync(3);
-    script.restart(3);
-    expect(script.logOf(3)).toEqual(["leader 1@1", "a@1", "b@1"]);
+    cluster.sync(3);
+    cluster.restart(3);
+    expect(cluster.logOf(3)).toEqual(["leader 1@1", "a@1", "b@1"]);
   });
 
-  test("takes of it what is new, and nothing twice", () => {
-    const script = behind();
-    script.arrive(chosen(1, 3, ["a", "b"]));
-    script.arrive(chosen(0, 4, ["leader 1", "a", "b", "c"]));
-    script.arrive(chosen(1, 3, ["a", "b"]));
-    expect(script.state(3).commit).toBe(4);
-    expect(script.logOf(3)).toEqual(["leader 1@1", "a@1", "b@1", "c@1"]);
+  test("is idempotent", () => {
+    const cluster = behind();
+    cluster.deliverMessage(chosen(1, 3, ["a", "b"]));
+    cluster.deliverMessage(chosen(0, 4, ["leader 1", "a", "b", "c"]));
+    cluster.deliverMessage(chosen(1, 3, ["a", "b"]));
+    expect(cluster.state(3).commit).toBe(4);
+    expect(cluster.logOf(3)).toEqual(["leader 1@1", "a@1", "b@1", "c@1"]);
   });
 
   test.each<[string, ReturnType<typeof chosen>]>([
-    ["begins behind what it knows", chosen(2, 4, ["b", "c"])],
-    ["does not fit its sizes", { ...chosen(1, 4, ["a"]), payload: EMPTY }],
-  ])("ignores what %s", (_what, flight) => {
-    const script = behind();
-    script.arrive(flight);
-    expect(script.state(3).commit).toBe(1);
-    expect(script.logOf(3)).toHaveLength(1);
+    ["that leave a gap", chosen(2, 4, ["b", "c"])],
+    ["whose sizes do not match the payload", { ...chosen(1, 4, ["a"]), payload: EMPTY }],
+  ])("ignores entries %s", (_what, flight) => {
+    const cluster = behind();
+    cluster.deliverMessage(flight);
+    expect(cluster.state(3).commit).toBe(1);
+    expect(cluster.logOf(3)).toHaveLength(1);
   });
 
-  test("replaces what it had accepted of a lower round", () => {
-    const script = behind();
+  test("overwrites a value accepted in a lower round", () => {
+    const cluster = behind();
     const accept: ConsensusMessage = {
       type: "accept",
       round: 1,
@@ -103,61 +117,66 @@ describe("who hears what is chosen", () => {
       commit: 1,
       sizes: [1, 1],
     };
-    script.arrive({ from: 1, to: 3, message: accept, payload: utf8("xy") });
-    script.arrive(chosen(1, 2, ["a"], 2));
-    expect(script.logOf(3)).toEqual(["leader 1@1", "a@2", "y@1"]);
-    expect(script.state(3).commit).toBe(2);
+    cluster.deliverMessage({ from: 1, to: 3, message: accept, payload: utf8("xy") });
+    cluster.deliverMessage(chosen(1, 2, ["a"], 2));
+    expect(cluster.logOf(3)).toEqual(["leader 1@1", "a@2", "y@1"]);
+    expect(cluster.state(3).commit).toBe(2);
   });
 
-  test("stops if it holds another value of the same round: one of the two is a lie", () => {
-    const script = behind();
+  test("fails an assertion on a different value from the same round", () => {
+    const cluster = behind();
     const accept: ConsensusMessage = { type: "accept", round: 1, prev: 1, commit: 1, sizes: [1] };
-    script.arrive({ from: 1, to: 3, message: accept, payload: utf8("x") });
-    expect(() => script.arrive(chosen(1, 2, ["a"]))).toThrow(AssertionError);
+    cluster.deliverMessage({ from: 1, to: 3, message: accept, payload: utf8("x") });
+    expect(() => cluster.deliverMessage(chosen(1, 2, ["a"]))).toThrow(AssertionError);
   });
 });
 
 describe("a delayed fetch", () => {
   /** Members 1 and 2 still hold "stale" in slot 2, where a later round has committed "leader 3". */
-  function deposeLeader(): Script {
-    const script = Script.formed([1, 2, 3, 4, 5]);
-    script.elect(1);
-    script.cutOff(1, 2);
-    script.propose(1, "stale");
-    script.deliver({ type: "accept", to: 2 });
-    script.elect(3);
-    return script;
+  function deposeLeader(): ScriptedEnsemble {
+    const cluster = ScriptedEnsemble.formed([1, 2, 3, 4, 5]);
+    cluster.elect(1);
+    cluster.partition(1, 2);
+    cluster.propose(1, "stale");
+    cluster.deliver({ type: "accept", to: 2 });
+    cluster.elect(3);
+    return cluster;
   }
 
   test.each(["log entries", "a snapshot"])(
     "that returns %s does not make a deposed leader commit its own proposal",
     (response) => {
-      const script = deposeLeader();
-      if (response === "a snapshot") script.checkpoint(3);
+      const cluster = deposeLeader();
+      if (response === "a snapshot") cluster.checkpoint(3);
       // Member 1 sent this request before it was elected.
       const message = { type: "fetch", from: 1, want: 0 } as const;
-      script.arrive({ from: 1, to: 3, message, payload: EMPTY });
-      script.sync(3);
-      if (response === "a snapshot") script.endTransfer(3, 2);
-      else expect(script.deliver({ type: "chosen", to: 1 })).toBe(1);
-      script.requestConfirmation(1);
-      script.deliver({ from: 1, to: 2 });
-      expect(script.violations).toEqual([]);
+      cluster.deliverMessage({ from: 1, to: 3, message, payload: EMPTY });
+      cluster.sync(3);
+      if (response === "a snapshot") cluster.endTransfer(3, 2);
+      else expect(cluster.deliver({ type: "chosen", to: 1 })).toBe(1);
+      cluster.requestConfirmation(1);
+      cluster.deliver({ from: 1, to: 2 });
+      expect(cluster.violations).toEqual([]);
     },
   );
 
   test("makes a candidate restart its election", () => {
-    const script = behind();
-    script.arrive({ from: 1, to: 3, message: { type: "takeOver", round: 1 }, payload: EMPTY });
-    script.arrive(chosen(1, 4, ["a", "b"]));
-    script.tick(3);
-    expect(script.state(3)).toMatchObject({ role: { type: "preCandidate", round: 3 }, commit: 3 });
+    const cluster = behind();
+    cluster.deliverMessage({
+      from: 1,
+      to: 3,
+      message: { type: "takeOver", round: 1 },
+      payload: EMPTY,
+    });
+    cluster.deliverMessage(chosen(1, 4, ["a", "b"]));
+    cluster.tick(3);
+    expect(cluster.state(3)).toMatchObject({ role: { type: "preCandidate", round: 3 }, commit: 3 });
   });
 });
 
-describe("rows that replace the log's front", () => {
-  test("take the log's place as far as they go", () => {
-    const script = behind();
+describe("installing a snapshot", () => {
+  test("drops the entries that it covers and keeps the rest", () => {
+    const cluster = behind();
     const accept: ConsensusMessage = {
       type: "accept",
       round: 1,
@@ -165,29 +184,29 @@ describe("rows that replace the log's front", () => {
       commit: 1,
       sizes: [1, 1, 1],
     };
-    script.arrive({ from: 1, to: 3, message: accept, payload: utf8("abc") });
-    const state = script.state(3);
-    const deletes = installRows(state, 3).map(({ key }) => toHex(key));
+    cluster.deliverMessage({ from: 1, to: 3, message: accept, payload: utf8("abc") });
+    const state = cluster.state(3);
+    const deletes = installSnapshot(state, 3).map(({ key }) => toHex(key));
     expect(deletes).toEqual([1, 2, 3].map((slot) => `636c000000000000000${slot}`));
     expect([state.log.first, state.log.last, state.commit]).toEqual([4, 4, 3]);
     expect(state.accepting.to).toBe(4);
   });
 
-  test("go beyond it, and it begins behind them", () => {
-    const script = behind();
-    const state = script.state(3);
-    installRows(state, 9);
+  test("restarts the log if the snapshot is beyond its end", () => {
+    const cluster = behind();
+    const state = cluster.state(3);
+    installSnapshot(state, 9);
     expect([state.log.first, state.log.last, state.commit]).toEqual([10, 9, 9]);
     expect(state.accepting.to).toBe(9);
   });
 
-  test("are refused if they are no news", () => {
-    expect(() => installRows(behind().state(3), 1)).toThrow(AssertionError);
+  test("fails an assertion if the snapshot is not ahead", () => {
+    expect(() => installSnapshot(behind().state(3), 1)).toThrow(AssertionError);
   });
 });
 
-describe("a log is trimmed", () => {
-  test("up to a slot that is in the rows, and once", () => {
+describe("trimming the log", () => {
+  test("deletes each entry once", () => {
     const { log } = behind().state(1);
     const state = behind().state(1);
     expect(log.first).toBe(1);
@@ -196,7 +215,81 @@ describe("a log is trimmed", () => {
     expect([state.log.first, state.log.last]).toEqual([3, 4]);
   });
 
-  test("never beyond what is chosen", () => {
+  test("fails an assertion beyond the commit index", () => {
     expect(() => trimLog(behind().state(3), 2)).toThrow(AssertionError);
+  });
+});
+
+const NOW_MS = 5_000;
+const NOTHING_PINNED = Number.POSITIVE_INFINITY;
+
+function member(snapshotSlot: number): ConsensusState {
+  const options = { self: 1, members: [1, 2, 3], incarnation: 7, seed: 1, newEnsembleId: 9 };
+  const recovered = {
+    identity: undefined,
+    promise: undefined,
+    entries: [],
+    applied: snapshotSlot,
+  };
+  return createConsensus({ ...options, recovered, nowMs: NOW_MS });
+}
+
+function started(state: ConsensusState, node: number): Parameters<Effects["push"]> {
+  const out: Parameters<Effects["push"]> = [];
+  startTransfer(state, node, out);
+  return out;
+}
+
+function end(state: ConsensusState, node: number, slot: number | undefined): void {
+  onTransferEnded(state, { type: "transferEnded", node, slot }, NOW_MS);
+}
+
+describe("a snapshot transfer", () => {
+  test("starts once, after earlier writes are durable", () => {
+    const state = member(40);
+    const transfer = { type: "persist", writes: [], then: [{ type: "transfer", node: 2 }] };
+    expect(started(state, 2)).toEqual([transfer]);
+    expect(started(state, 2)).toEqual([]);
+    expect([isTransferring(state, 2), isTransferring(state, 3)]).toEqual([true, false]);
+  });
+
+  test("pins the log until shortly after it ends", () => {
+    const state = member(40);
+    expect(firstPinnedSlot(state)).toBe(NOTHING_PINNED);
+    started(state, 2);
+    state.snapshotSlot = 90;
+    started(state, 3);
+    expect(firstPinnedSlot(state)).toBe(41);
+    expireTransfers(state, NOW_MS + 10 * LOG_PIN_MS);
+    expect(firstPinnedSlot(state)).toBe(41);
+    end(state, 2, 70);
+    expect(isTransferring(state, 2)).toBe(false);
+    expireTransfers(state, NOW_MS + LOG_PIN_MS);
+    expect(firstPinnedSlot(state)).toBe(41);
+    expireTransfers(state, NOW_MS + LOG_PIN_MS + 1);
+    expect(firstPinnedSlot(state)).toBe(91);
+  });
+
+  test("releases the log after a failure, and is retried at a later slot", () => {
+    const state = member(40);
+    started(state, 2);
+    end(state, 2, undefined);
+    expect(isTransferring(state, 2)).toBe(true);
+    expireTransfers(state, NOW_MS + 499);
+    expect(isTransferring(state, 2)).toBe(true);
+    expireTransfers(state, NOW_MS + 500);
+    expect([isTransferring(state, 2), firstPinnedSlot(state)]).toEqual([false, NOTHING_PINNED]);
+    state.snapshotSlot = 60;
+    started(state, 2);
+    expect(firstPinnedSlot(state)).toBe(61);
+  });
+
+  test("can start while an earlier one still pins the log", () => {
+    const state = member(40);
+    started(state, 2);
+    end(state, 2, 40);
+    state.snapshotSlot = 60;
+    expect(started(state, 2)).toHaveLength(1);
+    expect([isTransferring(state, 2), firstPinnedSlot(state)]).toEqual([true, 61]);
   });
 });

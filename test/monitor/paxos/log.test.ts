@@ -1,8 +1,22 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
-import { textOf, utf8 } from "../../../cluster/base/bytes.ts";
+import { compareBytes, decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
+import type { Write } from "../../../cluster/kv/store.ts";
+import {
+  entryDelete,
+  entryWrite,
+  IDENTITY_KEY,
+  identityWrite,
+  LOG_KEYS,
+  PROMISE_KEY,
+  promiseWrite,
+  readEntry,
+  readIdentity,
+  readPromise,
+} from "../../../monitor/paxos/keys.ts";
 import { Log, type LogEntry } from "../../../monitor/paxos/log.ts";
+import { GENERATION_KEY } from "../../../monitor/replica/storage.ts";
 
 function entry(text: string, round = 1): LogEntry {
   return { round, value: utf8(text) };
@@ -15,24 +29,24 @@ function logOf(...texts: string[]): Log {
 }
 
 function textsOf(entries: readonly LogEntry[]): string[] {
-  return entries.map(({ value }) => textOf(value));
+  return entries.map(({ value }) => decodeUtf8(value));
 }
 
 describe("a log", () => {
-  test("begins where it was told, and is empty then", () => {
+  test("starts empty at the given slot", () => {
     const log = new Log(5);
     expect([log.first, log.last, log.bytes]).toEqual([5, 4, 0]);
     expect(log.entry(5)).toBeUndefined();
   });
 
-  test("replaces an entry, and counts the bytes of the new one", () => {
+  test("replaces an entry and updates its byte count", () => {
     const log = logOf("a", "bb", "c");
     log.put(2, entry("four", 2));
     expect(log.entry(2)).toEqual(entry("four", 2));
     expect([log.last, log.bytes]).toEqual([3, 6]);
   });
 
-  test("refuses a gap, and what is trimmed", () => {
+  test("rejects gaps and trimmed slots", () => {
     const log = logOf("a", "b", "c");
     log.trimTo(2);
     expect(() => log.put(5, entry("x"))).toThrow(AssertionError);
@@ -43,20 +57,20 @@ describe("a log", () => {
   });
 
   test.each([
-    { from: 1, to: 3, bytesMax: 100, gives: ["a", "bb", "ccc"] },
-    { from: 2, to: 2, bytesMax: 100, gives: ["bb"] },
-    { from: 1, to: 3, bytesMax: 3, gives: ["a", "bb"] },
-    { from: 3, to: 3, bytesMax: 1, gives: ["ccc"] },
-    { from: 3, to: 2, bytesMax: 100, gives: [] },
-    { from: 4, to: 9, bytesMax: 100, gives: [] },
+    { from: 1, to: 3, maxBytes: 100, expected: ["a", "bb", "ccc"] },
+    { from: 2, to: 2, maxBytes: 100, expected: ["bb"] },
+    { from: 1, to: 3, maxBytes: 3, expected: ["a", "bb"] },
+    { from: 3, to: 3, maxBytes: 1, expected: ["ccc"] },
+    { from: 3, to: 2, maxBytes: 100, expected: [] },
+    { from: 4, to: 9, maxBytes: 100, expected: [] },
   ])(
-    "slices $from..$to of at most $bytesMax bytes, and always one",
-    ({ from, to, bytesMax, gives }) => {
-      expect(textsOf(logOf("a", "bb", "ccc").slice(from, to, bytesMax))).toEqual(gives);
+    "slices $from..$to within $maxBytes bytes, but at least one entry",
+    ({ from, to, maxBytes, expected }) => {
+      expect(textsOf(logOf("a", "bb", "ccc").slice(from, to, maxBytes))).toEqual(expected);
     },
   );
 
-  test("goes on elsewhere after a restart, and only later", () => {
+  test("restarts only at a later slot", () => {
     const log = logOf("a", "b");
     log.restart(9);
     expect([log.first, log.last, log.bytes]).toEqual([9, 8, 0]);
@@ -66,8 +80,8 @@ describe("a log", () => {
   });
 });
 
-/** An array of all slots, of which the trimmed ones are holes. */
-class DumbLog {
+/** Reference model: an array indexed by slot, with holes for trimmed slots. */
+class ModelLog {
   first = 1;
   slots: (LogEntry | undefined)[] = [undefined];
 
@@ -90,7 +104,7 @@ class DumbLog {
   }
 }
 
-test("a log is an array without its front, through thousands of trims", () => {
+test("a log matches the reference model through thousands of trims", () => {
   const action = fc.oneof(
     { weight: 20, arbitrary: fc.record({ type: fc.constant("append"), count: fc.nat(900) }) },
     { weight: 5, arbitrary: fc.record({ type: fc.constant("replace"), count: fc.nat(50) }) },
@@ -100,35 +114,106 @@ test("a log is an array without its front, through thousands of trims", () => {
   fc.assert(
     fc.property(fc.array(action, { maxLength: 40 }), (actions) => {
       const log = new Log(1);
-      const dumb = new DumbLog();
+      const model = new ModelLog();
       for (const [step, { type, count }] of actions.entries()) {
         const { first, last } = log;
         if (type === "append") {
           for (let slot = last + 1; slot <= last + count; slot++) {
             const added = entry(`${slot}`, step);
             log.put(slot, added);
-            dumb.put(slot, added);
+            model.put(slot, added);
           }
         } else if (type === "replace" && last - count >= first) {
           log.put(last - count, entry("other", step));
-          dumb.put(last - count, entry("other", step));
+          model.put(last - count, entry("other", step));
         } else if (type === "trim") {
           const slot = Math.min(last, first + count - 1);
           log.trimTo(slot);
-          dumb.trimTo(slot);
+          model.trimTo(slot);
         } else if (type === "restart") {
           log.restart(last + 2 + count);
-          dumb.restart(last + 2 + count);
+          model.restart(last + 2 + count);
         }
-        expect(log.first).toBe(dumb.first);
-        expect(log.last).toBe(dumb.slots.length - 1);
-        expect(log.bytes).toBe(dumb.bytes);
+        expect(log.first).toBe(model.first);
+        expect(log.last).toBe(model.slots.length - 1);
+        expect(log.bytes).toBe(model.bytes);
         for (const slot of [log.first - 1, log.first, log.last, log.last + 1]) {
-          expect(log.entry(slot)).toEqual(slot < 1 ? undefined : dumb.slots[slot]);
+          expect(log.entry(slot)).toEqual(slot < 1 ? undefined : model.slots[slot]);
         }
-        expect(log.slice(log.first, log.last, 1e9)).toEqual(dumb.slots.slice(dumb.first));
+        expect(log.slice(log.first, log.last, 1e9)).toEqual(model.slots.slice(model.first));
       }
     }),
     { numRuns: 60 },
   );
+});
+
+const slots = fc.maxSafeNat();
+
+function hexOf(write: Write): string[] {
+  return write.type === "put" ? [toHex(write.key), toHex(write.value)] : [toHex(write.key)];
+}
+
+describe("the on-disk Paxos records", () => {
+  test.each([
+    {
+      what: "the identity",
+      write: identityWrite({ ensembleId: 0x0102, node: 3, memberState: "acceptor", members: [3] }),
+      hex: ["6369", "0202010000000000000300000002010100000003000000"],
+    },
+    {
+      what: "a promise",
+      write: promiseWrite({ round: 0x0304, node: 5 }),
+      hex: ["6370", "01040300000000000005000000"],
+    },
+    {
+      what: "a log entry",
+      write: entryWrite(0x0506, { round: 7, value: utf8("ab") }),
+      hex: ["636c0000000000000506", "00000000000000076162"],
+    },
+    { what: "a log entry deletion", write: entryDelete(1), hex: ["636c0000000000000001"] },
+  ])("golden encoding of $what", ({ write, hex }) => {
+    expect(hexOf(write)).toEqual(hex);
+  });
+
+  test("have distinct keys outside the log's range", () => {
+    const keys = [IDENTITY_KEY, PROMISE_KEY, GENERATION_KEY].map(toHex);
+    expect(new Set(keys).size).toBe(3);
+    for (const key of [IDENTITY_KEY, PROMISE_KEY, GENERATION_KEY]) {
+      const isInLog = compareBytes(key, LOG_KEYS.gte) >= 0 && compareBytes(key, LOG_KEYS.lt) < 0;
+      expect(isInLog).toBe(false);
+    }
+  });
+
+  test("round-trip the identity and the promise", () => {
+    const identity = { ensembleId: 9, node: 255, memberState: "rejoining" } as const;
+    const stored = identityWrite(identity);
+    const promised = promiseWrite({ round: 8, node: 2 });
+    if (stored.type !== "put" || promised.type !== "put") throw new Error("expected two puts");
+    expect(readIdentity(stored.value)).toEqual(identity);
+    expect(readPromise(promised.value)).toEqual({ round: 8, node: 2 });
+  });
+
+  test("round-trip log entries within the log's key range", () => {
+    fc.assert(
+      fc.property(slots, slots, fc.uint8Array(), (slot, round, value) => {
+        const write = entryWrite(slot, { round, value });
+        if (write.type !== "put") throw new Error("expected a put");
+        const found = readEntry(write.key, write.value);
+        expect(found.slot).toBe(slot);
+        expect(found.entry.round).toBe(round);
+        expect(toHex(found.entry.value)).toBe(toHex(value));
+        expect(compareBytes(write.key, LOG_KEYS.gte)).toBeGreaterThan(0);
+        expect(compareBytes(write.key, LOG_KEYS.lt)).toBeLessThan(0);
+      }),
+    );
+  });
+
+  test("sort log entries by slot", () => {
+    fc.assert(
+      fc.property(slots, slots, (left, right) => {
+        const order = compareBytes(entryDelete(left).key, entryDelete(right).key);
+        expect(Math.sign(order)).toBe(Math.sign(left - right));
+      }),
+    );
+  });
 });

@@ -1,33 +1,36 @@
 import { describe, expect, test } from "vitest";
-import { type ChaosOptions, chaos } from "./chaos.ts";
+import { type ChaosOptions, runChaos } from "./chaos.ts";
 
 const RUNS = 150;
 const STEPS = 1_200;
 const THREE = [1, 2, 3];
 const FIVE = [1, 2, 3, 4, 5];
-/** Printed in the names of the tests. */
+/** Printed in the test title, for reproduction. */
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 
 function failures(runs: number, options: Omit<ChaosOptions, "seed">, first = 1): string[] {
   const found: string[] = [];
   for (let seed = first; seed < first + runs; seed++) {
-    const failure = chaos({ ...options, seed });
+    const failure = runChaos({ ...options, seed });
     if (failure !== undefined) found.push(`seed ${seed}: ${failure}`);
   }
   return found;
 }
 
-describe("in any order of messages, syncs, crashes and transfers", () => {
+describe("with random message order, syncs, crashes and snapshot transfers", () => {
   test.each([
     { members: THREE, losesDisks: false },
     { members: THREE, losesDisks: true },
     { members: FIVE, losesDisks: false },
     { members: FIVE, losesDisks: true },
-  ])("$members.length members agree and go on, disks lost: $losesDisks", (options) => {
-    expect(failures(RUNS, { ...options, steps: STEPS })).toEqual([]);
-  });
+  ])(
+    "$members.length members stay consistent and make progress (disk loss: $losesDisks)",
+    (options) => {
+      expect(failures(RUNS, { ...options, steps: STEPS })).toEqual([]);
+    },
+  );
 
-  test(`so they do from the random seed ${RANDOM_SEED} on`, () => {
+  test(`members stay consistent from random seed ${RANDOM_SEED}`, () => {
     const options = { members: THREE, losesDisks: true, steps: STEPS };
     expect(failures(RUNS, options, RANDOM_SEED)).toEqual([]);
   });

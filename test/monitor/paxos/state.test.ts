@@ -2,28 +2,37 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
-import { createConsensus, type Recovered, splitPayload } from "../../../monitor/paxos/state.ts";
+import {
+  createConsensus,
+  type RecoveredConsensus,
+  splitPayload,
+} from "../../../monitor/paxos/state.ts";
 
-const NOTHING: Recovered = { identity: undefined, promise: undefined, entries: [], applied: 0 };
+const NOTHING: RecoveredConsensus = {
+  identity: undefined,
+  promise: undefined,
+  entries: [],
+  applied: 0,
+};
 
-function create(recovered: Partial<Recovered> = {}, members = [3, 1, 2]) {
+function create(recovered: Partial<RecoveredConsensus> = {}, members = [3, 1, 2]) {
   return createConsensus({
     self: 2,
     members,
-    life: 7,
+    incarnation: 7,
     seed: 1,
-    freshEnsemble: 9,
+    newEnsembleId: 9,
     recovered: { ...NOTHING, ...recovered },
     nowMs: 0,
   });
 }
 
-function entries(...slots: number[]): Recovered["entries"] {
+function entries(...slots: number[]): RecoveredConsensus["entries"] {
   return slots.map((slot) => ({ slot, entry: { round: 1, value: utf8(`${slot}`) } }));
 }
 
-describe("a start", () => {
-  test("knows the members in their order, and itself among them", () => {
+describe("createConsensus", () => {
+  test("sorts the members", () => {
     expect(create()).toMatchObject({ members: [1, 2, 3], others: [3, 1], majority: 2 });
   });
 
@@ -34,48 +43,48 @@ describe("a start", () => {
     [4, 3],
     [5, 3],
     [7, 4],
-  ])("of %i members needs %i", (count, majority) => {
+  ])("gives %i members a quorum of %i", (count, majority) => {
     const members = Array.from({ length: count }, (_, index) => index + 2);
     expect(create({}, members).majority).toBe(majority);
   });
 
-  test.each([[[1, 3]], [[1, 2, 2]]])("refuses the members %j", (members) => {
+  test.each([[[1, 3]], [[1, 2, 2]]])("rejects the members %j", (members) => {
     expect(() => create({}, members)).toThrow(AssertionError);
   });
 
-  test("with an empty disk is no acceptor, and follows", () => {
+  test("starts as an empty follower on an empty disk", () => {
     const state = create();
-    expect(state).toMatchObject({ standing: "empty", ensemble: undefined, commit: 0 });
+    expect(state).toMatchObject({ memberState: "empty", ensembleId: undefined, commit: 0 });
     expect(state.role.type).toBe("follower");
     expect(state.promise.round).toBe(0);
   });
 
-  test("is what the disk says, and knows to be chosen what the rows are of", () => {
-    const identity = { ensemble: 5, node: 2, standing: "acceptor" } as const;
+  test("restores the disk state and commits up to the snapshot", () => {
+    const identity = { ensembleId: 5, node: 2, memberState: "acceptor" } as const;
     const promise = { round: 4, node: 3 };
     const state = create({ identity, promise, entries: entries(2, 3, 4, 5), applied: 3 });
-    expect(state).toMatchObject({ standing: "acceptor", ensemble: 5, promise, commit: 3 });
+    expect(state).toMatchObject({ memberState: "acceptor", ensembleId: 5, promise, commit: 3 });
     expect([state.log.first, state.log.last]).toEqual([2, 5]);
     expect(state.accepting).toEqual({ round: 0, to: 3 });
   });
 
-  test.each<[string, Recovered["entries"], number, [number, number]]>([
-    ["no log behind the rows", [], 3, [4, 3]],
-    ["a log that ends where the rows do", entries(2, 3), 3, [2, 3]],
-    ["a log that is all behind the rows", entries(1, 2), 5, [6, 5]],
-    ["a log that follows on the rows", entries(4, 5), 3, [4, 5]],
-  ])("takes %s", (_what, found, applied, expected) => {
+  test.each<[string, RecoveredConsensus["entries"], number, [number, number]]>([
+    ["an empty log", [], 3, [4, 3]],
+    ["a log that ends at the snapshot", entries(2, 3), 3, [2, 3]],
+    ["a log that ends before the snapshot", entries(1, 2), 5, [6, 5]],
+    ["a log that starts right after the snapshot", entries(4, 5), 3, [4, 5]],
+  ])("recovers %s", (_what, found, applied, expected) => {
     const { log } = create({ entries: found, applied });
     expect([log.first, log.last]).toEqual(expected);
   });
 
-  test("refuses a log that begins behind a hole", () => {
+  test("rejects a gap between the snapshot and the log", () => {
     expect(() => create({ entries: entries(5, 6), applied: 3 })).toThrow(AssertionError);
   });
 });
 
-describe("values that came as one payload", () => {
-  test("are split where the sizes say", () => {
+describe("splitPayload", () => {
+  test("splits values at their sizes", () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 30 })), (values) => {
         const payload = new Uint8Array(Buffer.concat(values));
@@ -91,7 +100,7 @@ describe("values that came as one payload", () => {
     [[1, 2], 2],
     [[1, 2], 4],
     [[2 ** 32 - 1], 3],
-  ])("are none if the sizes %j meet %i bytes", (sizes, bytes) => {
+  ])("rejects the sizes %j for %i bytes", (sizes, bytes) => {
     expect(splitPayload(sizes, new Uint8Array(bytes))).toBeUndefined();
   });
 });

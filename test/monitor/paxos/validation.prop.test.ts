@@ -1,14 +1,14 @@
 /**
- * Whatever well-framed nonsense a member sends, nobody's process ends by it. Two members that speak for one round, and two
- * values that were chosen in one slot, are no nonsense but the end of what all of this is for: these stay assertions.
+ * No well-formed but invalid message may crash a member. The exceptions are the safety assertions:
+ * two leaders in one round, and two values chosen in one slot.
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
-import { Script } from "./script.ts";
+import { ScriptedEnsemble } from "./scripted-ensemble.ts";
 
 const RUNS = 2_000;
-const BROKEN = /has the leaders|was chosen with two values/;
+const SAFETY_VIOLATION = /has two leaders|was chosen with two values/;
 
 const numbers = fc.oneof(
   fc.nat(8),
@@ -20,27 +20,27 @@ const times = fc.oneof(
 );
 const sizes = fc.array(fc.nat(3), { maxLength: 4 });
 const entries = fc.array(fc.record({ round: numbers, size: fc.nat(3) }), { maxLength: 4 });
-const standing = fc.constantFrom("empty", "forming", "rejoining", "acceptor");
+const memberState = fc.constantFrom("empty", "forming", "rejoining", "acceptor");
 const promise = fc.record({ round: numbers, node: fc.nat(4) });
-const lives = fc.constantFrom(0, 1_001, 1_002, 1_003, 1_004, 2 ** 53 - 1);
+const incarnations = fc.constantFrom(0, 1_001, 1_002, 1_003, 1_004, 2 ** 53 - 1);
 const is = <Type extends string>(type: Type) => fc.constant(type);
 
 const messages = fc.oneof(
   fc.record({
     type: is("hello"),
     members: fc.constantFrom([1, 2, 3], [1, 2]),
-    life: lives,
-    answers: lives,
-    ticket: numbers,
-    knows: lives,
-    standing,
-    ensemble: fc.option(numbers, { nil: undefined }),
+    incarnation: incarnations,
+    replyTo: incarnations,
+    helloSeq: numbers,
+    peerIncarnation: incarnations,
+    memberState,
+    ensembleId: fc.option(numbers, { nil: undefined }),
     promise,
     last: numbers,
     commit: numbers,
-    leads: fc.boolean(),
+    isLeader: fc.boolean(),
   }),
-  fc.record({ type: is("form"), ensemble: numbers, life: lives }),
+  fc.record({ type: is("form"), ensembleId: numbers, incarnation: incarnations }),
   fc.record({ type: is("preVote"), round: numbers, commit: numbers }),
   fc.record({
     type: is("preVoted"),
@@ -49,11 +49,11 @@ const messages = fc.oneof(
     promised: numbers,
     commit: numbers,
   }),
-  fc.record({ type: is("prepare"), round: numbers, life: lives, commit: numbers }),
+  fc.record({ type: is("prepare"), round: numbers, incarnation: incarnations, commit: numbers }),
   fc.record({
     type: is("promised"),
     round: numbers,
-    life: lives,
+    incarnation: incarnations,
     commit: numbers,
     accepted: entries,
   }),
@@ -62,7 +62,7 @@ const messages = fc.oneof(
   fc.record({
     type: is("accepted"),
     round: numbers,
-    life: lives,
+    incarnation: incarnations,
     to: numbers,
     gap: fc.boolean(),
   }),
@@ -70,9 +70,9 @@ const messages = fc.oneof(
     type: is("heartbeat"),
     round: numbers,
     sequence: numbers,
-    life: lives,
+    incarnation: incarnations,
     commit: numbers,
-    backedMs: times,
+    quorumAgeMs: times,
     echoMs: times,
     slot: numbers,
     digest: numbers,
@@ -80,7 +80,7 @@ const messages = fc.oneof(
   fc.record({
     type: is("heartbeatAck"),
     round: numbers,
-    life: lives,
+    incarnation: incarnations,
     sequence: numbers,
     sentMs: times,
   }),
@@ -89,7 +89,7 @@ const messages = fc.oneof(
   fc.record({ type: is("takeOver"), round: numbers }),
 ) satisfies fc.Arbitrary<ConsensusMessage>;
 
-/** The payload is what the message says, or a little else. */
+/** A payload of the size that the message declares, plus `off` bytes. */
 function payloadOf(message: ConsensusMessage, off: number): Uint8Array {
   const all =
     message.type === "accept"
@@ -102,58 +102,58 @@ function payloadOf(message: ConsensusMessage, off: number): Uint8Array {
   return new Uint8Array(Math.max(0, all.reduce((sum, size) => sum + size, 0) + off)).fill(120);
 }
 
-const STAGES: readonly [string, () => Script][] = [
-  ["an empty one", () => new Script([1, 2, 3])],
+const SETUPS: readonly [string, () => ScriptedEnsemble][] = [
+  ["an empty member", () => new ScriptedEnsemble([1, 2, 3])],
   ["a follower", () => elected(2)],
   ["a leader", () => elected(1)],
-  ["one that has lost its disk", rejoining],
+  ["a rejoining member", rejoining],
 ];
 
-function elected(leader: number): Script {
-  const script = Script.formed([1, 2, 3]);
-  script.elect(leader);
-  script.propose(leader, "a");
-  script.heartbeats(1);
-  return script;
+function elected(leader: number): ScriptedEnsemble {
+  const cluster = ScriptedEnsemble.formed([1, 2, 3]);
+  cluster.elect(leader);
+  cluster.propose(leader, "a");
+  cluster.heartbeats(1);
+  return cluster;
 }
 
-function rejoining(): Script {
-  const script = elected(2);
-  script.cutOff(3);
-  script.wipe(1);
-  script.tick(1);
-  script.settle();
-  return script;
+function rejoining(): ScriptedEnsemble {
+  const cluster = elected(2);
+  cluster.partition(3);
+  cluster.wipe(1);
+  cluster.tick(1);
+  cluster.deliverAll();
+  return cluster;
 }
 
-describe.each(STAGES)("%s", (_what, make) => {
-  test("survives whatever the others say", () => {
-    const said = fc.record({
+describe.each(SETUPS)("%s", (_what, make) => {
+  test("survives arbitrary messages", () => {
+    const delivery = fc.record({
       from: fc.constantFrom(2, 3, 4),
       message: messages,
       off: fc.constantFrom(0, 0, 0, 1, -1),
       ms: fc.constantFrom(0, 50, 700),
     });
-    let quietRuns = 0;
+    let cleanRuns = 0;
     fc.assert(
-      fc.property(fc.array(said, { minLength: 1, maxLength: 12 }), (all) => {
-        const script = make();
+      fc.property(fc.array(delivery, { minLength: 1, maxLength: 12 }), (all) => {
+        const cluster = make();
         try {
           for (const { from, message, off, ms } of all) {
-            script.passMs(ms);
-            script.arrive({ from, to: 1, message, payload: payloadOf(message, off) });
-            script.tick(1);
-            script.sync(1);
+            cluster.advanceClock(ms);
+            cluster.deliverMessage({ from, to: 1, message, payload: payloadOf(message, off) });
+            cluster.tick(1);
+            cluster.sync(1);
           }
-          quietRuns += 1;
+          cleanRuns += 1;
         } catch (error) {
-          if (!BROKEN.test(String(error))) throw error;
+          if (!SAFETY_VIOLATION.test(String(error))) throw error;
         }
-        expect(Number.isNaN(script.state(1).backedAtMs)).toBe(false);
-        expect(script.wires.length).toBeLessThan(1_000);
+        expect(Number.isNaN(cluster.state(1).quorumConfirmedMs)).toBe(false);
+        expect(cluster.inFlight.length).toBeLessThan(1_000);
       }),
-      { numRuns: RUNS / STAGES.length },
+      { numRuns: RUNS / SETUPS.length },
     );
-    expect(quietRuns).toBeGreaterThan(RUNS / STAGES.length / 2);
+    expect(cleanRuns).toBeGreaterThan(RUNS / SETUPS.length / 2);
   });
 });

@@ -1,136 +1,157 @@
 import { describe, expect, test } from "vitest";
-import { type ConsensusMessage, type LogEffect, ROUND_MAX } from "../../../monitor/paxos/state.ts";
-import { complain, nonsenseIn } from "../../../monitor/paxos/validation.ts";
-import { EPOCH_MAX } from "../../../monitor/tree/batch.ts";
-import { Script } from "./script.ts";
+import { type ConsensusMessage, type LogEffect, MAX_ROUND } from "../../../monitor/paxos/state.ts";
+import { logInvalidMessage, validateMessage } from "../../../monitor/paxos/validation.ts";
+import { MAX_EPOCH } from "../../../monitor/tree/batch.ts";
+import { withLeader } from "./scripted-ensemble.ts";
 
-const THREE = [1, 2, 3];
-const FAR = 2 ** 53 - 1;
-
-/** Member 1 leads, and slot 1 is chosen. */
-function led(): Script {
-  const script = Script.formed(THREE);
-  script.elect(1);
-  script.heartbeats(2);
-  return script;
-}
+const HUGE = 2 ** 53 - 1;
 
 const HELLO: ConsensusMessage = {
   type: "hello",
   members: [1, 2, 3],
-  life: 5,
-  answers: 0,
-  ticket: 1,
-  knows: 0,
-  standing: "acceptor",
-  ensemble: 9,
+  incarnation: 5,
+  replyTo: 0,
+  helloSeq: 1,
+  peerIncarnation: 0,
+  memberState: "acceptor",
+  ensembleId: 9,
   promise: { round: 1, node: 2 },
   last: 3,
   commit: 3,
-  leads: false,
+  isLeader: false,
 };
 const HEARTBEAT: ConsensusMessage = {
   type: "heartbeat",
   round: 1,
   sequence: 1,
-  life: 0,
+  incarnation: 0,
   commit: 1,
-  backedMs: 5,
+  quorumAgeMs: 5,
   echoMs: Number.NEGATIVE_INFINITY,
   slot: 0,
   digest: 0,
 };
-const ACCEPTED: ConsensusMessage = { type: "accepted", round: 1, life: 5, to: 1, gap: false };
+const ACCEPTED: ConsensusMessage = {
+  type: "accepted",
+  round: 1,
+  incarnation: 5,
+  to: 1,
+  gap: false,
+};
 const CHOSEN: ConsensusMessage = { type: "chosen", prev: 0, commit: 1, entries: [] };
 const VALUES = new Uint8Array(3);
 
-describe("what another member says makes", () => {
-  const own: Partial<ConsensusMessage> = { life: -1 };
+describe("validateMessage", () => {
+  const own: Partial<ConsensusMessage> = { incarnation: -1 };
 
   test.each<[ConsensusMessage, Partial<ConsensusMessage>]>([
     [HELLO, {}],
-    [HELLO, { standing: "empty", ensemble: undefined }],
-    [{ type: "preVote", round: ROUND_MAX, commit: 0 }, {}],
+    [HELLO, { memberState: "empty", ensembleId: undefined }],
+    [{ type: "preVote", round: MAX_ROUND, commit: 0 }, {}],
     [{ type: "accept", round: 1, prev: 7, commit: 9, sizes: [2, 0, 1] }, {}],
     [CHOSEN, { entries: [{ round: 1, size: 3 }] }],
     [ACCEPTED, { to: 1 }],
-    [ACCEPTED, { round: 7, to: FAR }],
+    [ACCEPTED, { round: 7, to: HUGE }],
     [HEARTBEAT, {}],
     [HEARTBEAT, { echoMs: Number.POSITIVE_INFINITY }],
     [HEARTBEAT, own],
-    [HEARTBEAT, { ...own, echoMs: 0, backedMs: 0 }],
-    [{ type: "heartbeatAck", round: 1, life: 5, sequence: 1, sentMs: 7.5 }, {}],
+    [HEARTBEAT, { ...own, echoMs: 0, quorumAgeMs: 0 }],
+    [{ type: "heartbeatAck", round: 1, incarnation: 5, sequence: 1, sentMs: 7.5 }, {}],
     [{ type: "fetch", from: 1, want: 1_000 }, {}],
-  ])("sense: %j with %j", (message, changes) => {
-    expect(nonsense(message, changes)).toBeUndefined();
+  ])("accepts %j with %j", (message, changes) => {
+    expect(validate(message, changes)).toBeUndefined();
   });
 
   test.each<[ConsensusMessage, Partial<ConsensusMessage>, string]>([
-    [HELLO, { promise: { round: FAR, node: 2 } }, "a promise of round"],
-    [HELLO, { last: FAR }, "its log ends at"],
-    [HELLO, { commit: FAR }, "is chosen"],
-    [HELLO, { ensemble: undefined }, "acceptor in no ensemble"],
-    [HELLO, { standing: "empty" }, "empty in ensemble 9"],
-    [{ type: "preVote", round: ROUND_MAX + 1, commit: 0 }, {}, "round 2097152"],
-    [{ type: "preVoted", round: 1, granted: true, promised: FAR, commit: 0 }, {}, "a promise"],
-    [{ type: "prepare", round: FAR, life: 5, commit: 0 }, {}, "round"],
-    [{ type: "refused", round: 1, promised: FAR, commit: 0 }, {}, "a promise of round"],
-    [{ type: "takeOver", round: FAR }, {}, "round"],
+    [HELLO, { promise: { round: HUGE, node: 2 } }, "promised round"],
+    [HELLO, { last: HUGE }, "last slot"],
+    [HELLO, { commit: HUGE }, "commit index"],
+    [HELLO, { ensembleId: undefined }, "acceptor contradicts ensemble id none"],
+    [HELLO, { memberState: "empty" }, "empty contradicts ensemble id 9"],
+    [{ type: "preVote", round: MAX_ROUND + 1, commit: 0 }, {}, "round 2097152"],
     [
-      { type: "promised", round: 1, life: 5, commit: 0, accepted: [{ round: FAR, size: 3 }] },
+      { type: "preVoted", round: 1, granted: true, promised: HUGE, commit: 0 },
       {},
-      "a value of round",
+      "promised round",
     ],
-    [{ type: "accept", round: 1, prev: FAR, commit: 0, sizes: [3] }, {}, "a value in slot"],
-    [{ type: "accept", round: 1, prev: 1, commit: 0, sizes: [4] }, {}, "values of 4 bytes in 3"],
-    [CHOSEN, { entries: [{ round: 1, size: 2 }] }, "values of 2 bytes in 3"],
-    [CHOSEN, {}, "values of 0 bytes in 3"],
-    [ACCEPTED, { to: 2 }, "while the last one is 1"],
-    [HEARTBEAT, { ...own, echoMs: FAR }, "it was backed"],
-    [HEARTBEAT, { ...own, backedMs: -1 }, "it was backed"],
-    [HEARTBEAT, { ...own, backedMs: Number.NaN }, "it was backed"],
-    [HEARTBEAT, { ...own, echoMs: Number.NaN }, "it was backed"],
+    [{ type: "prepare", round: HUGE, incarnation: 5, commit: 0 }, {}, "round"],
+    [{ type: "refused", round: 1, promised: HUGE, commit: 0 }, {}, "promised round"],
+    [{ type: "takeOver", round: HUGE }, {}, "round"],
     [
-      { type: "heartbeatAck", round: 1, life: 5, sequence: 1, sentMs: Number.NaN },
+      {
+        type: "promised",
+        round: 1,
+        incarnation: 5,
+        commit: 0,
+        accepted: [{ round: HUGE, size: 3 }],
+      },
       {},
-      "sent at NaN ms",
+      "entry round",
+    ],
+    [
+      { type: "accept", round: 1, prev: HUGE, commit: 0, sizes: [3] },
+      {},
+      `slot ${HUGE} is out of range`,
+    ],
+    [
+      { type: "accept", round: 1, prev: 1, commit: 0, sizes: [4] },
+      {},
+      "sizes total 4 bytes, but the payload has 3",
+    ],
+    [CHOSEN, { entries: [{ round: 1, size: 2 }] }, "sizes total 2 bytes, but the payload has 3"],
+    [CHOSEN, {}, "sizes total 0 bytes, but the payload has 3"],
+    [ACCEPTED, { to: 2 }, "beyond the last slot 1"],
+    [HEARTBEAT, { ...own, echoMs: HUGE }, "invalid timing"],
+    [HEARTBEAT, { ...own, quorumAgeMs: -1 }, "invalid timing"],
+    [HEARTBEAT, { ...own, quorumAgeMs: Number.NaN }, "invalid timing"],
+    [HEARTBEAT, { ...own, echoMs: Number.NaN }, "invalid timing"],
+    [
+      { type: "heartbeatAck", round: 1, incarnation: 5, sequence: 1, sentMs: Number.NaN },
+      {},
+      "send time NaN",
     ],
     [{ type: "fetch", from: 0, want: 0 }, {}, "slot 0"],
-    [{ type: "fetch", from: 1, want: FAR }, {}, "it wants slot"],
-  ])("none: %j with %j", (message, changes, what) => {
-    expect(nonsense(message, changes)).toContain(what);
+    [{ type: "fetch", from: 1, want: HUGE }, {}, "wanted slot"],
+  ])("rejects %j with %j", (message, changes, what) => {
+    expect(validate(message, changes)).toContain(what);
   });
 
-  /** With three bytes behind what has values; our own life where -1 stands. */
-  function nonsense(base: ConsensusMessage, changes: Partial<ConsensusMessage>) {
-    const state = led().state(1);
+  /** Validates with a 3-byte payload. An incarnation of -1 means the receiver's own. */
+  function validate(base: ConsensusMessage, changes: Partial<ConsensusMessage>) {
+    const state = withLeader().state(1);
     const message = { ...base, ...changes } as ConsensusMessage;
-    const isOwn = message.type === "heartbeat" && message.life < 0;
-    const seen = isOwn ? { ...message, life: state.life } : message;
-    return nonsenseIn(state, { message: seen, payload: VALUES }, 2_000_000);
+    const isOwn = message.type === "heartbeat" && message.incarnation < 0;
+    const seen = isOwn ? { ...message, incarnation: state.incarnation } : message;
+    return validateMessage(state, { message: seen, payload: VALUES }, 2_000_000);
   }
 });
 
-test("a round is what an epoch of the tree can be", () => {
-  expect(ROUND_MAX).toBe(EPOCH_MAX);
+test("every valid round is a valid epoch", () => {
+  expect(MAX_ROUND).toBe(MAX_EPOCH);
 });
 
-test("who makes no sense is told once a second at most", () => {
-  const state = led().state(1);
+test("invalid messages are logged at most once a second", () => {
+  const state = withLeader().state(1);
   const out: LogEffect[] = [];
   for (const nowMs of [1_000, 1_999, 2_000, 2_500]) {
-    complain(state, { node: 3, what: `at ${nowMs}` }, nowMs, out);
+    logInvalidMessage(state, { node: 3, problem: `at ${nowMs}` }, nowMs, out);
   }
   expect(out.map(({ level, message }) => `${level}: ${message}`)).toEqual([
-    "error: mon.3 sent what makes no sense, and it is dropped: at 1000",
-    "error: mon.3 sent what makes no sense, and it is dropped: at 2000",
+    "error: dropped an invalid message from mon.3: at 1000",
+    "error: dropped an invalid message from mon.3: at 2000",
   ]);
 });
 
-test("nonsense changes nothing", () => {
-  const script = led();
-  const before = structuredClone({ ...script.state(1), log: undefined, complaintDueMs: 0 });
-  const message = { type: "accepted", round: 1, life: script.state(2).life, to: 99, gap: false };
-  script.arrive({ from: 2, to: 1, message: message as ConsensusMessage, payload: VALUES });
-  expect({ ...script.state(1), log: undefined, complaintDueMs: 0 }).toEqual(before);
+test("an invalid message does not change the state", () => {
+  const cluster = withLeader();
+  const before = structuredClone({ ...cluster.state(1), log: undefined, errorLogDueMs: 0 });
+  const message = {
+    type: "accepted",
+    round: 1,
+    incarnation: cluster.state(2).incarnation,
+    to: 99,
+    gap: false,
+  };
+  cluster.deliverMessage({ from: 2, to: 1, message: message as ConsensusMessage, payload: VALUES });
+  expect({ ...cluster.state(1), log: undefined, errorLogDueMs: 0 }).toEqual(before);
 });

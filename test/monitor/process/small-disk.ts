@@ -1,11 +1,11 @@
-/** A file system of a few megabytes, which can be full without anybody else noticing. */
+/** A small tmpfs that tests can fill without affecting the machine. */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, statfsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 const PROBE_BYTES = 64 << 10;
-const ATTEMPTS_MAX = 100;
+const MAX_ATTEMPTS = 100;
 
 export class SmallDisk {
   readonly directory: string;
@@ -24,11 +24,11 @@ export class SmallDisk {
     throw new Error(`cannot mount a tmpfs: ${stderr}`);
   }
 
-  /** At once, and for no memory: it is as large as what it holds. */
+  /** Fills the disk instantly by shrinking it to its used size. */
   fill(): void {
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
       const { blocks, bfree, bsize } = statfsSync(this.directory);
-      // Refused if it has grown meanwhile.
+      // The remount fails if usage has grown meanwhile.
       if (this.#resize((blocks - bfree) * bsize)) return;
     }
     throw new Error(`${this.directory} grows too fast to be filled`);
@@ -39,7 +39,7 @@ export class SmallDisk {
   }
 
   unmount(): void {
-    // Also while somebody who is being killed still has files there.
+    // Lazy, because a process being killed may still have files open.
     spawnSync("umount", ["--lazy", this.directory]);
     rmSync(this.directory, { recursive: true, force: true });
   }
@@ -50,7 +50,7 @@ export class SmallDisk {
   }
 }
 
-/** Root may, where it is not confined. */
+/** Mounting requires root, and may still be denied in a container. */
 export function canMountTmpfs(): boolean {
   if (process.getuid?.() !== 0) return false;
   const directory = mkdtempSync(join(tmpdir(), "kelp-small-disk-"));

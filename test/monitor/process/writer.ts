@@ -1,4 +1,4 @@
-/** Writes one node after the other, through whatever happens to the servers, and remembers what was acknowledged. */
+/** Creates znodes sequentially through server failures, and records which were acknowledged. */
 
 import { randomUUID } from "node:crypto";
 import { utf8 } from "../../../cluster/base/bytes.ts";
@@ -7,7 +7,7 @@ import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.t
 
 export class Writer {
   readonly #client: ZooKeeperClient;
-  /** Of what it writes. */
+  /** Parent of the created znodes. */
   readonly parent = `/written-${randomUUID()}`;
   readonly #acknowledged: string[] = [];
   readonly #waiting: { readonly count: number; readonly resolve: () => void }[] = [];
@@ -24,7 +24,7 @@ export class Writer {
     return this.#acknowledged;
   }
 
-  /** Requests of which it is not known whether they were carried out. */
+  /** Number of requests with an unknown outcome. */
   get lostCount(): number {
     return this.#lostCount;
   }
@@ -35,7 +35,7 @@ export class Writer {
     await this.untilAcknowledged(20);
   }
 
-  /** So many more than there are now. */
+  /** Waits for `more` further acknowledgements. */
   async untilAcknowledged(more: number): Promise<void> {
     const count = this.#acknowledged.length + more;
     await new Promise<void>((resolve) => this.#waiting.push({ count, resolve }));
@@ -57,7 +57,7 @@ export class Writer {
     }
   }
 
-  /** What may or may not have happened counts as not acknowledged. */
+  /** A request with an unknown outcome counts as unacknowledged. */
   async #write(name: string): Promise<void> {
     try {
       await this.#client.create(`${this.parent}/${name}`, utf8(name));

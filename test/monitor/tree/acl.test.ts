@@ -1,16 +1,22 @@
-/** Each case is what Apache ZooKeeper 3.8.0 answers. */
+/** Expected results are those of Apache ZooKeeper 3.8.0. */
 import { describe, expect, test } from "vitest";
-import { type Acl, digestId, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { type Acl, digestId, OPEN_ACL, READ_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { findZnode, isValidPath, mayAccess, parentPathOf } from "../../../monitor/tree/access.ts";
 import {
-  ACL_COUNT_MAX,
-  ACL_SIZE_MAX,
-  digestIdentities,
+  AclTable,
   fixupAcl,
+  isAddressPattern,
   isAllowed,
+  MAX_ACL_BYTES,
+  MAX_ACL_ENTRIES,
+  matchesAddress,
+  OPEN_ACL_ID,
   withoutHashes,
 } from "../../../monitor/tree/acl.ts";
 import type { Identity } from "../../../monitor/tree/batch.ts";
 import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
+import { ROOT } from "../../../monitor/tree/znode.ts";
+import { TreeFixture } from "./tree-fixture.ts";
 
 const acl = (scheme: string, id: string, perms = 31): Acl => ({ perms, id: { scheme, id } });
 const BOB = digestId("bob:pw");
@@ -18,57 +24,69 @@ const ip: Identity = { scheme: "ip", id: "127.0.0.1" };
 const bob: Identity = { scheme: "digest", id: BOB };
 const SUPER: Identity = { scheme: "super", id: "" };
 
-describe("who is allowed", () => {
+describe("isAllowed", () => {
   const cases: [string, readonly Acl[], readonly Identity[], number, boolean][] = [
     ["an empty list allows everything", [], [], 31, true],
-    ["world:anyone is anyone", [acl("world", "anyone", 1)], [], 1, true],
-    ["but only for its permissions", [acl("world", "anyone", 1)], [], 2, false],
-    ["one permission of several is enough", [acl("world", "anyone", 16)], [], 17, true],
-    ["another id of world is nobody", [acl("world", "bob")], [ip], 1, false],
-    ["digest by its hash", [acl("digest", BOB)], [ip, bob], 31, true],
-    ["not by another", [acl("digest", "bob:x")], [ip, bob], 1, false],
-    ["ip by address", [acl("ip", "127.0.0.1")], [ip], 1, true],
-    ["ip by prefix", [acl("ip", "127.0.0.0/8")], [ip], 1, true],
-    ["not by another prefix", [acl("ip", "10.0.0.0/8")], [ip], 1, false],
-    ["any entry will do", [acl("ip", "10.0.0.1"), acl("digest", BOB)], [ip, bob], 1, true],
-    ["super everywhere", [acl("digest", "nobody:x", 0)], [SUPER], 31, true],
-    ["an unknown scheme matches nobody", [acl("foo", "x")], [{ scheme: "foo", id: "x" }], 1, false],
+    ["world:anyone matches any client", [acl("world", "anyone", 1)], [], 1, true],
+    ["world:anyone grants only its permissions", [acl("world", "anyone", 1)], [], 2, false],
+    ["any one of the requested permissions suffices", [acl("world", "anyone", 16)], [], 17, true],
+    ["other world ids match no client", [acl("world", "bob")], [ip], 1, false],
+    ["digest matches by hash", [acl("digest", BOB)], [ip, bob], 31, true],
+    ["digest does not match another hash", [acl("digest", "bob:x")], [ip, bob], 1, false],
+    ["ip matches by address", [acl("ip", "127.0.0.1")], [ip], 1, true],
+    ["ip matches by prefix", [acl("ip", "127.0.0.0/8")], [ip], 1, true],
+    ["ip does not match another prefix", [acl("ip", "10.0.0.0/8")], [ip], 1, false],
+    [
+      "any matching entry suffices",
+      [acl("ip", "10.0.0.1"), acl("digest", BOB)],
+      [ip, bob],
+      1,
+      true,
+    ],
+    ["super is always allowed", [acl("digest", "nobody:x", 0)], [SUPER], 31, true],
+    [
+      "an unknown scheme matches no client",
+      [acl("foo", "x")],
+      [{ scheme: "foo", id: "x" }],
+      1,
+      false,
+    ],
   ];
   test.each(cases)("%s", (_, list, identities, perm, allowed) => {
     expect(isAllowed(list, { perm, identities, settings: DEFAULT_SETTINGS })).toBe(allowed);
   });
 
-  test("everybody where ACLs are skipped", () => {
+  test("skipACL allows everything", () => {
     const settings = { ...DEFAULT_SETTINGS, skipAcl: true };
     expect(isAllowed([acl("digest", "x:y")], { perm: 1, identities: [], settings })).toBe(true);
   });
 });
 
-describe("which ACL a node can get", () => {
+describe("fixupAcl", () => {
   const cases: [string, readonly Acl[], readonly Acl[] | undefined][] = [
-    ["no entry", [], undefined],
+    ["an empty list", [], undefined],
     ["world:anyone", [acl("world", "anyone", 3)], [acl("world", "anyone", 3)]],
-    ["another id of world", [acl("world", "me")], undefined],
+    ["a world id other than anyone", [acl("world", "me")], undefined],
     ["an unknown scheme", [acl("foo", "x")], undefined],
-    ["super, which is no scheme of ACLs", [acl("super", "")], undefined],
+    ["super, which is not an ACL scheme", [acl("super", "")], undefined],
     ["a digest of two parts", [acl("digest", "bob:x")], [acl("digest", "bob:x")]],
     ["a digest without a hash", [acl("digest", "bob:")], undefined],
     ["a digest without a colon", [acl("digest", "bob")], undefined],
     ["a digest of three parts", [acl("digest", "bob:x:y")], undefined],
     ["a digest without a user", [acl("digest", ":x")], [acl("digest", ":x")]],
-    ["a digest with colons at its end", [acl("digest", "b:x::")], [acl("digest", "b:x::")]],
-    ["nothing but colons", [acl("digest", "::")], undefined],
+    ["a digest with trailing colons", [acl("digest", "b:x::")], [acl("digest", "b:x::")]],
+    ["only colons", [acl("digest", "::")], undefined],
     ["an address", [acl("ip", "1.2.3.4/24")], [acl("ip", "1.2.3.4/24")]],
-    ["half an address", [acl("ip", "1.2.3")], undefined],
+    ["an incomplete address", [acl("ip", "1.2.3")], undefined],
     ["one bad entry among good ones", [...OPEN_ACL, acl("foo", "x")], undefined],
-    ["an entry twice", [acl("ip", "1.2.3.4"), acl("ip", "1.2.3.4")], [acl("ip", "1.2.3.4")]],
+    ["a duplicate entry", [acl("ip", "1.2.3.4"), acl("ip", "1.2.3.4")], [acl("ip", "1.2.3.4")]],
     [
-      "the same with other permissions",
+      "the same id with different permissions",
       [...OPEN_ACL, acl("world", "anyone", 1)],
       [...OPEN_ACL, acl("world", "anyone", 1)],
     ],
     [
-      "auth, which stands for who has authenticated",
+      "auth, which expands to the client's digest identities",
       [acl("auth", "any", 5)],
       [acl("digest", BOB, 5)],
     ],
@@ -77,21 +95,25 @@ describe("which ACL a node can get", () => {
     expect(fixupAcl(list, [SUPER, ip, bob], DEFAULT_SETTINGS)).toEqual(fixed);
   });
 
-  test("auth of somebody who has not authenticated, which an address alone is not", () => {
+  test("auth is invalid for a client with only an ip identity", () => {
     expect(fixupAcl([acl("auth", "")], [ip], DEFAULT_SETTINGS)).toBeUndefined();
   });
 });
 
-describe("a node cannot get an ACL", () => {
+describe("an ACL is rejected", () => {
   const addresses = (count: number) =>
     Array.from({ length: count }, (_, at) => acl("ip", `10.0.${at >> 8}.${at & 0xff}`));
   const large = (size: number) => [acl("digest", `${"u".repeat(size - "digest:x".length)}:x`)];
   const auths = (count: number) => Array.from({ length: count }, (_, at) => acl("auth", "", at));
   const many = Array.from({ length: 16 }, (_, at) => ({ ...bob, id: `${at}:x` }));
   const cases: [string, readonly Acl[], readonly Acl[]][] = [
-    ["of too many entries", addresses(ACL_COUNT_MAX), addresses(ACL_COUNT_MAX + 1)],
-    ["of too many bytes", large(ACL_SIZE_MAX), large(ACL_SIZE_MAX + 1)],
-    ["that becomes too long", auths(ACL_COUNT_MAX / 16), auths(ACL_COUNT_MAX / 16 + 1)],
+    ["with too many entries", addresses(MAX_ACL_ENTRIES), addresses(MAX_ACL_ENTRIES + 1)],
+    ["with too many bytes", large(MAX_ACL_BYTES), large(MAX_ACL_BYTES + 1)],
+    [
+      "when auth expands to too many entries",
+      auths(MAX_ACL_ENTRIES / 16),
+      auths(MAX_ACL_ENTRIES / 16 + 1),
+    ],
   ];
   test.each(cases)("%s", (_, most, more) => {
     expect(fixupAcl(most, many, DEFAULT_SETTINGS)).toBeDefined();
@@ -99,18 +121,157 @@ describe("a node cannot get an ACL", () => {
   });
 });
 
-test("credentials give an identity, and the super user two", () => {
-  expect(digestIdentities("bob:pw", DEFAULT_SETTINGS)).toEqual([bob]);
-  const settings = { ...DEFAULT_SETTINGS, superDigest: BOB };
-  expect(digestIdentities("bob:pw", settings)).toEqual([SUPER, bob]);
-  expect(digestIdentities("bob:no", settings)).not.toContainEqual(SUPER);
-});
-
-test("the hashes of passwords can be hidden, and only they", () => {
+test("withoutHashes masks only password hashes", () => {
   const list = [acl("digest", BOB, 1), acl("ip", "1.2.3.4"), acl("digest", "a:b:c")];
   expect(withoutHashes(list)).toEqual([
     acl("digest", "bob:x", 1),
     acl("ip", "1.2.3.4"),
     acl("digest", "a:x"),
   ]);
+});
+
+const digest = (id: string) => [{ perms: 31, id: { scheme: "digest", id } }];
+
+test("the open ACL is always present with a fixed id", () => {
+  const table = new AclTable();
+  expect(table.acquire([...OPEN_ACL])).toBe(OPEN_ACL_ID);
+  table.release(OPEN_ACL_ID);
+  expect(table.get(OPEN_ACL_ID).list).toEqual(OPEN_ACL);
+});
+
+test("equal ACLs share an id until the last reference is released", () => {
+  const table = new AclTable();
+  const first = table.acquire(digest("a:x"));
+  expect(table.acquire(digest("a:x"))).toBe(first);
+  expect(table.count).toBe(2);
+  table.release(first);
+  expect(table.get(first).list).toEqual(digest("a:x"));
+  table.release(first);
+  expect(table.count).toBe(1);
+  expect(() => table.get(first)).toThrow("is missing");
+  expect(table.acquire(READ_ACL), "a freed id is reused").toBe(first);
+});
+
+test("ACL hashes depend only on the content", () => {
+  const [one, other] = [new AclTable(), new AclTable()];
+  other.acquire(READ_ACL);
+  const ids = [one.acquire(digest("a:x")), other.acquire(digest("a:x"))] as const;
+  expect(ids[0]).not.toBe(ids[1]);
+  expect(one.get(ids[0]).hashA).toBe(other.get(ids[1]).hashA);
+  expect(one.get(ids[0]).hashB).toBe(other.get(ids[1]).hashB);
+});
+
+test.each([
+  ["order", [...digest("a:x"), ...READ_ACL], [...READ_ACL, ...digest("a:x")]],
+  ["the boundary between scheme and id", [entry("ab", "c")], [entry("a", "bc")]],
+  ["permissions", [{ ...entry("a", "b"), perms: 1 }], [{ ...entry("a", "b"), perms: 2 }]],
+])("ACLs that differ in %s get different ids", (_, left, right) => {
+  const table = new AclTable();
+  expect(table.acquire(left)).not.toBe(table.acquire(right));
+});
+
+function entry(scheme: string, id: string) {
+  return { perms: 31, id: { scheme, id } };
+}
+
+const BOTH = { ipv6Acls: true };
+
+describe("ip pattern syntax", () => {
+  test.each([
+    ["1.2.3.4", true],
+    ["1.2.3.4/0", true],
+    ["1.2.3.4/32", true],
+    ["1.2.3.4/+8", true],
+    ["+1.-0.3.4", true],
+    ["1.2.3.4/33", false],
+    ["1.2.3.4/-1", false],
+    ["1.2.3.4/", false],
+    ["1.2.3.4/8/8", false],
+    ["1.2.3", false],
+    ["1.2.3.4.", false],
+    ["1.2.3.256", false],
+    ["1.2.3.4 ", false],
+    ["", false],
+    ["localhost", false],
+    ["::1", true],
+    ["fe80::1/64", true],
+    ["1:2:3:4:5:6:7:8/128", true],
+    ["1:2:3:4:5:6:7:8/129", false],
+    ["1:2:3:4:5:6:7", false],
+    ["1:2:3:4:5:6:7::8", false],
+    ["::1::", false],
+    ["::12345", false],
+    ["::g", false],
+    [":::", false],
+    ["::", true],
+  ])("%j: %s", (pattern, valid) => {
+    expect(isAddressPattern(pattern, BOTH)).toBe(valid);
+  });
+
+  test("IPv6 is rejected when disabled, as in ZooKeeper 3.8", () => {
+    expect(isAddressPattern("::1", { ipv6Acls: false })).toBe(false);
+    expect(matchesAddress("::1", "::1", { ipv6Acls: false })).toBe(false);
+    expect(isAddressPattern("1.2.3.4", { ipv6Acls: false })).toBe(true);
+  });
+});
+
+describe("ip pattern matching", () => {
+  test.each([
+    ["10.1.2.3", "10.1.2.3", true],
+    ["10.1.2.3", "10.1.2.4", false],
+    ["10.1.2.3", "10.0.0.0/8", true],
+    ["10.1.2.3", "10.1.2.2/31", true],
+    ["10.1.2.3", "10.1.2.4/31", false],
+    ["10.129.2.3", "10.128.0.0/9", true],
+    ["10.127.2.3", "10.128.0.0/9", false],
+    ["10.1.2.3", "192.168.0.0/0", true],
+    ["fe80::1:2", "fe80::/10", true],
+    ["fec0::1:2", "fe80::/10", false],
+    ["0:0:0:0:0:0:0:1", "::1", true],
+    ["::1", "0.0.0.0/0", false],
+    ["10.1.2.3", "::/0", false],
+    ["nonsense", "10.0.0.0/8", false],
+    ["10.1.2.3", "nonsense", false],
+  ])("%s against %s: %s", (address, pattern, matches) => {
+    expect(matchesAddress(address, pattern, BOTH)).toBe(matches);
+  });
+});
+
+describe("the parent path", () => {
+  test.each([
+    ["/a", ""],
+    ["/a/b", "/a"],
+    ["//a", "/"],
+    ["/a/", "/a"],
+    ["x/y", "x"],
+    ["a", undefined],
+    ["", undefined],
+    ["/a/\0", undefined],
+  ])("of %j is %j", (path, parent) => {
+    expect(parentPathOf(path)).toBe(parent);
+  });
+});
+
+test("the empty path also finds the root", () => {
+  const { tree } = new TreeFixture();
+  expect(findZnode(tree, "")).toBe(ROOT);
+  expect(findZnode(tree, "/")).toBe(ROOT);
+  expect(findZnode(tree, "/none")).toBeUndefined();
+});
+
+test("the empty path is not a valid path", () => {
+  expect(isValidPath("")).toBe(false);
+  expect(isValidPath("/")).toBe(true);
+  expect(isValidPath("/a/..")).toBe(false);
+});
+
+test("access depends on the znode's ACL and the settings", () => {
+  const fixture = new TreeFixture();
+  const client = fixture.connect();
+  fixture.create(client, "/a", { acl: [{ perms: 1, id: { scheme: "world", id: "anyone" } }] });
+  const id = findZnode(fixture.tree, "/a") ?? -1;
+  expect(mayAccess(fixture.tree, id, { identities: [], perm: 1 })).toBe(true);
+  expect(mayAccess(fixture.tree, id, { identities: [], perm: 2 })).toBe(false);
+  fixture.settings({ skipAcl: true });
+  expect(mayAccess(fixture.tree, id, { identities: [], perm: 2 })).toBe(true);
 });

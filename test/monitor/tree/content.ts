@@ -1,10 +1,16 @@
-/** All that a tree holds, as plain values that can be compared and printed. */
-import { childNames } from "../../../monitor/tree/children.ts";
-import { ephemeralsOf } from "../../../monitor/tree/ephemerals.ts";
-import { unpackBytes } from "../../../monitor/tree/packed-bytes.ts";
-import { statOf } from "../../../monitor/tree/stat.ts";
+/** The full contents of a tree as plain values, for comparison. */
+
+import { listEphemerals } from "../../../monitor/tree/mutation.ts";
+import { childNames, statOf } from "../../../monitor/tree/read.ts";
 import { lastZxid, type Tree } from "../../../monitor/tree/state.ts";
-import { ACL, OWNER, PART, ROOT, type ZnodeId } from "../../../monitor/tree/znode.ts";
+import {
+  ACL,
+  OP_INDEX,
+  OWNER,
+  ROOT,
+  unpackBytes,
+  type ZnodeId,
+} from "../../../monitor/tree/znode.ts";
 
 export function contentOf(tree: Tree) {
   const { znodes, acls, sessions } = tree;
@@ -16,7 +22,7 @@ export function contentOf(tree: Tree) {
       data: data === undefined ? null : Buffer.from(data).toString("hex"),
       acl: acls.get(znodes.int(id, ACL)).list,
       owner: znodes.double(id, OWNER),
-      part: znodes.int(id, PART),
+      opIndex: znodes.int(id, OP_INDEX),
       children: childNames(tree, id),
       childrenByAge: [...znodes.children(id)].map((child) => znodes.pathOf(child)),
     };
@@ -25,7 +31,7 @@ export function contentOf(tree: Tree) {
   visit(ROOT);
   const sessionList = [...sessions.all()].map((session) => ({
     ...session,
-    ephemerals: ephemeralsOf(tree, session).map((id) => znodes.pathOf(id)),
+    ephemerals: listEphemerals(tree, session).map((id) => znodes.pathOf(id)),
   }));
   return { nodes, sessions: sessionList.sort((a, b) => a.id - b.id), zxid: lastZxid(tree) };
 }

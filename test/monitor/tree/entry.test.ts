@@ -1,39 +1,56 @@
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
-import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
-import type { Entry, EntryOf } from "../../../monitor/tree/batch.ts";
-import type { Place } from "../../../monitor/tree/session-table.ts";
-import { digestOf } from "../../../monitor/tree/tree.ts";
-import { type Client, createFields, nameOf, World } from "./world.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { CodecError } from "../../../cluster/wire/codec-error.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
+import {
+  type Batch,
+  batch,
+  type Entry,
+  type EntryOf,
+  MAX_EPOCH,
+} from "../../../monitor/tree/batch.ts";
+import type { ConnectionRef } from "../../../monitor/tree/session-table.ts";
+import { DEFAULT_SETTINGS, isSameSettings, treeSettings } from "../../../monitor/tree/settings.ts";
+import { computeDigest } from "../../../monitor/tree/tree.ts";
+import { type Client, createFields, errorNameOf, TreeFixture } from "./tree-fixture.ts";
 
 const EMPTY = new Uint8Array(0);
 
-const placeOf = ({ server, connection }: Place): Place => ({ server, connection });
+const connectionOf = ({ server, connection }: ConnectionRef): ConnectionRef => ({
+  server,
+  connection,
+});
 
-/** The session moves from there to where it is. */
-function attachmentOf(world: World, client: Client, from: Place): EntryOf<"attachSession"> {
+/** The entry that attaches the client's session to its current connection. */
+function attachmentOf(
+  fixture: TreeFixture,
+  client: Client,
+  from: ConnectionRef,
+): EntryOf<"attachSession"> {
   const { session, server, connection } = client;
-  const { password } = present(world.tree.sessions.find(session), "its session");
-  const place = { server, connection };
-  return { type: "attachSession", session, ...place, timeoutMs: 20_000, password, from };
+  const { password } = assertDefined(fixture.tree.sessions.find(session), "its session");
+  const connectionRef = { server, connection };
+  return { type: "attachSession", session, ...connectionRef, timeoutMs: 20_000, password, from };
 }
 
-describe("a request counts once, and in its turn", () => {
+describe("requests are applied once and in order", () => {
   function twice() {
-    const world = new World();
-    const client = world.connect();
-    const request = world.requestOf(client, "create", {
+    const fixture = new TreeFixture();
+    const client = fixture.connect();
+    const request = fixture.requestOf(client, "create", {
       ...createFields({ flags: 2 }),
       path: "/n",
     });
-    return { world, client, request };
+    return { fixture, client, request };
   }
 
-  test("one that comes again is ignored, and takes no zxid", () => {
-    const { world, client, request } = twice();
-    expect(world.entry(request)).toMatchObject({ kind: "done" });
-    const [digest, { zxid }] = [digestOf(world.tree), world];
-    const again = world.entry(request);
+  test("a duplicate is ignored and consumes no zxid", () => {
+    const { fixture, client, request } = twice();
+    expect(fixture.entry(request)).toMatchObject({ kind: "done" });
+    const [digest, { zxid }] = [computeDigest(fixture.tree), fixture];
+    const again = fixture.entry(request);
     expect(again).toEqual({
       kind: "repeat",
       zxid,
@@ -41,157 +58,241 @@ describe("a request counts once, and in its turn", () => {
       session: client.session,
       triggers: [],
     });
-    expect(world.children(client, "/").length).toBe(2);
-    expect(digestOf(world.tree)).not.toBe(digest); // Only the batch's index went on.
-    expect(world.zxid).toBe(zxid);
+    expect(fixture.children(client, "/").length).toBe(2);
+    expect(computeDigest(fixture.tree)).not.toBe(digest); // Only the batch index advanced.
+    expect(fixture.zxid).toBe(zxid);
   });
 
-  test("one whose predecessor is missing is ignored, until it comes after it", () => {
-    const { world, client, request } = twice();
-    const next = world.requestOf(client, "delete", { path: "/n0000000000", version: -1 });
-    expect(world.entry(next)).toMatchObject({ kind: "skip", zxid: world.zxid });
-    expect(world.entry(request)).toMatchObject({ kind: "done", error: 0 });
-    expect(world.entry(next)).toMatchObject({ kind: "done", error: 0 });
-    expect(world.entry(request)).toMatchObject({ kind: "repeat" });
+  test("a request whose predecessor is missing is skipped until resent in order", () => {
+    const { fixture, client, request } = twice();
+    const next = fixture.requestOf(client, "delete", { path: "/n0000000000", version: -1 });
+    expect(fixture.entry(next)).toMatchObject({ kind: "skip", zxid: fixture.zxid });
+    expect(fixture.entry(request)).toMatchObject({ kind: "done", error: 0 });
+    expect(fixture.entry(next)).toMatchObject({ kind: "done", error: 0 });
+    expect(fixture.entry(request)).toMatchObject({ kind: "repeat" });
   });
 
-  test("a request that fails counts too", () => {
-    const { world, client } = twice();
+  test("a failed request is also deduplicated", () => {
+    const { fixture, client } = twice();
     client.sequence = 0;
-    const bad = world.requestOf(client, "delete", { path: "/none", version: -1 });
-    expect(world.entry(bad).error).toBe(-101);
-    expect(world.entry(bad)).toMatchObject({ kind: "repeat" });
+    const bad = fixture.requestOf(client, "delete", { path: "/none", version: -1 });
+    expect(fixture.entry(bad).error).toBe(-101);
+    expect(fixture.entry(bad)).toMatchObject({ kind: "repeat" });
   });
 });
 
 describe("sessions", () => {
-  test("are numbered by the zxid that they take", () => {
-    const world = new World();
-    const { session } = world.connect();
-    expect(session).toBe(world.zxid);
-    expect(world.connect().session).toBe(session + 1);
+  test("use their creation zxid as id", () => {
+    const fixture = new TreeFixture();
+    const { session } = fixture.connect();
+    expect(session).toBe(fixture.zxid);
+    expect(fixture.connect().session).toBe(session + 1);
   });
 
-  test("asked for again by the same connection are the same, and take no zxid", () => {
-    const world = new World();
-    const { session, connection } = world.connect();
-    const { zxid } = world;
+  test("are created idempotently per connection", () => {
+    const fixture = new TreeFixture();
+    const { session, connection } = fixture.connect();
+    const { zxid } = fixture;
     const password = new Uint8Array(16);
     const entry: Entry = { type: "createSession", server: 7, connection, timeoutMs: 5, password };
-    expect(world.entry(entry)).toMatchObject({ kind: "done", error: 0, session, zxid });
-    expect(world.tree.sessions.count).toBe(1);
+    expect(fixture.entry(entry)).toMatchObject({ kind: "done", error: 0, session, zxid });
+    expect(fixture.tree.sessions.count).toBe(1);
   });
 
-  test("move with their password, and then answer at the new connection alone", () => {
-    const world = new World();
-    const client = world.connect();
-    world.create(client, "/a");
+  test("reattach with their password, after which the old connection gets SESSIONMOVED", () => {
+    const fixture = new TreeFixture();
+    const client = fixture.connect();
+    fixture.create(client, "/a");
     const old = { ...client };
-    const { zxid } = world;
-    expect(world.move(client)).toMatchObject({ error: 0, session: client.session, zxid });
-    const fromOld = world.entry(world.rawRequest(old, OPCODES.delete, EMPTY));
-    expect(nameOf(fromOld.error)).toBe("SESSIONMOVED");
+    const { zxid } = fixture;
+    expect(fixture.move(client)).toMatchObject({ error: 0, session: client.session, zxid });
+    const fromOld = fixture.entry(fixture.rawRequest(old, OPCODES.delete, EMPTY));
+    expect(errorNameOf(fromOld.error)).toBe("SESSIONMOVED");
     expect(fromOld.zxid).toBe(zxid + 1);
-    expect(world.create(client, "/b").error).toBe("OK");
+    expect(fixture.create(client, "/b").error).toBe("OK");
   });
 
   test.each([
-    ["with another password", { password: new Uint8Array(16).fill(0xff) }, "AUTHFAILED"],
-    ["that are not there", { session: 99 }, "SESSIONEXPIRED"],
-  ])("%s do not move", (_, fields, error) => {
-    const world = new World();
-    const { session } = world.connect();
-    const [digest, { zxid }] = [digestOf(world.tree), world];
-    const place = { session, server: 9, connection: 9, timeoutMs: 5, password: EMPTY16 };
+    ["with a wrong password", { password: new Uint8Array(16).fill(0xff) }, "AUTHFAILED"],
+    ["with an unknown id", { session: 99 }, "SESSIONEXPIRED"],
+  ])("do not reattach %s", (_, fields, error) => {
+    const fixture = new TreeFixture();
+    const { session } = fixture.connect();
+    const [digest, { zxid }] = [computeDigest(fixture.tree), fixture];
+    const connectionRef = { session, server: 9, connection: 9, timeoutMs: 5, password: EMPTY16 };
     const from = { server: 7, connection: 1 };
-    const outcome = world.entry({ type: "attachSession", ...place, from, ...fields });
-    expect(nameOf(outcome.error)).toBe(error);
+    const outcome = fixture.entry({ type: "attachSession", ...connectionRef, from, ...fields });
+    expect(errorNameOf(outcome.error)).toBe(error);
     expect(outcome.zxid).toBe(zxid);
-    expect(world.tree.sessions.find(session)).toMatchObject({ server: 7 });
-    expect(digestOf(world.tree)).not.toBe(digest);
+    expect(fixture.tree.sessions.find(session)).toMatchObject({ server: 7 });
+    expect(computeDigest(fixture.tree)).not.toBe(digest);
   });
 
-  test("are moved once, however often it arrives: requests since then count once, too", () => {
-    const world = new World();
-    const client = world.connect();
-    const from = placeOf(client);
-    world.move(client);
-    const attach = attachmentOf(world, client, from);
-    const create = world.rawRequest(client, OPCODES.delete, EMPTY);
-    expect(world.entry(create).kind).toBe("done");
-    expect(world.entry(attach)).toMatchObject({ kind: "done", error: 0 });
-    expect(world.entry(create).kind).toBe("repeat");
+  test("keep their request sequence on a duplicate attach", () => {
+    const fixture = new TreeFixture();
+    const client = fixture.connect();
+    const from = connectionOf(client);
+    fixture.move(client);
+    const attach = attachmentOf(fixture, client, from);
+    const create = fixture.rawRequest(client, OPCODES.delete, EMPTY);
+    expect(fixture.entry(create).kind).toBe("done");
+    expect(fixture.entry(attach)).toMatchObject({ kind: "done", error: 0 });
+    expect(fixture.entry(create).kind).toBe("repeat");
   });
 
-  function comeBackLate() {
-    const world = new World();
-    const client = world.connect();
-    const first = placeOf(client);
-    world.move(client);
-    const late = attachmentOf(world, client, first);
-    const create = world.requestOf(client, "create", { ...createFields({ flags: 2 }), path: "/n" });
-    world.entry(create);
-    world.move(client);
-    return { world, client, late, create };
+  function withStaleAttach() {
+    const fixture = new TreeFixture();
+    const client = fixture.connect();
+    const first = connectionOf(client);
+    fixture.move(client);
+    const late = attachmentOf(fixture, client, first);
+    const create = fixture.requestOf(client, "create", {
+      ...createFields({ flags: 2 }),
+      path: "/n",
+    });
+    fixture.entry(create);
+    fixture.move(client);
+    return { fixture, client, late, create };
   }
 
-  test("are not taken back by an attachment that comes again when they have moved on", () => {
-    const { world, client, late, create } = comeBackLate();
-    const place = placeOf(client);
-    const { zxid } = world;
-    expect(world.entry(late)).toMatchObject({ kind: "skip", zxid, session: client.session });
-    expect(world.tree.sessions.find(client.session)).toMatchObject(place);
-    expect(nameOf(world.entry(create).error)).toBe("SESSIONMOVED");
-    expect(world.children(client, "/")).toHaveLength(2);
+  test("are not moved back by a stale attach", () => {
+    const { fixture, client, late, create } = withStaleAttach();
+    const connectionRef = connectionOf(client);
+    const { zxid } = fixture;
+    expect(fixture.entry(late)).toMatchObject({ kind: "skip", zxid, session: client.session });
+    expect(fixture.tree.sessions.find(client.session)).toMatchObject(connectionRef);
+    expect(errorNameOf(fixture.entry(create).error)).toBe("SESSIONMOVED");
+    expect(fixture.children(client, "/")).toHaveLength(2);
   });
 
   test.each(["closeSession", "expireSession"] as const)(
-    "end by %s, with all that is theirs",
+    "end on %s, deleting their ephemeral znodes",
     (how) => {
-      const world = new World();
-      const [client, other] = [world.connect(), world.connect()];
-      for (const path of ["/c", "/b", "/a"]) world.create(client, path, { flags: 1 });
-      world.create(other, "/d", { flags: 1 });
+      const fixture = new TreeFixture();
+      const [client, other] = [fixture.connect(), fixture.connect()];
+      for (const path of ["/c", "/b", "/a"]) fixture.create(client, path, { flags: 1 });
+      fixture.create(other, "/d", { flags: 1 });
       const entry: Entry =
         how === "closeSession"
-          ? world.rawRequest(client, OPCODES.closeSession, EMPTY)
+          ? fixture.rawRequest(client, OPCODES.closeSession, EMPTY)
           : { type: "expireSession", session: client.session };
-      const { zxid } = world;
-      const outcome = world.entry(entry);
+      const { zxid } = fixture;
+      const outcome = fixture.entry(entry);
       expect(outcome).toMatchObject({ error: 0, zxid: zxid + 1, session: client.session });
       expect(outcome.response).toBeUndefined();
-      // In the order of a copy of ZooKeeper's HashSet: /a, /b and /c stand in neighbouring buckets.
+      // The order of ZooKeeper's cloned HashSet: /a, /b and /c are in adjacent buckets.
       expect(outcome.triggers.map(({ type, path }) => `${type} ${path}`)).toEqual(
         ["/a", "/b", "/c"].flatMap((path) => [`nodeDeleted ${path}`, "nodeChildrenChanged /"]),
       );
-      expect(world.children(other, "/").toSorted()).toEqual(["d", "zookeeper"]);
-      expect(nameOf(world.entry(entry).error)).toBe("SESSIONEXPIRED");
-      expect(world.stat(other, "/").pzxid).toBe(zxid + 1);
+      expect(fixture.children(other, "/").toSorted()).toEqual(["d", "zookeeper"]);
+      expect(errorNameOf(fixture.entry(entry).error)).toBe("SESSIONEXPIRED");
+      expect(fixture.stat(other, "/").pzxid).toBe(zxid + 1);
     },
   );
 
-  test("are bounded in number", () => {
-    const world = new World();
-    Object.defineProperty(world.tree.sessions, "count", { value: 1_000_000 });
-    expect(() => world.connect()).toThrow("the new session is missing");
+  test("are limited in number", () => {
+    const fixture = new TreeFixture();
+    Object.defineProperty(fixture.tree.sessions, "count", { value: 1_000_000 });
+    expect(() => fixture.connect()).toThrow("the new session is missing");
   });
 });
 
 describe("zxids", () => {
-  test("are taken by what fails, too", () => {
-    const world = new World();
-    const client = world.connect();
-    const { zxid } = world;
-    expect(world.delete(client, "/none").outcome.zxid).toBe(zxid + 1);
-    expect(world.entry({ type: "expireSession", session: 77 }).zxid).toBe(zxid + 2);
+  test("are consumed by failed writes too", () => {
+    const fixture = new TreeFixture();
+    const client = fixture.connect();
+    const { zxid } = fixture;
+    expect(fixture.delete(client, "/none").outcome.zxid).toBe(zxid + 1);
+    expect(fixture.entry({ type: "expireSession", session: 77 }).zxid).toBe(zxid + 2);
   });
 
-  test("are not taken by settings", () => {
-    const world = new World();
-    world.connect();
-    const { zxid } = world;
-    expect(world.settings({ skipAcl: true })).toMatchObject({ error: 0, zxid });
+  test("are not consumed by settings", () => {
+    const fixture = new TreeFixture();
+    fixture.connect();
+    const { zxid } = fixture;
+    expect(fixture.settings({ skipAcl: true })).toMatchObject({ error: 0, zxid });
   });
 });
 
 const EMPTY16 = new Uint8Array(16);
+
+describe("batch encoding", () => {
+  const password = new Uint8Array(16).fill(9);
+  const ENTRIES: Entry[] = [
+    {
+      type: "request",
+      session: 2 ** 52,
+      server: 2 ** 53 - 1,
+      connection: 2 ** 32 - 1,
+      sequence: 1,
+      identities: [{ scheme: "ip", id: "::1" }],
+      op: -11,
+      body: Uint8Array.of(1, 2, 3),
+    },
+    { type: "createSession", server: 1, connection: 2, timeoutMs: 4000, password },
+    {
+      type: "attachSession",
+      session: 5,
+      server: 1,
+      connection: 3,
+      timeoutMs: 4000,
+      password,
+      from: { server: 9, connection: 2 },
+    },
+    { type: "expireSession", session: 5 },
+    { type: "reap", path: "/c", kind: "container" },
+    { type: "reap", path: "/t", kind: "ttl" },
+    { type: "settings", settings: { ...DEFAULT_SETTINGS, superDigest: "a:b" } },
+  ];
+
+  test("every entry type round-trips", () => {
+    const made: Batch = { epoch: MAX_EPOCH, index: 3, wallMs: 1_700_000_000_000, entries: ENTRIES };
+    expect(decode(batch, encode(batch, made))).toEqual(made);
+  });
+
+  test.each([
+    ["an epoch too large for a zxid", { epoch: MAX_EPOCH + 1, entries: [] }],
+    [
+      "a password of the wrong size",
+      { entries: [{ ...ENTRIES[1], password: new Uint8Array(15) }] },
+    ],
+  ])("a batch with %s cannot be encoded", (_, fields) => {
+    const made = { epoch: 1, index: 0, wallMs: 0, ...fields } as Batch;
+    expect(() => encode(batch, made)).toThrow();
+  });
+
+  test("corrupt bytes throw only CodecError", () => {
+    const good = encode(batch, { epoch: 1, index: 0, wallMs: 5, entries: ENTRIES });
+    const change = fc.record({ at: fc.nat(good.byteLength - 1), byte: fc.nat(255) });
+    fc.assert(
+      fc.property(change, fc.nat(good.byteLength), ({ at, byte }, size) => {
+        const bytes = Uint8Array.from(good.subarray(0, size));
+        if (at < size) bytes[at] = byte;
+        try {
+          decode(batch, bytes);
+        } catch (error) {
+          expect(error).toBeInstanceOf(CodecError);
+        }
+      }),
+      { numRuns: 2000 },
+    );
+  });
+
+  test("settings round-trip through the codec", () => {
+    const settings = { ...DEFAULT_SETTINGS, config: Uint8Array.of(1, 2) };
+    expect(isSameSettings(settings, decode(treeSettings, encode(treeSettings, settings)))).toBe(
+      true,
+    );
+  });
+
+  test.each([
+    { superDigest: "super:x" },
+    { skipAcl: true },
+    { quota: { maxBytes: 1, clusterDigest: "" } },
+    { extendedTypes: true },
+    { ipv6Acls: false },
+    { config: Uint8Array.of(1) },
+  ])("settings differ if %j differs", (difference) => {
+    expect(isSameSettings(DEFAULT_SETTINGS, { ...DEFAULT_SETTINGS, ...difference })).toBe(false);
+  });
+});

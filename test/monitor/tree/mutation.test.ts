@@ -1,15 +1,27 @@
+import fc from "fast-check";
 import { expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { OPEN_ACL, READ_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import {
   changeAcl,
   changeData,
   createZnode,
   deleteZnode,
+  endSession,
+  indexOwner,
+  listEphemerals,
   type Transaction,
+  unindexOwner,
 } from "../../../monitor/tree/mutation.ts";
+import { takeDirtyRecords } from "../../../monitor/tree/snapshot.ts";
 import { createState, type Tree } from "../../../monitor/tree/state.ts";
 import { addSystemNodes } from "../../../monitor/tree/system-nodes.ts";
-import { PZXID, ROOT } from "../../../monitor/tree/znode.ts";
+import { computeDigest } from "../../../monitor/tree/tree.ts";
+import { NO_ZNODE, OWNER, PZXID, ROOT } from "../../../monitor/tree/znode.ts";
+import { contentOf } from "./content.ts";
+import { multiOps } from "./random-ops.ts";
+import { createFields, TreeFixture } from "./tree-fixture.ts";
 
 function fresh(): Tree {
   const tree = createState();
@@ -18,16 +30,16 @@ function fresh(): Tree {
 }
 
 function transaction(zxid: number): Transaction {
-  return { zxid, wallMs: 5, part: 0, triggers: [] };
+  return { zxid, wallMs: 5, opIndex: 0, triggers: [] };
 }
 
 function create(tree: Tree, path: string, zxid = 7): number {
-  const acl = tree.acls.take(OPEN_ACL);
+  const acl = tree.acls.acquire(OPEN_ACL);
   const node = { path, parent: ROOT, data: Buffer.from(path), acl, owner: 0 };
   return createZnode(tree, transaction(zxid), node);
 }
 
-test("the digest tells apart whatever differs, and not how it came to be", () => {
+test("the digest depends on the contents, not on the history", () => {
   const sums = new Set<string>();
   const note = (tree: Tree) => sums.add(`${tree.sum.a} ${tree.sum.b}`);
   note(fresh());
@@ -40,16 +52,16 @@ test("the digest tells apart whatever differs, and not how it came to be", () =>
   note(tree);
   changeData(tree, transaction(8), id, { data: Buffer.alloc(0), version: 1 });
   note(tree);
-  changeAcl(tree, id, tree.acls.take([]), 0);
+  changeAcl(tree, id, tree.acls.acquire([]), 0);
   note(tree);
   expect(sums.size).toBe(6);
-  changeAcl(tree, id, tree.acls.take(OPEN_ACL), 0);
+  changeAcl(tree, id, tree.acls.acquire(OPEN_ACL), 0);
   changeData(tree, transaction(8), id, { data: undefined, version: 1 });
   note(tree);
   expect(sums.size).toBe(6);
 });
 
-test("siblings can be made in either order, if nothing else is different", () => {
+test("the digest does not depend on the creation order of siblings", () => {
   const [one, other] = [fresh(), fresh()];
   create(one, "/a");
   create(one, "/b");
@@ -58,7 +70,7 @@ test("siblings can be made in either order, if nothing else is different", () =>
   expect(other.sum).toEqual(one.sum);
 });
 
-test("a removal counts data and paths, and never takes the parent's pzxid back", () => {
+test("deletion updates dataSize and never lowers the parent's pzxid", () => {
   const tree = fresh();
   const before = tree.dataSize;
   const id = create(tree, "/abc", 9);
@@ -69,9 +81,9 @@ test("a removal counts data and paths, and never takes the parent's pzxid back",
   expect(tree.removedPaths).toEqual(new Set(["/abc"]));
 });
 
-test("a trigger has the ACL of the node where it is, also of one that goes", () => {
+test("a trigger carries its znode's ACL, even on deletion", () => {
   const tree = fresh();
-  const acl = tree.acls.take(READ_ACL);
+  const acl = tree.acls.acquire(READ_ACL);
   const node = { path: "/r", parent: ROOT, data: undefined, acl, owner: 0 };
   const [made, gone] = [transaction(7), transaction(8)];
   const id = createZnode(tree, made, node);
@@ -79,3 +91,93 @@ test("a trigger has the ACL of the node where it is, also of one that goes", () 
   const acls = [...made.triggers, ...gone.triggers].map((trigger) => trigger.acl);
   expect(acls).toEqual([READ_ACL, OPEN_ACL, READ_ACL, OPEN_ACL]);
 });
+
+test("the ephemeral set keeps its capacity after deletions, as in ZooKeeper", () => {
+  const fixture = new TreeFixture();
+  const client = fixture.connect();
+  fixture.create(client, "/n");
+  const paths = Array.from({ length: 20 }, (_, at) => `/n/${at}`);
+  for (const path of paths) fixture.create(client, path, { flags: 1 });
+  const session = assertDefined(fixture.tree.sessions.find(client.session), "the session");
+  const { znodes } = fixture.tree;
+  expect(
+    listEphemerals(fixture.tree, session)
+      .map((id) => znodes.pathOf(id))
+      .sort(),
+  ).toEqual(paths.toSorted());
+  for (const path of paths.slice(2)) fixture.delete(client, path);
+  expect(session.ephemeralsLog2).toBe(5);
+  expect(listEphemerals(fixture.tree, session)).toHaveLength(2);
+});
+
+test("endSession deletes all ephemeral znodes in one transaction", () => {
+  const fixture = new TreeFixture();
+  const client = fixture.connect();
+  for (const path of ["/a", "/b"]) fixture.create(client, path, { flags: 1 });
+  const session = assertDefined(fixture.tree.sessions.find(client.session), "the session");
+  const transaction = { zxid: fixture.zxid + 1, wallMs: 9, opIndex: 0, triggers: [] };
+  endSession(fixture.tree, transaction, session);
+  expect(fixture.tree.ephemeralCount).toBe(0);
+  expect(fixture.tree.sessions.count).toBe(0);
+  expect(transaction.triggers).toHaveLength(4);
+  expect(fixture.children(client, "/")).toEqual(["zookeeper"]);
+});
+
+test("the owner indexes track znodes from creation to deletion", () => {
+  const fixture = new TreeFixture({ settings: { extendedTypes: true } });
+  const client = fixture.connect();
+  fixture.create(client, "/e", { flags: 1 });
+  fixture.write(client, "createContainer", { ...createFields({}), path: "/c" });
+  fixture.write(client, "createTTL", { ...createFields({ flags: 5 }), path: "/t", ttl: 9 });
+  const sizes = () => [
+    fixture.tree.ephemeralCount,
+    fixture.tree.containers.size,
+    fixture.tree.ttls.size,
+  ];
+  expect(sizes()).toEqual([1, 1, 1]);
+  for (const path of ["/e", "/c", "/t"]) {
+    const id = fixture.tree.znodes.find(path) ?? NO_ZNODE;
+    unindexOwner(fixture.tree, id);
+    indexOwner(fixture.tree, id);
+  }
+  expect(sizes()).toEqual([1, 1, 1]);
+  for (const path of ["/e", "/c", "/t"]) fixture.delete(client, path);
+  expect(sizes()).toEqual([0, 0, 0]);
+});
+
+test("an ephemeral znode without a session fails an assertion", () => {
+  const fixture = new TreeFixture();
+  const client = fixture.connect();
+  fixture.create(client, "/a");
+  const id = fixture.tree.znodes.find("/a") ?? NO_ZNODE;
+  fixture.tree.znodes.setDouble(id, OWNER, 77);
+  expect(() => indexOwner(fixture.tree, id)).toThrow("the session of an ephemeral node is missing");
+});
+
+test("a failed multi is rolled back completely", () => {
+  const ops = fc.array(multiOps, { maxLength: 8 });
+  fc.assert(
+    fc.property(fc.array(ops, { maxLength: 6 }), ops, (before, failing) => {
+      const [fixture, control] = [new TreeFixture(), new TreeFixture()];
+      const fail: MultiOp = { type: "check", path: "/no/such/node", version: -1 };
+      for (const each of [fixture, control]) {
+        const client = each.connect();
+        for (const parts of before) each.write(client, "multi", parts);
+        each.write(client, "multi", each === fixture ? [...failing, fail] : [fail]);
+        each.write(client, "multi", before[0] ?? []);
+      }
+      expect(contentOf(fixture.tree)).toEqual(contentOf(control.tree));
+      expect(computeDigest(fixture.tree)).toBe(computeDigest(control.tree));
+      expect(sortedRecords(fixture)).toEqual(sortedRecords(control));
+      expect(fixture.tree.dataSize).toBe(control.tree.dataSize);
+      expect(fixture.tree.ephemeralCount).toBe(control.tree.ephemeralCount);
+      expect(fixture.tree.acls.count).toBe(control.tree.acls.count);
+    }),
+    { numRuns: 300 },
+  );
+});
+
+function sortedRecords(fixture: TreeFixture): string[] {
+  const puts = takeDirtyRecords(fixture.tree, 1).filter(({ type }) => type === "put");
+  return puts.map((write) => JSON.stringify(write)).sort();
+}

@@ -1,4 +1,7 @@
-/** Requests as fast-check draws them: few names and versions, so that they meet. */
+/**
+ * fast-check generators of write requests. Few names and versions are used, so that requests
+ * conflict.
+ */
 import fc from "fast-check";
 import type { RequestOf } from "../../../cluster/zookeeper/client/operations.ts";
 import { type Acl, OPEN_ACL, READ_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
@@ -19,10 +22,7 @@ const oddPath = fc.constantFrom(
   "/zookeeper",
   "/zookeeper/config",
 );
-export const paths = fc.oneof(
-  { weight: 12, arbitrary: validPath },
-  { weight: 1, arbitrary: oddPath },
-);
+const paths = fc.oneof({ weight: 12, arbitrary: validPath }, { weight: 1, arbitrary: oddPath });
 const versions = fc.constantFrom(-1, -1, -1, 0, 1, 2);
 const data = fc.option(fc.uint8Array({ maxLength: 6 }), { nil: undefined });
 const acls: fc.Arbitrary<readonly Acl[]> = fc.constantFrom(

@@ -1,19 +1,19 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { decode } from "../../../cluster/wire/codec.ts";
-import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
 import { batch } from "../../../monitor/tree/batch.ts";
-import { reapable } from "../../../monitor/tree/delete.ts";
-import { unpackBytes } from "../../../monitor/tree/packed-bytes.ts";
-import { takeDirtyRows } from "../../../monitor/tree/rows.ts";
-import { statOf } from "../../../monitor/tree/stat.ts";
+import { statOf } from "../../../monitor/tree/read.ts";
+import { takeDirtyRecords } from "../../../monitor/tree/snapshot.ts";
 import type { Tree } from "../../../monitor/tree/state.ts";
-import { applyBatch, createTree, digestOf } from "../../../monitor/tree/tree.ts";
+import { applyBatch, computeDigest, createTree } from "../../../monitor/tree/tree.ts";
+import { findReapable } from "../../../monitor/tree/write.ts";
+import { unpackBytes } from "../../../monitor/tree/znode.ts";
 import { contentOf } from "./content.ts";
-import { NaiveTree } from "./naive-tree.ts";
+import { ModelTree } from "./model-tree.ts";
 import { type RandomWrite, writes } from "./random-ops.ts";
-import { RowsStore } from "./rows-store.ts";
-import { type Client, World } from "./world.ts";
+import { SnapshotStore } from "./snapshot-store.ts";
+import { type Client, TreeFixture } from "./tree-fixture.ts";
 
 type Event = "close" | "move" | "expire" | "reap" | "reload" | "epoch" | "settings" | "wait";
 type Step =
@@ -43,116 +43,116 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
   { maxLength: 60 },
 );
 
-test("a member that was saved to rows and loaded again is like one that was not", () => {
+test("a member that reloads from snapshots matches one that does not", () => {
   fc.assert(
     fc.property(steps, (run) => {
-      const world = new World({ settings: { extendedTypes: true } });
-      const clients = Array.from({ length: CLIENT_COUNT }, () => world.connect());
+      const fixture = new TreeFixture({ settings: { extendedTypes: true } });
+      const clients = Array.from({ length: CLIENT_COUNT }, () => fixture.connect());
       const second = new Member();
       for (const step of run) {
-        if (step.kind === "reload") second.reload(world);
-        else play(world, clients, step);
+        if (step.kind === "reload") second.reload(fixture);
+        else play(fixture, clients, step);
       }
-      second.follow(world);
-      expect(contentOf(second.tree)).toEqual(contentOf(world.tree));
-      expect(digestOf(second.tree)).toBe(digestOf(world.tree));
-      second.reload(world);
-      expect(contentOf(second.tree)).toEqual(contentOf(world.tree));
+      second.follow(fixture);
+      expect(contentOf(second.tree)).toEqual(contentOf(fixture.tree));
+      expect(computeDigest(second.tree)).toBe(computeDigest(fixture.tree));
+      second.reload(fixture);
+      expect(contentOf(second.tree)).toEqual(contentOf(fixture.tree));
     }),
     { numRuns: 300 },
   );
 });
 
-/** Applies what the world did, in portions, and comes back from its rows in between. */
+/** A second member that replays the fixture's log and reloads from its snapshot on demand. */
 class Member {
   tree: Tree = createTree();
-  readonly #rows = new RowsStore();
+  readonly #store = new SnapshotStore();
   #applied = 0;
 
-  follow(world: World): void {
-    for (const { bytes, outcome } of world.log.slice(this.#applied)) {
+  follow(fixture: TreeFixture): void {
+    for (const { bytes, outcome } of fixture.log.slice(this.#applied)) {
       expect(applyBatch(this.tree, decode(batch, bytes))).toEqual(outcome);
       this.#applied += 1;
     }
   }
 
-  reload(world: World): void {
-    this.follow(world);
-    this.#rows.write(takeDirtyRows(this.tree, this.#applied));
-    const { tree, appliedSlot } = this.#rows.load();
+  reload(fixture: TreeFixture): void {
+    this.follow(fixture);
+    this.#store.write(takeDirtyRecords(this.tree, this.#applied));
+    const { tree, appliedSlot } = this.#store.load();
     expect(appliedSlot).toBe(this.#applied);
-    expect(takeDirtyRows(tree, appliedSlot), "only the row of the slot").toHaveLength(1);
+    expect(takeDirtyRecords(tree, appliedSlot), "only the meta record is dirty").toHaveLength(1);
     this.tree = tree;
   }
 }
 
-function play(world: World, clients: Client[], step: Step): void {
+function play(fixture: TreeFixture, clients: Client[], step: Step): void {
   const at = step.client;
   const one = clients[at] as Client;
   switch (step.kind) {
     case "write":
-      world.write(one, step.write.name, step.write.fields as never);
+      fixture.write(one, step.write.name, step.write.fields as never);
       break;
     case "close":
-      world.entry(world.rawRequest(one, OPCODES.closeSession, new Uint8Array(0)));
-      clients[at] = world.connect();
+      fixture.entry(fixture.rawRequest(one, OPCODES.closeSession, new Uint8Array(0)));
+      clients[at] = fixture.connect();
       break;
     case "expire":
-      world.entry({ type: "expireSession", session: one.session });
-      clients[at] = world.connect();
+      fixture.entry({ type: "expireSession", session: one.session });
+      clients[at] = fixture.connect();
       break;
     case "move":
-      world.move(one);
+      fixture.move(one);
       break;
     case "reap": {
-      const found = reapable(world.tree, { wallMs: world.wallMs, countMax: 5 });
-      world.batch(...found.map((node) => ({ type: "reap" as const, ...node })));
+      const found = findReapable(fixture.tree, { wallMs: fixture.wallMs, maxCount: 5 });
+      fixture.batch(...found.map((node) => ({ type: "reap" as const, ...node })));
       break;
     }
     case "epoch":
-      world.epoch += 1;
-      world.index = 0;
+      fixture.epoch += 1;
+      fixture.index = 0;
       break;
     case "settings":
-      world.settings({ extendedTypes: true, config: Buffer.from(`version=${world.index}`) });
+      fixture.settings({ extendedTypes: true, config: Buffer.from(`version=${fixture.index}`) });
       break;
     case "wait":
-      world.wallMs += 1_000_000;
+      fixture.wallMs += 1_000_000;
       break;
     case "reload":
       break;
   }
 }
 
-test("the core operations do what a plain implementation of them does", () => {
-  const isPlain = ({ name, fields }: RandomWrite): boolean =>
+test("the core operations match the reference model", () => {
+  const isModelled = ({ name, fields }: RandomWrite): boolean =>
     name !== "setACL" && name !== "createTTL" && isOpen(name === "multi" ? fields : [fields]);
-  const moves = fc.record({ client, write: writes.filter(isPlain), isClose: fc.nat(15) });
+  const moves = fc.record({ client, write: writes.filter(isModelled), isClose: fc.nat(15) });
   fc.assert(
     fc.property(fc.array(moves, { maxLength: 60 }), (run) => {
-      const world = new World();
-      const naive = new NaiveTree();
-      const clients = Array.from({ length: CLIENT_COUNT }, () => world.connect());
+      const fixture = new TreeFixture();
+      const model = new ModelTree();
+      const clients = Array.from({ length: CLIENT_COUNT }, () => fixture.connect());
       for (const { client: at, write, isClose } of run) {
         const one = clients[at] as Client;
         if (isClose === 0) {
-          world.entry(world.rawRequest(one, OPCODES.closeSession, new Uint8Array(0)));
-          naive.closeSession(one.session, world.zxid);
-          clients[at] = world.connect();
+          fixture.entry(fixture.rawRequest(one, OPCODES.closeSession, new Uint8Array(0)));
+          model.closeSession(one.session, fixture.zxid);
+          clients[at] = fixture.connect();
         } else {
-          const { error, response } = world.write(one, write.name, write.fields as never);
-          const answer = write.name === "multi" ? codesOf(response) : error;
-          const place = { zxid: world.zxid, wallMs: world.wallMs, session: one.session };
-          expect(answer).toEqual(naive.write(write, place));
+          const { error, response } = fixture.write(one, write.name, write.fields as never);
+          const result = write.name === "multi" ? codesOf(response) : error;
+          const context = { zxid: fixture.zxid, wallMs: fixture.wallMs, session: one.session };
+          expect(result).toEqual(model.write(write, context));
         }
       }
-      expect(visible(world.tree)).toEqual(naive.visible());
+      expect(visible(fixture.tree)).toEqual(model.visible());
     }),
     { numRuns: 500 },
   );
 });
 
-/** The plain implementation knows no ACLs; an empty one, which is refused, is one too. */
+/** The reference model has no ACLs, so exclude restricted and empty ones. */
 function isOpen(requests: unknown): boolean {
   return (requests as { acl?: readonly { perms: number }[] }[]).every(
     ({ acl }) => acl === undefined || acl[0]?.perms === 31,

@@ -1,8 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { type Batch, COUNTER_MAX, type Entry, EPOCH_MAX } from "../../../monitor/tree/batch.ts";
-import { lastZxid } from "../../../monitor/tree/state.ts";
-import { applyBatch, createTree, digestOf } from "../../../monitor/tree/tree.ts";
-import { World } from "./world.ts";
+import {
+  type Batch,
+  type Entry,
+  MAX_EPOCH,
+  MAX_ZXID_COUNTER,
+} from "../../../monitor/tree/batch.ts";
+import { createState, lastZxid, zxidsLeft } from "../../../monitor/tree/state.ts";
+import { applyBatch, computeDigest, createTree } from "../../../monitor/tree/tree.ts";
+import { TreeFixture } from "./tree-fixture.ts";
 
 const CREATE_SESSION: Entry = {
   type: "createSession",
@@ -16,19 +21,19 @@ function batch(epoch: number, index: number, entries: readonly Entry[] = []): Ba
   return { epoch, index, wallMs: 1, entries };
 }
 
-describe("batches of epochs", () => {
+describe("batch ordering", () => {
   test.each([
-    ["the first of the first epoch", [], [1, 0], false],
-    ["the first of an epoch, whatever its number", [], [7, 0], false],
-    ["no first one", [], [1, 1], true],
-    ["the next one", [[1, 0]], [1, 1], false],
-    ["the same one again", [[1, 0]], [1, 0], true],
-    ["one too early", [[1, 0]], [1, 2], true],
-    ["the first of a later epoch", [[1, 0]], [2, 0], false],
-    ["one in the middle of a later epoch", [[1, 0]], [2, 1], true],
-    ["the first of an earlier epoch", [[2, 0]], [1, 0], true],
+    ["applies the first batch of epoch 1", [], [1, 0], false],
+    ["applies the first batch of any epoch", [], [7, 0], false],
+    ["rejects a batch when the first is missing", [], [1, 1], true],
+    ["applies the next batch", [[1, 0]], [1, 1], false],
+    ["rejects a duplicate", [[1, 0]], [1, 0], true],
+    ["rejects a batch after a gap", [[1, 0]], [1, 2], true],
+    ["applies the first batch of a later epoch", [[1, 0]], [2, 0], false],
+    ["rejects a non-first batch of a later epoch", [[1, 0]], [2, 1], true],
+    ["rejects the first batch of an earlier epoch", [[2, 0]], [1, 0], true],
     [
-      "the next of an earlier epoch",
+      "rejects the next batch of an earlier epoch",
       [
         [1, 0],
         [2, 0],
@@ -36,69 +41,80 @@ describe("batches of epochs", () => {
       [1, 1],
       true,
     ],
-    ["the next of epoch 0, which nobody has", [], [0, 1], true],
+    ["rejects a batch of epoch 0", [], [0, 1], true],
   ] as [string, [number, number][], [number, number], boolean][])(
     "%s",
-    (_, before, last, isVoid) => {
+    (_, before, last, isRejected) => {
       const tree = createTree();
       for (const [epoch, index] of before) {
-        expect(applyBatch(tree, batch(epoch, index)).isVoid).toBe(false);
+        expect(applyBatch(tree, batch(epoch, index)).isRejected).toBe(false);
       }
-      const digest = digestOf(tree);
-      expect(applyBatch(tree, batch(...last, [CREATE_SESSION])).isVoid).toBe(isVoid);
-      expect(digestOf(tree) === digest, "a void batch changes nothing at all").toBe(isVoid);
+      const digest = computeDigest(tree);
+      expect(applyBatch(tree, batch(...last, [CREATE_SESSION])).isRejected).toBe(isRejected);
+      expect(computeDigest(tree) === digest, "a rejected batch changes nothing at all").toBe(
+        isRejected,
+      );
     },
   );
 
-  test("what survives of a leader's batches is a prefix", () => {
+  test("the applied part of a deposed leader's batches is a prefix", () => {
     const tree = createTree();
     applyBatch(tree, batch(1, 0));
-    // Index 1 was lost with its leader; index 2 survived and must not count.
-    expect(applyBatch(tree, batch(1, 2, [CREATE_SESSION]))).toEqual({ isVoid: true });
-    expect(applyBatch(tree, batch(2, 0, [CREATE_SESSION])).isVoid).toBe(false);
+    // Index 1 was lost with its leader. Index 2 survived and must not be applied.
+    expect(applyBatch(tree, batch(1, 2, [CREATE_SESSION]))).toEqual({ isRejected: true });
+    expect(applyBatch(tree, batch(2, 0, [CREATE_SESSION])).isRejected).toBe(false);
     expect(tree.sessions.count).toBe(1);
   });
 });
 
 describe("zxids", () => {
-  test("start at 1 in every epoch, whose number is their upper half", () => {
+  test("have the epoch as their upper half and restart at 1 in each epoch", () => {
     const tree = createTree();
     applyBatch(tree, batch(3, 0, [CREATE_SESSION]));
     expect(lastZxid(tree)).toBe(3 * 2 ** 32 + 1);
-    applyBatch(tree, batch(EPOCH_MAX, 0));
-    expect(lastZxid(tree)).toBe(EPOCH_MAX * 2 ** 32);
-    expect(Number.isSafeInteger(lastZxid(tree) + COUNTER_MAX)).toBe(true);
-    expect(() => applyBatch(tree, batch(EPOCH_MAX + 1, 0))).toThrow("an epoch is at most");
+    applyBatch(tree, batch(MAX_EPOCH, 0));
+    expect(lastZxid(tree)).toBe(MAX_EPOCH * 2 ** 32);
+    expect(Number.isSafeInteger(lastZxid(tree) + MAX_ZXID_COUNTER)).toBe(true);
+    expect(() => applyBatch(tree, batch(MAX_EPOCH + 1, 0))).toThrow("exceeds the maximum");
   });
 
-  test("of an epoch end: a batch for which there are not enough is void, a new epoch is not", () => {
+  test("can run out, so batches are rejected until a new epoch starts", () => {
     const tree = createTree();
     applyBatch(tree, batch(1, 0));
-    tree.counter = COUNTER_MAX - 1;
+    tree.counter = MAX_ZXID_COUNTER - 1;
     const two = [CREATE_SESSION, { ...CREATE_SESSION, connection: 2 }];
-    expect(applyBatch(tree, batch(1, 1, two))).toEqual({ isVoid: true });
-    expect(applyBatch(tree, batch(1, 1, [CREATE_SESSION])).isVoid).toBe(false);
+    expect(applyBatch(tree, batch(1, 1, two))).toEqual({ isRejected: true });
+    expect(applyBatch(tree, batch(1, 1, [CREATE_SESSION])).isRejected).toBe(false);
     expect(lastZxid(tree)).toBe(2 ** 33 - 1);
-    expect(applyBatch(tree, batch(1, 2, [CREATE_SESSION]))).toEqual({ isVoid: true });
-    expect(applyBatch(tree, batch(2, 0, two)).isVoid).toBe(false);
+    expect(applyBatch(tree, batch(1, 2, [CREATE_SESSION]))).toEqual({ isRejected: true });
+    expect(applyBatch(tree, batch(2, 0, two)).isRejected).toBe(false);
   });
 });
 
 describe("the digest", () => {
   test("of two fresh trees is the same", () => {
-    expect(digestOf(createTree())).toBe(digestOf(createTree()));
+    expect(computeDigest(createTree())).toBe(computeDigest(createTree()));
   });
 
-  test.each<[string, (world: World) => unknown]>([
-    ["a node", (world) => world.create(world.connect(), "/a")],
-    ["a session", (world) => world.connect()],
-    ["settings", (world) => world.settings({ skipAcl: true })],
-    ["an empty batch", (world) => world.batch()],
+  test.each<[string, (fixture: TreeFixture) => unknown]>([
+    ["a node", (fixture) => fixture.create(fixture.connect(), "/a")],
+    ["a session", (fixture) => fixture.connect()],
+    ["settings", (fixture) => fixture.settings({ skipAcl: true })],
+    ["an empty batch", (fixture) => fixture.batch()],
   ])("changes with %s", (_, change) => {
-    const world = new World();
-    world.batch();
-    const before = digestOf(world.tree);
-    change(world);
-    expect(digestOf(world.tree)).not.toBe(before);
+    const fixture = new TreeFixture();
+    fixture.batch();
+    const before = computeDigest(fixture.tree);
+    change(fixture);
+    expect(computeDigest(fixture.tree)).not.toBe(before);
   });
+});
+
+test("a zxid is the epoch followed by the counter", () => {
+  const tree = createState();
+  expect(lastZxid(tree)).toBe(0);
+  tree.epoch = 5;
+  tree.counter = 9;
+  expect(lastZxid(tree).toString(16)).toBe("500000009");
+  expect(zxidsLeft(tree)).toBe(MAX_ZXID_COUNTER - 9);
 });

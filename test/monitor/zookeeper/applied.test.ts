@@ -1,20 +1,20 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { digestId } from "../../../monitor/zookeeper/credentials.ts";
-import { OPEN_ACL, ServerWorld, type TestClient } from "./server-world.ts";
+import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { OPEN_ACL, ServerFixture, type TestClient } from "./server-fixture.ts";
 
 const make = (client: TestClient, path: string, flags = 0) =>
   client.packet("create", { path, data: undefined, acl: OPEN_ACL, flags });
 
-describe("events and answers of one batch", () => {
-  test("come in the order of its entries", () => {
-    const world = new ServerWorld();
-    const [one, two] = [world.session(), world.session()];
-    one.ask("addWatch", { path: "/", mode: 1 });
+describe("watch events and responses of one batch", () => {
+  test("follow the order of its entries", () => {
+    const fixture = new ServerFixture();
+    const [one, two] = [fixture.session(), fixture.session()];
+    one.request("addWatch", { path: "/", mode: 1 });
     one.send(make(one, "/a"));
     two.send(make(two, "/b"));
     one.send(make(one, "/c"));
-    world.apply(world.forwarded.splice(0));
+    fixture.apply(fixture.forwarded.splice(0));
     expect(one.take()).toEqual([
       "1:0",
       "/a nodeCreated",
@@ -25,79 +25,79 @@ describe("events and answers of one batch", () => {
     ]);
   });
 
-  test("a multi's events come before its answer", () => {
-    const world = new ServerWorld();
-    const client = world.session();
-    client.ask("getChildren", { path: "/", watch: true });
-    client.ask("multi", [
+  test("a multi's events precede its response", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
+    client.request("getChildren", { path: "/", watch: true });
+    client.request("multi", [
       { type: "create", path: "/a", data: undefined, acl: OPEN_ACL, flags: 0 },
       { type: "create", path: "/b", data: undefined, acl: OPEN_ACL, flags: 0 },
     ]);
-    world.commit();
+    fixture.commit();
     expect(client.take()).toEqual(["1:0", "/ nodeChildrenChanged", "2:0"]);
   });
 });
 
-test("an expired session's ephemeral nodes are told to those who watch them", () => {
-  const world = new ServerWorld();
-  const [owner, watcher] = [world.session(), world.session()];
+test("session expiry fires watches on its ephemeral znodes", () => {
+  const fixture = new ServerFixture();
+  const [owner, watcher] = [fixture.session(), fixture.session()];
   owner.send(make(owner, "/e", 1));
-  world.commit();
-  watcher.ask("getData", { path: "/e", watch: true });
-  watcher.ask("getChildren", { path: "/", watch: true });
+  fixture.commit();
+  watcher.request("getData", { path: "/e", watch: true });
+  watcher.request("getChildren", { path: "/", watch: true });
   watcher.take();
-  world.apply([{ type: "expireSession", session: Number(owner.session) }]);
+  fixture.apply([{ type: "expireSession", session: Number(owner.session) }]);
   expect(watcher.take()).toEqual(["/e nodeDeleted", "/ nodeChildrenChanged"]);
 });
 
-test("what other servers' clients do is told here, and answered there", () => {
-  const world = new ServerWorld();
-  const watcher = world.session();
-  watcher.ask("exists", { path: "/a", watch: true });
+test("requests from another server's clients are not answered here", () => {
+  const fixture = new ServerFixture();
+  const watcher = fixture.session();
+  watcher.request("exists", { path: "/a", watch: true });
   watcher.take();
-  const there = { server: 5, connection: watcher.id };
+  const remote = { server: 5, connection: watcher.id };
   const password = new Uint8Array(16);
-  world.apply([{ type: "createSession", ...there, timeoutMs: 5000, password }]);
-  const session = world.zxid;
+  fixture.apply([{ type: "createSession", ...remote, timeoutMs: 5000, password }]);
+  const session = fixture.zxid;
   watcher.send(make(watcher, "/x"));
-  const [own] = world.forwarded;
-  if (own?.type !== "request") throw new Error("a write was forwarded");
+  const [own] = fixture.forwarded;
+  if (own?.type !== "request") throw new Error("no write was forwarded");
   const { body } = own;
-  world.apply([
-    { type: "request", session, ...there, sequence: 1, identities: [], op: 1, body },
-    { type: "request", session, ...there, sequence: 2, identities: [], op: -11, body },
+  fixture.apply([
+    { type: "request", session, ...remote, sequence: 1, identities: [], op: 1, body },
+    { type: "request", session, ...remote, sequence: 2, identities: [], op: -11, body },
   ]);
   expect([watcher.take(), watcher.state]).toEqual([[], "open"]);
-  world.commit();
+  fixture.commit();
   expect(watcher.take()).toEqual(["2:-110"]);
 });
 
-test("an outcome that comes twice is answered once", () => {
-  const world = new ServerWorld();
-  const client = world.session();
+test("a request applied twice is answered once", () => {
+  const fixture = new ServerFixture();
+  const client = fixture.session();
   client.send(make(client, "/a"));
-  const sent = world.forwarded.splice(0);
-  world.apply(sent);
-  world.apply(sent);
+  const sent = fixture.forwarded.splice(0);
+  fixture.apply(sent);
+  fixture.apply(sent);
   expect([client.take(), client.state]).toEqual([["1:0"], "open"]);
 });
 
-test("a client is not told of a node that it may not read, and its watch is used up", () => {
-  const world = new ServerWorld();
-  const [stranger, owner] = [world.session(), world.session()];
-  owner.ask("auth", { type: 0, scheme: "digest", auth: utf8("a:b") }, -4);
+test("a watch on an unreadable znode is consumed without an event", () => {
+  const fixture = new ServerFixture();
+  const [outsider, owner] = [fixture.session(), fixture.session()];
+  owner.request("auth", { type: 0, scheme: "digest", auth: utf8("a:b") }, -4);
   const acl = [{ perms: 31, id: { scheme: "digest", id: digestId("a:b") } }];
-  for (const client of [stranger, owner]) {
-    client.ask("exists", { path: "/a", watch: true });
-    client.ask("addWatch", { path: "/", mode: 1 });
+  for (const client of [outsider, owner]) {
+    client.request("exists", { path: "/a", watch: true });
+    client.request("addWatch", { path: "/", mode: 1 });
     client.take();
   }
-  owner.ask("create", { path: "/a", data: undefined, acl, flags: 0 });
-  world.commit();
+  owner.request("create", { path: "/a", data: undefined, acl, flags: 0 });
+  fixture.commit();
   expect(owner.take()).toEqual(["/a nodeCreated", "3:0"]);
-  expect(stranger.take()).toEqual([]);
-  owner.ask("setACL", { path: "/a", acl: OPEN_ACL, version: -1 });
-  owner.ask("setData", { path: "/a", data: undefined, version: -1 });
-  world.commit();
-  expect(stranger.take()).toEqual(["/a nodeDataChanged"]);
+  expect(outsider.take()).toEqual([]);
+  owner.request("setACL", { path: "/a", acl: OPEN_ACL, version: -1 });
+  owner.request("setData", { path: "/a", data: undefined, version: -1 });
+  fixture.commit();
+  expect(outsider.take()).toEqual(["/a nodeDataChanged"]);
 });

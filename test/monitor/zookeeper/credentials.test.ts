@@ -1,16 +1,16 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
   addressIdentity,
   authenticate,
-  digestId,
+  formatUserName,
   splitAddress,
-  userOf,
 } from "../../../monitor/zookeeper/credentials.ts";
-import { ServerWorld } from "./server-world.ts";
+import { ServerFixture } from "./server-fixture.ts";
 
-describe("addresses as Java spells them", () => {
+describe("addresses are formatted as in Java", () => {
   test.each([
     ["127.0.0.1:55936", "127.0.0.1", "55936"],
     ["[::1]:5", "0:0:0:0:0:0:0:1", "5"],
@@ -30,7 +30,7 @@ test.each([
   ["super:test", "super:D/InIHSb7yEEbrWz8b9l71RjZJU="],
   ["a:b", "a:3OptnM09ILoVSfbZtd3mB0IViII="],
   ["foo", "foo:C+7Hteo/D9vJXQ3UfzxbwnXaijM="],
-])("the digest of %s is ZooKeeper's", (credentials, id) => {
+])("the digest of %s matches ZooKeeper's", (credentials, id) => {
   expect(digestId(credentials)).toBe(id);
 });
 
@@ -43,7 +43,7 @@ describe("credentials", () => {
     return found?.map(({ scheme: kind, id }) => `${kind}|${id}`);
   };
 
-  test("a digest adds an identity, the super digest a second one", () => {
+  test("a digest adds an identity, and the super digest adds two", () => {
     const added = (auth: string) => new Set(tried("digest", auth));
     expect(added("a:b")).toEqual(new Set(["ip|10.0.0.1", `digest|${digestId("a:b")}`]));
     expect(added("super:test")).toEqual(new Set(["ip|10.0.0.1", `digest|${SUPER}`, "super|"]));
@@ -56,15 +56,17 @@ describe("credentials", () => {
       const identities = authenticate(from, { scheme: "digest", auth }, "") ?? [];
       from = { ...from, identities: [...identities] };
     }
-    expect(from.identities.map(userOf).join(" ")).toBe("fred gina eve carl dora 127.0.0.1 ann bob");
+    expect(from.identities.map(formatUserName).join(" ")).toBe(
+      "fred gina eve carl dora 127.0.0.1 ann bob",
+    );
   });
 
-  test("nobody is super where there is no super digest", () => {
+  test("no client is super without a configured super digest", () => {
     const auth = utf8("super:test");
     expect(authenticate(client, { scheme: "digest", auth }, "")).toHaveLength(2);
   });
 
-  test("the address is known already", () => {
+  test("the ip scheme adds nothing new", () => {
     expect(tried("ip", "whatever")).toEqual(["ip|10.0.0.1"]);
   });
 
@@ -73,11 +75,11 @@ describe("credentials", () => {
     ["super", ""],
     ["sasl", "x"],
     ["digest", undefined],
-  ])("%s is refused", (scheme, auth) => {
+  ])("%s is rejected", (scheme, auth) => {
     expect(tried(scheme, auth)).toBeUndefined();
   });
 
-  test("a connection has a bounded number of identities, and keeps those it has", () => {
+  test("the number of identities per connection is limited", () => {
     let from = { ...client };
     let count = 1;
     for (;;) {
@@ -90,7 +92,7 @@ describe("credentials", () => {
     expect(tried("digest", "u1:p", from)).toHaveLength(255);
   });
 
-  test("a connection has identities of so many bytes, and keeps those it has", () => {
+  test("the size of a connection's identities is limited", () => {
     const large = "u".repeat(10_000);
     const identities = authenticate(client, { scheme: "digest", auth: utf8(`${large}:p`) }, "");
     expect(identities).toHaveLength(2);
@@ -101,18 +103,18 @@ describe("credentials", () => {
   });
 
   test("whoAmI shows users, not hashes", () => {
-    expect(userOf({ scheme: "digest", id: "a:hash" })).toBe("a");
-    expect(userOf({ scheme: "ip", id: "::1" })).toBe("::1");
-    expect(userOf({ scheme: "super", id: "" })).toBe("");
+    expect(formatUserName({ scheme: "digest", id: "a:hash" })).toBe("a");
+    expect(formatUserName({ scheme: "ip", id: "::1" })).toBe("::1");
+    expect(formatUserName({ scheme: "super", id: "" })).toBe("");
   });
 });
 
 describe("auth packets", () => {
   const acl = [{ perms: 31, id: { scheme: "digest", id: digestId("a:b") } }];
 
-  test("count for what comes after, at once, and are answered in turn", () => {
-    const world = new ServerWorld();
-    const client = world.session();
+  test("apply to later requests at once, and are answered in order", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
     client.send(
       client.packet("create", { path: "/a", data: undefined, acl, flags: 0 }),
       client.packet("getData", { path: "/a", watch: false }),
@@ -120,18 +122,18 @@ describe("auth packets", () => {
       client.packet("getData", { path: "/a", watch: false }),
     );
     expect(client.take()).toEqual([]);
-    world.commit();
+    fixture.commit();
     expect(client.take()).toEqual(["1:0", `2:${ERRORS.NOAUTH}`, "-4:0", "3:0"]);
   });
 
-  test("that fail are answered, and end the connection", () => {
-    const world = new ServerWorld();
-    const client = world.session();
+  test("that fail get AUTHFAILED and close the connection", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
     client.send(
       client.packet("auth", { type: 0, scheme: "world", auth: utf8("x") }, -4),
       client.packet("getData", { path: "/", watch: false }),
     );
     expect([client.take(), client.state]).toEqual([[`-4:${ERRORS.AUTHFAILED}`], "ended"]);
-    expect(world.server.counts.authFailed).toBe(1);
+    expect(fixture.server.counts.authFailed).toBe(1);
   });
 });

@@ -1,37 +1,39 @@
 import { describe, expect, test } from "vitest";
 import { decode } from "../../../cluster/wire/codec.ts";
-import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
-import { errorResponse } from "../../../cluster/zookeeper/protocol/header-records.ts";
-import { syncResponse } from "../../../cluster/zookeeper/protocol/node-records.ts";
-import { OPCODES } from "../../../cluster/zookeeper/protocol/op-codes.ts";
-import { whoAmIResponse } from "../../../cluster/zookeeper/protocol/session-records.ts";
-import { rawPacket, ServerWorld } from "./server-world.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
+import {
+  errorResponse,
+  OPCODES,
+  syncResponse,
+  whoAmIResponse,
+} from "../../../cluster/zookeeper/protocol/records.ts";
+import { OPEN_ACL, rawPacket, ServerFixture, type TestClient } from "./server-fixture.ts";
 
 const { MARSHALLINGERROR, NOWATCHER, OK } = ERRORS;
 
-test("a body that cannot be read answers MARSHALLINGERROR, and the connection goes on", () => {
-  const world = new ServerWorld();
-  const client = world.session();
+test("a malformed body returns MARSHALLINGERROR and keeps the connection open", () => {
+  const fixture = new ServerFixture();
+  const client = fixture.session();
   const ops = [3, 4, 6, 8, 9, 12, 16, 17, 18, 22, 101, 103, 104, 105, 106];
   for (const op of ops) client.send(rawPacket(op, op, new Uint8Array([0, 0])));
-  world.finishSyncs();
+  fixture.finishSyncs();
   expect(client.take()).toEqual(ops.map((op) => `${op}:${MARSHALLINGERROR}`));
-  client.ask("ping", {}, -2);
+  client.request("ping", {}, -2);
   expect(client.take()).toEqual(["-2:0"]);
 });
 
-describe("watches on demand", () => {
+describe("explicit watch operations", () => {
   const steps = (calls: [op: "addWatch" | "removeWatches" | "checkWatches", type: number][]) => {
-    const world = new ServerWorld();
-    const client = world.session();
+    const fixture = new ServerFixture();
+    const client = fixture.session();
     return calls.map(([op, type]) => {
-      if (op === "addWatch") client.ask(op, { path: "/a", mode: type });
-      else client.ask(op, { path: "/a", type });
+      if (op === "addWatch") client.request(op, { path: "/a", mode: type });
+      else client.request(op, { path: "/a", type });
       return client.lastReply().err;
     });
   };
 
-  test("are added, found and removed once", () => {
+  test("add, check and remove a watch", () => {
     expect(
       steps([
         ["checkWatches", 3],
@@ -45,7 +47,7 @@ describe("watches on demand", () => {
     ).toEqual([NOWATCHER, OK, OK, OK, OK, OK, NOWATCHER]);
   });
 
-  test("of a kind that is none are malformed", () => {
+  test("reject an unknown mode or type", () => {
     const bad: [op: "addWatch" | "removeWatches" | "checkWatches", type: number][] = [
       ["addWatch", 2],
       ["addWatch", -1],
@@ -55,61 +57,61 @@ describe("watches on demand", () => {
     expect(steps(bad)).toEqual(new Array(4).fill(MARSHALLINGERROR));
   });
 
-  test("addWatch answers with an error record of 0", () => {
-    const client = new ServerWorld().session();
-    client.ask("addWatch", { path: "/a", mode: 1 });
+  test("addWatch returns an error record of 0", () => {
+    const client = new ServerFixture().session();
+    client.request("addWatch", { path: "/a", mode: 1 });
     expect(decode(errorResponse, client.lastReply().body)).toEqual({ err: 0 });
   });
 });
 
-test("a watch that there is no room for is refused with the read", () => {
-  const world = new ServerWorld({ limits: { watchBytesPerConnection: 65_000 } });
-  const client = world.session();
+test("a read whose watch exceeds the limit fails with THROTTLEDOP", () => {
+  const fixture = new ServerFixture({ limits: { watchBytesPerConnection: 65_000 } });
+  const client = fixture.session();
   const path = "/".padEnd(900, "x");
   for (let count = 0; count < 70; count++) {
-    client.ask("exists", { path: path + count, watch: true });
-    world.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+    client.request("exists", { path: path + count, watch: true });
+    fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
   }
   const replies = client.take();
   expect(replies[0]).toBe(`1:${ERRORS.NONODE}`);
   expect(replies.at(-1)).toBe(`70:${ERRORS.THROTTLEDOP}`);
 });
 
-test("what a server without SASL answers", () => {
-  const world = new ServerWorld();
-  const client = world.session();
-  client.ask("sasl", { token: new Uint8Array([1]) });
+test("a SASL request gets a null token", () => {
+  const fixture = new ServerFixture();
+  const client = fixture.session();
+  client.request("sasl", { token: new Uint8Array([1]) });
   expect(client.lastReply()).toMatchObject({ zxid: 0, err: OK });
   expect(Buffer.from(client.lastReply().body).toString("hex")).toBe("ffffffff");
 });
 
-test("whoAmI tells the address, and sync the path", () => {
-  const world = new ServerWorld();
-  const client = world.session();
-  client.ask("whoAmI", {});
+test("whoAmI returns the address, and sync returns the path", () => {
+  const fixture = new ServerFixture();
+  const client = fixture.session();
+  client.request("whoAmI", {});
   expect(decode(whoAmIResponse, client.lastReply().body)).toEqual({
     clientInfo: [{ authScheme: "ip", user: "10.0.0.1" }],
   });
-  client.ask("sync", { path: "/some/where" });
-  world.finishSyncs();
+  client.request("sync", { path: "/some/where" });
+  fixture.finishSyncs();
   expect(decode(syncResponse, client.lastReply().body)).toEqual({ path: "/some/where" });
 });
 
-test("a reply's header has the last zxid of the tree", () => {
-  const world = new ServerWorld();
-  const client = world.session();
-  world.session();
-  client.ask("ping", {}, -2);
-  expect(client.lastReply().zxid).toBe(world.zxid);
+test("a reply header carries the tree's latest zxid", () => {
+  const fixture = new ServerFixture();
+  const client = fixture.session();
+  fixture.session();
+  client.request("ping", {}, -2);
+  expect(client.lastReply().zxid).toBe(fixture.zxid);
 });
 
 describe("a null path", () => {
   const NULL = Buffer.from("ffffffff", "hex");
-  const ask = (op: number, body: Uint8Array) => {
-    const world = new ServerWorld();
-    const client = world.session();
+  const sendRaw = (op: number, body: Uint8Array) => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
     client.send(rawPacket(1, op, body));
-    world.finishSyncs();
+    fixture.finishSyncs();
     return client.lastReply();
   };
 
@@ -122,7 +124,7 @@ describe("a null path", () => {
     ["getAllChildrenNumber", OPCODES.getAllChildrenNumber, "ffffffff"],
     ["checkWatches", OPCODES.checkWatches, "ffffffff 00000001"],
     [
-      "a part of multiRead",
+      "an operation of multiRead",
       OPCODES.multiRead,
       "00000004 00 ffffffff ffffffff 00 ffffffff 01 ffffffff",
     ],
@@ -133,13 +135,13 @@ describe("a null path", () => {
       OPCODES.setWatches2,
       `${"00".repeat(24)} 00000001 ffffffff`,
     ],
-  ])("of %s is MARSHALLINGERROR, unlike an empty one", (_, op, hex) => {
-    const reply = ask(op, Buffer.from(hex.replaceAll(" ", ""), "hex"));
+  ])("in %s is MARSHALLINGERROR, unlike an empty path", (_, op, hex) => {
+    const reply = sendRaw(op, Buffer.from(hex.replaceAll(" ", ""), "hex"));
     expect(reply).toMatchObject({ err: MARSHALLINGERROR });
   });
 
-  test("of a sync is given back", () => {
-    const { err, body } = ask(OPCODES.sync, NULL);
+  test("in a sync is echoed", () => {
+    const { err, body } = sendRaw(OPCODES.sync, NULL);
     expect([err, Buffer.compare(body, NULL)]).toEqual([OK, 0]);
   });
 
@@ -153,7 +155,101 @@ describe("a null path", () => {
       `${"00".repeat(20)} 00000001 ffffffff 00000000`,
       OK,
     ],
-  ])("of %s is as good as an empty one", (_, op, hex, err) => {
-    expect(ask(op, Buffer.from(hex.replaceAll(" ", ""), "hex"))).toMatchObject({ err });
+  ])("in %s is treated as an empty path", (_, op, hex, err) => {
+    expect(sendRaw(op, Buffer.from(hex.replaceAll(" ", ""), "hex"))).toMatchObject({ err });
   });
+});
+
+const NONE = {
+  dataWatches: [],
+  existWatches: [],
+  childWatches: [],
+  persistentWatches: [],
+  persistentRecursiveWatches: [],
+};
+
+function change(client: TestClient, what: "create" | "setData" | "delete", path: string): void {
+  const data = new Uint8Array(1);
+  if (what === "create") client.request("create", { path, data, acl: OPEN_ACL, flags: 0 });
+  else if (what === "setData") client.request("setData", { path, data, version: -1 });
+  else client.request("delete", { path, version: -1 });
+  client.fixture.commit();
+}
+
+/** Creates /a and /a/b, records the zxid, then applies the changes. */
+function afterChanges(...changes: [what: "create" | "setData" | "delete", path: string][]) {
+  const fixture = new ServerFixture();
+  const writer = fixture.session();
+  change(writer, "create", "/a");
+  change(writer, "create", "/a/b");
+  const relativeZxid = fixture.zxid;
+  for (const [what, path] of changes) change(writer, what, path);
+  writer.take();
+  return { fixture, writer, relativeZxid };
+}
+
+describe("setWatches sends missed events before its reply", () => {
+  type Kind = "dataWatches" | "existWatches" | "childWatches";
+  type Change = [what: "create" | "setData" | "delete", path: string];
+  const cases: [kind: Kind, path: string, changes: Change[], event: string | undefined][] = [
+    ["dataWatches", "/a/b", [], undefined],
+    ["dataWatches", "/a/b", [["setData", "/a/b"]], "nodeDataChanged"],
+    ["dataWatches", "/a/b", [["delete", "/a/b"]], "nodeDeleted"],
+    ["dataWatches", "/a", [["create", "/a/c"]], undefined],
+    ["existWatches", "/c", [], undefined],
+    ["existWatches", "/c", [["create", "/c"]], "nodeCreated"],
+    ["childWatches", "/a", [["create", "/a/c"]], "nodeChildrenChanged"],
+    ["childWatches", "/a", [["setData", "/a"]], undefined],
+    ["childWatches", "/a", [["delete", "/a/b"]], "nodeChildrenChanged"],
+    ["childWatches", "/a/b", [["delete", "/a/b"]], "nodeDeleted"],
+  ];
+  test.each(cases)("%s at %s after %j", (kind, path, changes, event) => {
+    const { fixture, relativeZxid } = afterChanges(...changes);
+    const client = fixture.session();
+    client.request("setWatches2", { ...NONE, relativeZxid, [kind]: [path] }, -8);
+    expect(client.take()).toEqual(event === undefined ? ["-8:0"] : [`${path} ${event}`, "-8:0"]);
+    expect(fixture.server.watches.size).toBe(event === undefined ? 1 : 0);
+  });
+});
+
+test("setWatches fires in request order and registers the remaining watches", () => {
+  const { fixture, writer, relativeZxid } = afterChanges(["setData", "/a"], ["create", "/c"]);
+  const client = fixture.session();
+  client.request(
+    "setWatches",
+    { relativeZxid, dataWatches: ["/a/b", "/a"], existWatches: ["/c"], childWatches: ["/a/b"] },
+    -8,
+  );
+  expect(client.take()).toEqual(["/a nodeDataChanged", "/c nodeCreated", "-8:0"]);
+  change(writer, "delete", "/a/b");
+  expect(client.take()).toEqual(["/a/b nodeDeleted"]);
+});
+
+test("setWatches2 restores persistent watches without replaying changes", () => {
+  const { fixture, writer, relativeZxid } = afterChanges(["setData", "/a"]);
+  const client = fixture.session();
+  client.request(
+    "setWatches2",
+    {
+      ...NONE,
+      relativeZxid,
+      persistentWatches: ["/a"],
+      persistentRecursiveWatches: ["/a/b"],
+    },
+    -8,
+  );
+  change(writer, "create", "/a/b/c");
+  change(writer, "create", "/a/d");
+  expect(client.take()).toEqual(["-8:0", "/a/b/c nodeCreated", "/a nodeChildrenChanged"]);
+});
+
+test("a client whose watches exceed the limit is closed rather than left with some missing", () => {
+  const fixture = new ServerFixture({ limits: { watchBytesPerConnection: 65_000 } });
+  const client = fixture.session();
+  const path = "/".padEnd(900, "x");
+  const existWatches = Array.from({ length: 70 }, (_, index) => path + index);
+  client.request("setWatches2", { ...NONE, relativeZxid: 1, existWatches }, -8);
+  expect(client.lastReply().zxid).toBe(1);
+  expect([client.take(), client.state]).toEqual([["-8:-127"], "ended"]);
+  expect(fixture.server.watches.size).toBe(0);
 });

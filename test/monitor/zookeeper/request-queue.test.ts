@@ -1,12 +1,17 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
+import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
 import {
+  isWrite,
   type PendingRequest,
   REQUEST_OVERHEAD,
   type RequestKind,
   RequestQueue,
+  routeOf,
 } from "../../../monitor/zookeeper/request-queue.ts";
+import { OPEN_ACL, ServerFixture, type TestClient } from "./server-fixture.ts";
 
 const request = (kind: RequestKind, sequence: number, size = 0): PendingRequest => ({
   kind,
@@ -23,7 +28,7 @@ const request = (kind: RequestKind, sequence: number, size = 0): PendingRequest 
   isLast: false,
 });
 
-test("what it holds is counted in bytes", () => {
+test("the queue accounts for its bytes", () => {
   const queue = new RequestQueue();
   queue.push(request("write", 1, 100));
   queue.push(request("local", 0, 10));
@@ -35,13 +40,13 @@ test("what it holds is counted in bytes", () => {
   expect([queue.bytes, queue.length, queue.first()]).toEqual([0, 0, undefined]);
 });
 
-test("writes are found by their number, however many are before them", () => {
+test("writes are found by sequence number", () => {
   const queue = new RequestQueue();
   for (let sequence = 1; sequence <= 5; sequence++) {
     queue.push(request("local", 0));
     queue.push(request("write", sequence));
   }
-  expect([1, 3, 5, 6, 0].map((sequence) => queue.write(sequence)?.sequence)).toEqual([
+  expect([1, 3, 5, 6, 0].map((sequence) => queue.findWrite(sequence)?.sequence)).toEqual([
     1,
     3,
     5,
@@ -49,50 +54,160 @@ test("writes are found by their number, however many are before them", () => {
     undefined,
   ]);
   for (let count = 0; count < 4; count++) queue.shift();
-  expect([queue.write(2), queue.write(3)?.sequence]).toEqual([undefined, 3]);
+  expect([queue.findWrite(2), queue.findWrite(3)?.sequence]).toEqual([undefined, 3]);
 });
 
-test("writes are on their way, or held back behind a sync", () => {
+test("writes behind a sync are not eligible for forwarding", () => {
   const queue = new RequestQueue();
   const all = (["write", "local", "write", "sync", "write"] as const).map((kind, index) =>
     request(kind, index + 1),
   );
   for (const one of all) queue.push(one);
-  expect(queue.held().map(({ sequence }) => sequence)).toEqual([1, 3]);
-  for (const one of queue.held()) queue.noteForwarded(one);
-  expect([queue.held(), queue.forwardedCount]).toEqual([[], 2]);
-  expect(queue.forwarded().map(({ sequence }) => sequence)).toEqual([1, 3]);
+  expect(queue.heldWrites().map(({ sequence }) => sequence)).toEqual([1, 3]);
+  for (const one of queue.heldWrites()) queue.markForwarded(one);
+  expect([queue.heldWrites(), queue.forwardedCount]).toEqual([[], 2]);
+  expect(queue.forwardedWrites().map(({ sequence }) => sequence)).toEqual([1, 3]);
   queue.shift();
   expect(queue.forwardedCount).toBe(1);
   const sync = all[3];
   if (sync !== undefined) sync.kind = "local";
-  expect(queue.held().map(({ sequence }) => sequence)).toEqual([5]);
+  expect(queue.heldWrites().map(({ sequence }) => sequence)).toEqual([5]);
 });
 
-test("any run of calls does what an array does", () => {
+test("the queue behaves like an array", () => {
   fc.assert(
     fc.property(fc.array(fc.integer({ min: 0, max: 5 }), { maxLength: 600 }), (calls) => {
       const queue = new RequestQueue();
-      let dumb: PendingRequest[] = [];
+      let model: PendingRequest[] = [];
       let made = 0;
       for (const call of calls) {
         if (call >= 3) {
           made += 1;
           const one = request(call === 3 ? "write" : "local", made);
           queue.push(one);
-          dumb.push(one);
+          model.push(one);
         } else if (call >= 1) {
           queue.shift();
-          dumb.shift();
+          model.shift();
         } else if (made % 97 === 0) {
           queue.clear();
-          dumb = [];
+          model = [];
         }
-        expect(queue.length).toBe(dumb.length);
-        expect(queue.first()).toBe(dumb[0]);
+        expect(queue.length).toBe(model.length);
+        expect(queue.first()).toBe(model[0]);
       }
-      expect([...queue]).toEqual(dumb);
-      expect(queue.held()).toEqual(dumb.filter(({ kind }) => kind === "write"));
+      expect([...queue]).toEqual(model);
+      expect(queue.heldWrites()).toEqual(model.filter(({ kind }) => kind === "write"));
     }),
   );
+});
+
+const EPHEMERAL = 1;
+const NODES = 10;
+const LIMITS = { limits: { visitsPerTick: 2 * NODES } };
+
+function create(client: TestClient, path: string, flags = 0): Uint8Array {
+  return client.packet("create", { path, data: undefined, acl: OPEN_ACL, flags });
+}
+
+function exists(client: TestClient, path: string): Uint8Array {
+  return client.packet("exists", { path, watch: false });
+}
+
+const EXPENSIVE_READS: readonly (readonly [string, (client: TestClient) => Uint8Array])[] = [
+  ["getEphemerals", (client) => client.packet("getEphemerals", { prefixPath: "/none" })],
+  ["getAllChildrenNumber", (client) => client.packet("getAllChildrenNumber", { path: "/a" })],
+  [
+    "multiRead",
+    (client) => {
+      const parts = Array.from({ length: NODES }, () => ({
+        type: "getData" as const,
+        path: "/none",
+        watch: false,
+      }));
+      return client.packet("multiRead", parts);
+    },
+  ],
+];
+
+/** A client with ephemeral znodes under /a. Its next xid is 12. */
+function populated() {
+  const fixture = new ServerFixture(LIMITS);
+  const client = fixture.session();
+  client.send(create(client, "/a"));
+  for (let at = 0; at < NODES; at++) client.send(create(client, `/a/${at}`, EPHEMERAL));
+  fixture.commit();
+  client.take();
+  return { fixture, client };
+}
+
+test.each(EXPENSIVE_READS)("%s is limited by the visit budget per tick", (_, expensiveRead) => {
+  const { fixture, client } = populated();
+  const other = fixture.session();
+  client.send(...[1, 2, 3, 4, 5].map(() => expensiveRead(client)), exists(client, "/a"));
+  expect(client.take()).toEqual(["12:0", "13:0"]);
+  other.send(exists(other, "/a"));
+  expect(other.take()).toEqual(["1:0"]);
+  fixture.tick(50);
+  expect(client.take()).toEqual(["14:0", "15:0"]);
+  fixture.tick(50);
+  expect(client.take()).toEqual(["16:0", "17:0"]);
+});
+
+test("throttled clients are served round-robin", () => {
+  const { fixture, client } = populated();
+  const expensiveRead = () => client.packet("getAllChildrenNumber", { path: "/a" });
+  const other = fixture.session();
+  client.send(expensiveRead(), expensiveRead(), expensiveRead(), expensiveRead(), expensiveRead());
+  other.send(other.packet("getAllChildrenNumber", { path: "/a" }));
+  fixture.tick(50);
+  fixture.tick(50);
+  expect(client.take()).toHaveLength(5);
+  expect(other.take()).toEqual(["1:0"]);
+});
+
+test("a write behind a throttled read is held until the read has run", () => {
+  const { fixture, client } = populated();
+  const expensiveRead = () => client.packet("getAllChildrenNumber", { path: "/a" });
+  client.send(create(client, "/b"), expensiveRead(), expensiveRead(), expensiveRead());
+  client.send(exists(client, "/c"), create(client, "/c"), exists(client, "/c"));
+  expect(fixture.forwarded).toHaveLength(1);
+  fixture.commit();
+  expect(client.take()).toEqual(["12:0", "13:0", "14:0"]);
+  expect(fixture.forwarded).toHaveLength(0);
+  fixture.tick(50);
+  expect(client.take()).toEqual(["15:0", `16:${ERRORS.NONODE}`]);
+  fixture.commit();
+  expect(client.take()).toEqual(["17:0", "18:0"]);
+});
+
+test("a closed client is removed from the throttled readers", () => {
+  const { fixture, client } = populated();
+  const expensiveRead = () => client.packet("getAllChildrenNumber", { path: "/a" });
+  client.send(expensiveRead(), expensiveRead(), expensiveRead());
+  client.close();
+  fixture.tick(50);
+  expect([fixture.server.throttledReaders.size, fixture.server.outstanding]).toEqual([0, 0]);
+});
+
+test("every operation of Kelp's client has a route", () => {
+  const lost = Object.entries(OPERATIONS).filter(([, { code }]) => routeOf(code) === undefined);
+  expect(lost).toEqual([]);
+});
+
+test.each([
+  ["create", true],
+  ["multi", true],
+  ["closeSession", true],
+  ["reconfig", true],
+  ["sync", false],
+  ["auth", false],
+  ["getData", false],
+  ["multiRead", false],
+] as const)("isWrite(%s) is %s", (name, expected) => {
+  expect(isWrite(OPCODES[name])).toBe(expected);
+});
+
+test("an unknown opcode has no route", () => {
+  expect([routeOf(999), isWrite(999)]).toEqual([undefined, false]);
 });

@@ -1,17 +1,27 @@
 import { describe, expect, test } from "vitest";
-import { ERRORS } from "../../../cluster/zookeeper/protocol/error-codes.ts";
-import { ENDING_MS, SESSIONLESS_MS, takeTouched } from "../../../monitor/zookeeper/server-core.ts";
-import { OPEN_ACL, placeOf, rawPacket, ServerWorld, type TestClient } from "./server-world.ts";
+import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
+import {
+  CLOSE_TIMEOUT_MS,
+  HANDSHAKE_TIMEOUT_MS,
+  takeTouchedSessions,
+} from "../../../monitor/zookeeper/server-core.ts";
+import {
+  connectionOf,
+  OPEN_ACL,
+  rawPacket,
+  ServerFixture,
+  type TestClient,
+} from "./server-fixture.ts";
 
 const NOTHING = new Uint8Array(0);
 const node = (path: string, flags = 0) => ({ path, data: NOTHING, acl: OPEN_ACL, flags });
 const watched = (path: string) => ({ path, watch: true });
 const plain = (path: string) => ({ path, watch: false });
 
-describe("order of answers", () => {
-  test("a read behind an unanswered write waits for it, and later requests for that", () => {
-    const world = new ServerWorld();
-    const client = world.session();
+describe("response order", () => {
+  test("requests behind a pending write wait for it", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
     client.send(
       client.packet("create", node("/a")),
       client.packet("exists", plain("/a")),
@@ -19,73 +29,73 @@ describe("order of answers", () => {
       client.packet("exists", plain("/b")),
     );
     expect(client.take()).toEqual([]);
-    world.commit();
+    fixture.commit();
     expect(client.take()).toEqual(["1:0", "2:0", "-2:0", `3:${ERRORS.NONODE}`]);
   });
 
   test("a read between two writes sees the first and not the second", () => {
-    const world = new ServerWorld();
-    const client = world.session();
+    const fixture = new ServerFixture();
+    const client = fixture.session();
     client.send(
       client.packet("create", node("/a")),
       client.packet("exists", plain("/b")),
       client.packet("create", node("/b")),
       client.packet("exists", plain("/b")),
     );
-    expect(world.forwarded).toHaveLength(2);
-    world.commit();
+    expect(fixture.forwarded).toHaveLength(2);
+    fixture.commit();
     expect(client.take()).toEqual(["1:0", `2:${ERRORS.NONODE}`, "3:0", "4:0"]);
   });
 
   test("one client does not wait for another's writes", () => {
-    const world = new ServerWorld();
-    const [writer, reader] = [world.session(), world.session()];
-    writer.ask("create", node("/a"));
-    reader.ask("exists", plain("/a"));
+    const fixture = new ServerFixture();
+    const [writer, reader] = [fixture.session(), fixture.session()];
+    writer.request("create", node("/a"));
+    reader.request("exists", plain("/a"));
     expect(reader.take()).toEqual([`1:${ERRORS.NONODE}`]);
   });
 
-  test("a sync waits for the leader's word and for writes before it", () => {
-    const world = new ServerWorld();
-    const client = world.session();
-    client.ask("create", node("/a"));
-    client.ask("sync", { path: "/x" });
-    client.ask("exists", plain("/a"));
-    expect(world.syncs).toEqual([1]);
-    world.finishSyncs();
+  test("a sync waits for the leader's confirmation and for earlier writes", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
+    client.request("create", node("/a"));
+    client.request("sync", { path: "/x" });
+    client.request("exists", plain("/a"));
+    expect(fixture.syncs).toEqual([1]);
+    fixture.finishSyncs();
     expect(client.take()).toEqual([]);
-    world.commit();
+    fixture.commit();
     expect(client.take()).toEqual(["1:0", "2:0", "3:0"]);
     client.send(client.packet("sync", { path: "/x" }), client.packet("sync", { path: "/y" }));
-    world.commit();
+    fixture.commit();
     expect(client.take()).toEqual([]);
-    expect(world.syncs).toEqual([2]);
-    world.finishSyncs();
+    expect(fixture.syncs).toEqual([2]);
+    fixture.finishSyncs();
     expect(client.take()).toEqual(["4:0", "5:0"]);
   });
 
   test("a read between a sync and a write does not see the write", () => {
-    const world = new ServerWorld();
-    const client = world.session();
+    const fixture = new ServerFixture();
+    const client = fixture.session();
     client.send(
       client.packet("sync", { path: "/" }),
       client.packet("exists", plain("/a")),
       client.packet("create", node("/a")),
       client.packet("exists", plain("/a")),
     );
-    world.commit();
+    fixture.commit();
     expect(client.take()).toEqual([]);
-    world.finishSyncs();
-    world.commit();
+    fixture.finishSyncs();
+    fixture.commit();
     expect(client.take()).toEqual(["1:0", `2:${ERRORS.NONODE}`, "3:0", "4:0"]);
   });
 
-  test("all answers to one step leave as one chunk", () => {
-    const world = new ServerWorld();
-    const client = world.session();
+  test("all responses of one step are written as one chunk", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
     let writes = 0;
-    const hear = client.hear.bind(client);
-    client.hear = (chunks) => {
+    const hear = client.receive.bind(client);
+    client.receive = (chunks) => {
       writes += chunks.length;
       hear(chunks);
     };
@@ -95,106 +105,106 @@ describe("order of answers", () => {
 });
 
 describe("watches", () => {
-  test("a client is told of a change before any answer that shows it", () => {
-    const world = new ServerWorld();
-    const [writer, watcher] = [world.session(), world.session()];
-    watcher.ask("exists", watched("/a"));
+  test("a watch event precedes any response that shows the change", () => {
+    const fixture = new ServerFixture();
+    const [writer, watcher] = [fixture.session(), fixture.session()];
+    watcher.request("exists", watched("/a"));
     watcher.take();
-    writer.ask("create", node("/a"));
+    writer.request("create", node("/a"));
     watcher.send(watcher.packet("create", node("/b")), watcher.packet("exists", plain("/a")));
-    world.commit();
+    fixture.commit();
     expect(watcher.take()).toEqual(["/a nodeCreated", "2:0", "3:0"]);
     expect(writer.take()).toEqual(["1:0"]);
   });
 
-  test("the writer's own event comes before its answer", () => {
-    const world = new ServerWorld();
-    const client = world.session();
-    client.ask("getChildren", watched("/"));
-    client.ask("create", node("/a"));
-    world.commit();
+  test("the writer's own event precedes its response", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
+    client.request("getChildren", watched("/"));
+    client.request("create", node("/a"));
+    fixture.commit();
     expect(client.take()).toEqual(["1:0", "/ nodeChildrenChanged", "2:0"]);
   });
 });
 
 describe("sessions", () => {
-  test("closing one answers and ends, and removes what was ephemeral", () => {
-    const world = new ServerWorld();
-    const [client, other] = [world.session(), world.session()];
-    client.ask("create", node("/e", 1));
-    other.ask("exists", watched("/e"));
-    world.commit();
+  test("closeSession responds, closes the connection and ignores later requests", () => {
+    const fixture = new ServerFixture();
+    const [client, other] = [fixture.session(), fixture.session()];
+    client.request("create", node("/e", 1));
+    other.request("exists", watched("/e"));
+    fixture.commit();
     client.send(client.packet("closeSession", {}), client.packet("exists", plain("/")));
-    client.ask("exists", plain("/"));
-    world.commit();
+    client.request("exists", plain("/"));
+    fixture.commit();
     expect([client.take(), client.state]).toEqual([["1:0", "2:0"], "ended"]);
     expect(other.take()).toEqual([`1:${ERRORS.NONODE}`, "/e nodeCreated"]);
   });
 
-  test("an expired one loses its connection at once", () => {
-    const world = new ServerWorld();
-    const client = world.session();
-    world.apply([{ type: "expireSession", session: Number(client.session) }]);
+  test("expiry closes the connection at once", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
+    fixture.apply([{ type: "expireSession", session: Number(client.session) }]);
     expect(client.state).toBe("destroyed");
   });
 
-  test("one that moved to another server loses its connection here", () => {
-    const world = new ServerWorld();
-    const client = world.session();
+  test("moving to another server closes the local connection", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
     const password = new Uint8Array(16).fill(client.id);
     const session = Number(client.session);
-    const there = { server: 5, connection: 9, timeoutMs: 4000 };
+    const remote = { server: 5, connection: 9, timeoutMs: 4000 };
     const wrong = new Uint8Array(16);
-    const from = placeOf(client);
-    world.apply([{ type: "attachSession", session, ...there, password: wrong, from }]);
+    const from = connectionOf(client);
+    fixture.apply([{ type: "attachSession", session, ...remote, password: wrong, from }]);
     expect(client.state).toBe("open");
-    world.apply([{ type: "attachSession", session, ...there, password, from }]);
+    fixture.apply([{ type: "attachSession", session, ...remote, password, from }]);
     expect(client.state).toBe("destroyed");
   });
 
-  test("signs of life are reported once between two reports", () => {
-    const world = new ServerWorld();
-    const [one, two] = [world.session(), world.session()];
+  test("an active session is listed once per activity report to the leader", () => {
+    const fixture = new ServerFixture();
+    const [one, two] = [fixture.session(), fixture.session()];
     const ids = [one, two].map(({ session }) => Number(session));
-    expect(takeTouched(world.server)).toEqual(ids);
-    for (let count = 0; count < 3; count++) two.ask("ping", {}, -2);
-    expect(takeTouched(world.server)).toEqual([ids[1]]);
-    expect(takeTouched(world.server)).toEqual([]);
+    expect(takeTouchedSessions(fixture.server)).toEqual(ids);
+    for (let count = 0; count < 3; count++) two.request("ping", {}, -2);
+    expect(takeTouchedSessions(fixture.server)).toEqual([ids[1]]);
+    expect(takeTouchedSessions(fixture.server)).toEqual([]);
   });
 });
 
-describe("bounds", () => {
-  test("a connection is not read while too much of it is unanswered, and nothing is lost", () => {
-    const world = new ServerWorld({ limits: { requestsPerConnection: 2 } });
-    const client = world.session();
+describe("limits", () => {
+  test("a connection with too many pending requests is paused without losing any", () => {
+    const fixture = new ServerFixture({ limits: { requestsPerConnection: 2 } });
+    const client = fixture.session();
     const names = ["/a", "/b", "/c", "/d", "/e"];
     client.send(...names.map((name) => client.packet("create", node(name))));
-    expect([world.forwarded.length, client.isPaused]).toEqual([2, true]);
-    client.ask("exists", plain("/e"));
+    expect([fixture.forwarded.length, client.isPaused]).toEqual([2, true]);
+    client.request("exists", plain("/e"));
     expect(client.take()).toEqual([]);
-    world.commit();
+    fixture.commit();
     expect(client.take()).toEqual(["1:0", "2:0", "3:0", "4:0", "5:0", "6:0"]);
     expect(client.isPaused).toBe(false);
   });
 
-  test("what all connections wait for is bounded, but each may wait for one", () => {
-    const world = new ServerWorld({ limits: { requests: 3 } });
-    const [busy, other] = [world.session(), world.session()];
+  test("above the global limit, each connection may still have one pending request", () => {
+    const fixture = new ServerFixture({ limits: { requests: 3 } });
+    const [busy, other] = [fixture.session(), fixture.session()];
     busy.send(...[1, 2, 3, 4].map((n) => busy.packet("create", node(`/busy${n}`))));
     other.send(...[1, 2].map((n) => other.packet("create", node(`/other${n}`))));
-    expect(world.server.outstanding).toBe(4);
+    expect(fixture.server.outstanding).toBe(4);
     expect([busy.isPaused, other.isPaused]).toEqual([true, true]);
-    world.commit();
+    fixture.commit();
     expect([busy.take(), other.take()]).toEqual([
       ["1:0", "2:0", "3:0", "4:0"],
       ["1:0", "2:0"],
     ]);
-    expect([busy.isPaused, other.isPaused, world.server.outstanding]).toEqual([false, false, 0]);
+    expect([busy.isPaused, other.isPaused, fixture.server.outstanding]).toEqual([false, false, 0]);
   });
 
-  test("a client that takes nothing gets no more answers until it does", () => {
-    const world = new ServerWorld({ limits: { outputBytesPaused: 1000 } });
-    const client = world.session();
+  test("responses pause until the client reads its output", () => {
+    const fixture = new ServerFixture({ limits: { pauseOutputBytes: 1000 } });
+    const client = fixture.session();
     const fill = (count: number) =>
       client.send(...new Array(count).fill(0).map(() => client.packet("exists", plain("/"))));
     fill(20);
@@ -202,10 +212,10 @@ describe("bounds", () => {
     expect(answered).toBeGreaterThan(5);
     expect(answered).toBeLessThan(20);
     expect(client.isPaused).toBe(true);
-    world.step({ type: "clientDrained", client: client.id, queuedBytes: 2000 });
+    fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 2000 });
     expect(client.take()).toEqual([]);
     for (let rest = 20 - answered; rest > 0; ) {
-      world.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+      fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
       const more = client.take().length;
       expect(more).toBeGreaterThan(0);
       rest -= more;
@@ -213,30 +223,32 @@ describe("bounds", () => {
     expect(client.isPaused).toBe(false);
   });
 
-  test("a watcher that reads nothing is given up, and others are not", () => {
-    const world = new ServerWorld({ limits: { outputBytesMax: 500 } });
-    const [slow, fine, writer] = [world.session(), world.session(), world.session()];
-    for (const client of [slow, fine]) client.ask("addWatch", { path: "/", mode: 1 });
+  test("a watcher that does not read is disconnected, and others are not", () => {
+    const fixture = new ServerFixture({ limits: { maxOutputBytes: 500 } });
+    const [slow, fine, writer] = [fixture.session(), fixture.session(), fixture.session()];
+    for (const client of [slow, fine]) client.request("addWatch", { path: "/", mode: 1 });
     for (let n = 0; n < 20; n++) {
-      writer.ask("create", node(`/n${n}`));
-      world.commit();
+      writer.request("create", node(`/n${n}`));
+      fixture.commit();
       for (const client of [fine, writer]) {
-        world.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+        fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
       }
     }
     expect([slow.state, fine.state, writer.state]).toEqual(["destroyed", "open", "open"]);
     expect(fine.take()).toHaveLength(21);
-    expect(world.server.watches.size).toBe(2);
+    expect(fixture.server.watches.size).toBe(2);
   });
 });
 
-test("reads before writes on their way are answered even to a slow client, up to a bound", () => {
-  for (const [outputBytesMax, state] of [
+test("reads queued before an in-flight write are answered even if the client is slow, up to the output limit", () => {
+  for (const [maxOutputBytes, state] of [
     [100_000, "open"],
     [2_000, "destroyed"],
   ] as const) {
-    const world = new ServerWorld({ limits: { outputBytesPaused: 400, outputBytesMax } });
-    const client = world.session();
+    const fixture = new ServerFixture({
+      limits: { pauseOutputBytes: 400, maxOutputBytes },
+    });
+    const client = fixture.session();
     client.send(
       client.packet("create", node("/a")),
       ...new Array(50).fill(0).map(() => client.packet("exists", plain("/b"))),
@@ -244,128 +256,130 @@ test("reads before writes on their way are answered even to a slow client, up to
       client.packet("create", node("/b")),
       client.packet("exists", plain("/b")),
     );
-    expect(world.forwarded).toHaveLength(2);
-    world.commit();
+    expect(fixture.forwarded).toHaveLength(2);
+    fixture.commit();
     expect(client.state).toBe(state);
-    world.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+    fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
     const replies = client.take();
     if (state === "open") expect(replies.slice(-3)).toEqual(["101:0", "102:0", "103:0"]);
     else expect(replies).toEqual([]);
   }
 });
 
-test("when all clients together are too slow, those that take nothing are given up", () => {
-  const world = new ServerWorld({ limits: { outputBytesPaused: 300, outputBytesTotal: 1_000 } });
-  const [slow, fine, writer] = [world.session(), world.session(), world.session()];
-  for (const client of [slow, fine]) client.ask("addWatch", { path: "/", mode: 1 });
+test("above the total output limit, only slow clients are disconnected", () => {
+  const fixture = new ServerFixture({
+    limits: { pauseOutputBytes: 300, maxTotalOutputBytes: 1_000 },
+  });
+  const [slow, fine, writer] = [fixture.session(), fixture.session(), fixture.session()];
+  for (const client of [slow, fine]) client.request("addWatch", { path: "/", mode: 1 });
   for (let n = 0; n < 30; n++) {
-    writer.ask("create", node(`/n${n}`));
-    world.commit();
+    writer.request("create", node(`/n${n}`));
+    fixture.commit();
     for (const client of [fine, writer]) {
-      world.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+      fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
     }
   }
   expect([slow.state, fine.state, writer.state]).toEqual(["destroyed", "open", "open"]);
-  expect(world.server.unsentBytes).toBe(0);
+  expect(fixture.server.unsentBytes).toBe(0);
 });
 
-describe("silence", () => {
-  const silentWorld = (): [ServerWorld, TestClient] => {
-    const world = new ServerWorld();
-    return [world, world.session({ timeOut: 5000 })];
+describe("idle connections", () => {
+  const withIdleClient = (): [ServerFixture, TestClient] => {
+    const fixture = new ServerFixture();
+    return [fixture, fixture.session({ timeOut: 5000 })];
   };
 
-  test("a client is closed when nothing came within its timeout", () => {
-    const [world, client] = silentWorld();
-    world.tick(5000);
+  test("are closed after the session timeout", () => {
+    const [fixture, client] = withIdleClient();
+    fixture.tick(5000);
     expect(client.state).toBe("open");
-    world.tick(1001);
+    fixture.tick(1001);
     expect(client.state).toBe("destroyed");
   });
 
-  test("time for which this process stood still does not count", () => {
-    const [world, client] = silentWorld();
-    world.tick(60_000, 59_000);
+  test("are not closed because the server stalled", () => {
+    const [fixture, client] = withIdleClient();
+    fixture.tick(60_000, 59_000);
     expect(client.state).toBe("open");
   });
 
-  test("who waits for an answer is not silent by its own fault", () => {
-    const [world, client] = silentWorld();
-    client.ask("create", node("/a"));
-    world.tick(60_000);
+  test("are not closed while waiting for a response", () => {
+    const [fixture, client] = withIdleClient();
+    client.request("create", node("/a"));
+    fixture.tick(60_000);
     expect(client.state).toBe("open");
-    world.commit();
-    world.tick(1001);
+    fixture.commit();
+    fixture.tick(1001);
     expect(client.state).toBe("destroyed");
   });
 
-  test("a connection that asks for nothing is closed, and one that does not take its end", () => {
-    const world = new ServerWorld();
-    const idle = world.open();
-    world.tick(SESSIONLESS_MS + 1);
+  test("are closed if they never connect, or never finish closing", () => {
+    const fixture = new ServerFixture();
+    const idle = fixture.open();
+    fixture.tick(HANDSHAKE_TIMEOUT_MS + 1);
     expect(idle.state).toBe("destroyed");
-    const ended = world.session();
-    ended.ask("closeSession", {});
-    world.commit();
-    world.tick(1_001);
+    const ended = fixture.session();
+    ended.request("closeSession", {});
+    fixture.commit();
+    fixture.tick(1_001);
     expect(ended.state).toBe("ended");
-    world.tick(ENDING_MS + 1);
+    fixture.tick(CLOSE_TIMEOUT_MS + 1);
     expect(ended.state).toBe("destroyed");
   });
 });
 
 describe("without a quorum", () => {
   test("clients are closed and new ones refused", () => {
-    const world = new ServerWorld();
-    const client = world.session();
-    client.ask("create", node("/a"));
-    world.step({ type: "servingChanged", isServing: false });
+    const fixture = new ServerFixture();
+    const client = fixture.session();
+    client.request("create", node("/a"));
+    fixture.step({ type: "servingChanged", isServing: false });
     expect(client.state).toBe("destroyed");
-    const late = world.open();
+    const late = fixture.open();
     late.connect();
     expect([late.state, late.connected]).toEqual(["destroyed", undefined]);
-    world.commit();
+    fixture.commit();
     expect(client.take()).toEqual([]);
-    expect(world.server.outstanding).toBe(0);
+    expect(fixture.server.outstanding).toBe(0);
   });
 });
 
-describe("an operation that nothing has", () => {
+describe("an unknown opcode", () => {
   test.each([0, 10, 23, 50, -1, -100, 999])(
-    "%i answers UNIMPLEMENTED and ends the connection",
+    "%i returns UNIMPLEMENTED and closes the connection",
     (op) => {
-      const world = new ServerWorld();
-      const client = world.session();
+      const fixture = new ServerFixture();
+      const client = fixture.session();
       client.send(rawPacket(1, op, NOTHING), client.packet("exists", plain("/")));
       expect(client.lastReply()).toMatchObject({ zxid: -1, err: ERRORS.UNIMPLEMENTED });
       expect([client.take(), client.state]).toEqual([[`1:${ERRORS.UNIMPLEMENTED}`], "ended"]);
     },
   );
 
-  test("is answered in its turn, and the session goes on", () => {
-    const world = new ServerWorld();
-    const client = world.session();
-    client.ask("create", node("/a"));
+  test("is answered in order, and the session survives", () => {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
+    client.request("create", node("/a"));
     client.send(rawPacket(2, 999, NOTHING));
-    client.ask("create", node("/b"));
+    client.request("create", node("/b"));
     expect([client.take(), client.state]).toEqual([[], "open"]);
-    world.commit();
+    fixture.commit();
     expect([client.take(), client.state]).toEqual([["1:0", `2:${ERRORS.UNIMPLEMENTED}`], "ended"]);
-    const again = world.open();
+    const again = fixture.open();
     again.connect({ sessionId: client.session, passwd: client.connected?.passwd });
-    world.commit();
+    fixture.commit();
     expect(again.session).toBe(client.session);
-    again.ask("exists", plain("/b"));
+    again.request("exists", plain("/b"));
     expect(again.take()).toEqual([`1:${ERRORS.NONODE}`]);
   });
 });
 
-test("events about connections that are gone do nothing", () => {
-  const world = new ServerWorld();
-  const client = world.session();
+test("events for closed connections are ignored", () => {
+  const fixture = new ServerFixture();
+  const client = fixture.session();
   client.close();
   client.close();
-  client.ask("exists", plain("/"));
-  world.step({ type: "clientDrained", client: 99, queuedBytes: 0 });
-  expect([client.take(), world.server.clients.size]).toEqual([[], 0]);
+  client.request("exists", plain("/"));
+  fixture.step({ type: "clientDrained", client: 99, queuedBytes: 0 });
+  expect([client.take(), fixture.server.clients.size]).toEqual([[], 0]);
 });

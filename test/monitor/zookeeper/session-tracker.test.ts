@@ -11,7 +11,7 @@ function tracker(...timeouts: number[]): SessionTracker {
   return made;
 }
 
-test("a session is due once, when a round began after its deadline", () => {
+test("a session expires once, when a quorum confirms a heartbeat sent after its deadline", () => {
   const sessions = tracker(100, 200);
   expect(sessions.takeExpired(100)).toEqual([]);
   expect(sessions.takeExpired(101)).toEqual([1]);
@@ -19,21 +19,21 @@ test("a session is due once, when a round began after its deadline", () => {
   expect(sessions.takeExpired(1000)).toEqual([2]);
 });
 
-test("a sign of life gives a full timeout again", () => {
+test("a touch restarts the timeout", () => {
   const sessions = tracker(100, 100);
   sessions.touchAll([1, 99], 80);
   expect(sessions.takeExpired(150)).toEqual([2]);
   expect(sessions.takeExpired(181)).toEqual([1]);
 });
 
-test("a new leader gives everybody a full timeout", () => {
+test("a new leader gives every session a full timeout", () => {
   const sessions = tracker(100);
   sessions.reset([{ id: 1, timeoutMs: 100 }], 90);
   expect(sessions.takeExpired(150)).toEqual([]);
   expect(sessions.takeExpired(191)).toEqual([1]);
 });
 
-test("a sign of life never brings a deadline nearer that was moved", () => {
+test("a touch never shortens an extended deadline", () => {
   const sessions = tracker(100);
   sessions.delay(5000);
   sessions.touch(1, 10);
@@ -41,33 +41,33 @@ test("a sign of life never brings a deadline nearer that was moved", () => {
   expect(sessions.takeExpired(5_101)).toEqual([1]);
 });
 
-test("a process that stood still judges nobody by that time", () => {
+test("a stall extends all deadlines", () => {
   const sessions = tracker(100);
   sessions.delay(5000);
   expect(sessions.takeExpired(5000)).toEqual([]);
   expect(sessions.takeExpired(5101)).toEqual([1]);
 });
 
-describe("what is proposed", () => {
-  test("is due again when it got lost", () => {
+describe("cancelExpiry", () => {
+  test("lets takeExpired return the session again", () => {
     const sessions = tracker(100);
     expect(sessions.takeExpired(101)).toEqual([1]);
-    sessions.notProposed(1);
-    sessions.notProposed(1);
+    sessions.cancelExpiry(1);
+    sessions.cancelExpiry(1);
     expect(sessions.takeExpired(102)).toEqual([1]);
     expect(sessions.takeExpired(103)).toEqual([]);
   });
 
-  test("is no session that has closed meanwhile", () => {
+  test("ignores a session that has closed", () => {
     const sessions = tracker(100);
     sessions.close(1);
-    sessions.notProposed(1);
+    sessions.cancelExpiry(1);
     expect(sessions.takeExpired(1000)).toEqual([]);
     expect(sessions.count).toBe(0);
   });
 });
 
-test("a session that moves gets its new timeout, shorter or longer", () => {
+test("a reattached session gets its new timeout, shorter or longer", () => {
   const sessions = tracker(100, 100);
   sessions.open(1, 10, 50);
   sessions.open(2, 500, 50);
@@ -79,7 +79,7 @@ test("a session that moves gets its new timeout, shorter or longer", () => {
   ]);
 });
 
-test("a session that comes back while its end is on its way is judged anew", () => {
+test("a session that reattaches while expiring is tracked again", () => {
   const sessions = tracker(100);
   expect(sessions.takeExpired(101)).toEqual([1]);
   sessions.open(1, 100, 110);
@@ -87,7 +87,7 @@ test("a session that comes back while its end is on its way is judged anew", () 
   expect(sessions.takeExpired(211)).toEqual([1]);
 });
 
-test("any run of events expires what a scan of all deadlines would", () => {
+test("the tracker matches a scan of all deadlines", () => {
   const id = fc.integer({ min: 1, max: 5 });
   const event = fc.oneof(
     fc.record({
@@ -104,29 +104,29 @@ test("any run of events expires what a scan of all deadlines would", () => {
   fc.assert(
     fc.property(run, (events) => {
       const sessions = new SessionTracker();
-      const dumb = new Map<number, { deadline: number; timeout: number; proposed: boolean }>();
+      const model = new Map<number, { deadline: number; timeout: number; proposed: boolean }>();
       let nowMs = 0;
       for (const [passed, one] of events) {
         nowMs += passed;
         if (one.type === "open") {
           sessions.open(one.id, one.timeoutMs, nowMs);
           const deadline = nowMs + one.timeoutMs;
-          dumb.set(one.id, { deadline, timeout: one.timeoutMs, proposed: false });
+          model.set(one.id, { deadline, timeout: one.timeoutMs, proposed: false });
         } else if (one.type === "touch") {
           sessions.touch(one.id, nowMs);
-          const known = dumb.get(one.id);
+          const known = model.get(one.id);
           if (known !== undefined) {
             known.deadline = Math.max(known.deadline, nowMs + known.timeout);
           }
         } else if (one.type === "close") {
           sessions.close(one.id);
-          dumb.delete(one.id);
+          model.delete(one.id);
         } else if (one.type === "delay") {
           sessions.delay(one.lateMs);
-          for (const known of dumb.values()) known.deadline += one.lateMs;
+          for (const known of model.values()) known.deadline += one.lateMs;
         } else {
           const expected: number[] = [];
-          for (const [each, known] of dumb) {
+          for (const [each, known] of model) {
             if (known.proposed || known.deadline >= nowMs) continue;
             known.proposed = true;
             expected.push(each);

@@ -1,16 +1,18 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { WATCHER_TYPES } from "../../../cluster/zookeeper/protocol/watch-records.ts";
+import { WATCHER_TYPES } from "../../../cluster/zookeeper/protocol/records.ts";
+import type { TriggerType } from "../../../monitor/tree/batch.ts";
 import {
-  type TriggerType,
+  parseWatcherType,
+  WATCH_MODES,
   WATCH_OVERHEAD,
   type WatcherCode,
+  WatchIndex,
   WatchTable,
-  watcherCodeOf,
 } from "../../../monitor/zookeeper/watch-table.ts";
 
-const newTable = (limits: { bytesPerConnectionMax?: number; bytesMax?: number } = {}): WatchTable =>
-  new WatchTable({ bytesPerConnectionMax: 1e6, bytesMax: 1e6, shareOf: () => 1, ...limits });
+const newTable = (limits: { maxBytesPerConnection?: number; maxBytes?: number } = {}): WatchTable =>
+  new WatchTable({ maxBytesPerConnection: 1e6, maxBytes: 1e6, shareOf: () => 1, ...limits });
 
 const TYPES: readonly TriggerType[] = [
   "nodeCreated",
@@ -19,7 +21,7 @@ const TYPES: readonly TriggerType[] = [
   "nodeChildrenChanged",
 ];
 
-describe("what a watch hears of its node", () => {
+describe("the events that each watch kind receives", () => {
   type Kind = "data" | "child" | "persistent" | "recursive";
   const cases: [kind: Kind, created: boolean, deleted: boolean, data: boolean, child: boolean][] = [
     ["data", true, true, true, false],
@@ -28,17 +30,17 @@ describe("what a watch hears of its node", () => {
     ["recursive", true, true, true, false],
   ];
   test.each(cases)("%s", (kind, ...expected) => {
-    const heard = TYPES.map((type) => {
+    const fired = TYPES.map((type) => {
       const table = newTable();
       if (kind === "data" || kind === "child") table.add(kind, 1, "/a");
       else table.addPersistent(1, "/a", kind === "recursive");
       return table.trigger(type, "/a").has(1);
     });
-    expect(heard).toEqual(expected);
+    expect(fired).toEqual(expected);
   });
 });
 
-test("a deleted node with a data and a child watch is told once, and both are gone", () => {
+test("a deletion notifies once and removes both the data and the child watch", () => {
   const table = newTable();
   table.add("data", 1, "/a");
   table.add("child", 1, "/a");
@@ -61,7 +63,7 @@ describe("removing and checking", () => {
     expect(table.remove(type, 1, "/b")).toBe(false);
   });
 
-  test("a check does not ask whose watch it is, as ZooKeeper does not", () => {
+  test("a check matches any connection's watch, as in ZooKeeper", () => {
     const table = newTable();
     table.add("data", 1, "/a");
     expect(table.contains(WATCHER_TYPES.data, "/a")).toBe(true);
@@ -69,8 +71,8 @@ describe("removing and checking", () => {
   });
 });
 
-test("numbers that name no type of watcher are refused", () => {
-  expect([0, 1, 2, 3, 4, -1].map(watcherCodeOf)).toEqual([
+test("unknown watcher types are rejected", () => {
+  expect([0, 1, 2, 3, 4, -1].map(parseWatcherType)).toEqual([
     undefined,
     1,
     2,
@@ -80,9 +82,9 @@ test("numbers that name no type of watcher are refused", () => {
   ]);
 });
 
-describe("bounds", () => {
-  test("a connection holds so much, and another still finds room", () => {
-    const table = newTable({ bytesPerConnectionMax: 2 * (WATCH_OVERHEAD + 2) });
+describe("watch memory", () => {
+  test("is limited per connection", () => {
+    const table = newTable({ maxBytesPerConnection: 2 * (WATCH_OVERHEAD + 2) });
     expect(table.add("data", 1, "/a")).toBe(true);
     expect(table.add("data", 1, "/a")).toBe(true);
     expect(table.addPersistent(1, "/b", false)).toBe(false);
@@ -93,8 +95,8 @@ describe("bounds", () => {
     expect(table.add("data", 1, "/c")).toBe(true);
   });
 
-  test("all connections hold so much together", () => {
-    const table = newTable({ bytesMax: 2 * (WATCH_OVERHEAD + 2) });
+  test("is limited in total", () => {
+    const table = newTable({ maxBytes: 2 * (WATCH_OVERHEAD + 2) });
     for (const connection of [1, 2]) expect(table.add("data", connection, "/a")).toBe(true);
     expect(table.add("data", 3, "/a")).toBe(false);
     table.removeConnection(1);
@@ -102,8 +104,8 @@ describe("bounds", () => {
   });
 });
 
-/** One list of watches, gone through for everything. */
-class DumbTable {
+/** Reference model: a flat list of watches. */
+class ModelTable {
   watches: { kind: "data" | "child"; connection: number; path: string; mode: string }[] = [];
 
   set(kind: "data" | "child", connection: number, path: string, mode: string): void {
@@ -111,7 +113,7 @@ class DumbTable {
     this.watches.push({ kind, connection, path, mode });
   }
 
-  drop(condition: (watch: DumbTable["watches"][number]) => boolean): boolean {
+  drop(condition: (watch: ModelTable["watches"][number]) => boolean): boolean {
     const before = this.watches.length;
     this.watches = this.watches.filter((watch) => !condition(watch));
     return this.watches.length < before;
@@ -135,7 +137,7 @@ class DumbTable {
   }
 }
 
-test("any run of calls does what a list of watches would do", () => {
+test("the table matches the reference model", () => {
   const path = fc.constantFrom("/", "/a", "/a/b", "/a/b/c", "/ab");
   const connection = fc.integer({ min: 1, max: 3 });
   const kind = fc.constantFrom<"data" | "child">("data", "child");
@@ -158,34 +160,108 @@ test("any run of calls does what a list of watches would do", () => {
   fc.assert(
     fc.property(fc.array(call, { maxLength: 60 }), (calls) => {
       const table = newTable();
-      const dumb = new DumbTable();
+      const model = new ModelTable();
       for (const one of calls) {
         if (one.call === "add") {
           table.add(one.kind, one.connection, one.path);
-          dumb.set(one.kind, one.connection, one.path, "standard");
+          model.set(one.kind, one.connection, one.path, "standard");
         } else if (one.call === "persist") {
           table.addPersistent(one.connection, one.path, one.recursive);
           const mode = one.recursive ? "recursive" : "persistent";
           for (const each of ["data", "child"] as const) {
-            dumb.set(each, one.connection, one.path, mode);
+            model.set(each, one.connection, one.path, mode);
           }
         } else if (one.call === "remove") {
           const kinds = [[], ["child"], ["data"], ["data", "child"]][one.type] ?? [];
-          const expected = dumb.drop(
+          const expected = model.drop(
             (w) => kinds.includes(w.kind) && w.connection === one.connection && w.path === one.path,
           );
           expect(table.remove(one.type, one.connection, one.path)).toBe(expected);
         } else if (one.call === "close") {
           table.removeConnection(one.connection);
-          dumb.drop((watch) => watch.connection === one.connection);
+          model.drop((watch) => watch.connection === one.connection);
         } else {
           expect([...table.trigger(one.type, one.path)].sort()).toEqual(
-            dumb.trigger(one.type, one.path),
+            model.trigger(one.type, one.path),
           );
         }
-        expect(table.size).toBe(dumb.watches.length);
+        expect(table.size).toBe(model.watches.length);
       }
     }),
     { numRuns: 500 },
   );
+});
+
+const { standard, persistent, recursive } = WATCH_MODES;
+
+function trigger(index: WatchIndex, path: string, isChildrenChanged = false) {
+  const fired = new Set<number>();
+  const removed: number[] = [];
+  index.trigger(path, isChildrenChanged, { fired, removed });
+  return { fired: [...fired], removed };
+}
+
+test("a one-shot watch fires once, and only for its own path", () => {
+  const index = new WatchIndex();
+  expect(index.add(7, "/a", standard)).toBe(true);
+  expect(index.add(7, "/a", standard)).toBe(false);
+  expect(trigger(index, "/a/b")).toEqual({ fired: [], removed: [] });
+  expect(trigger(index, "/a")).toEqual({ fired: [7], removed: [7] });
+  expect(trigger(index, "/a")).toEqual({ fired: [], removed: [] });
+  expect([index.size, index.pathCount, index.connectionCount]).toEqual([0, 0, 0]);
+});
+
+test("a persistent watch fires repeatedly", () => {
+  const index = new WatchIndex();
+  index.add(7, "/a", persistent);
+  expect(trigger(index, "/a").fired).toEqual([7]);
+  expect(trigger(index, "/a", true)).toEqual({ fired: [7], removed: [] });
+});
+
+test("a recursive watch covers the subtree but not child-list changes", () => {
+  const index = new WatchIndex();
+  index.add(7, "/a", recursive);
+  index.add(8, "/", recursive);
+  expect(trigger(index, "/a/b/c").fired).toEqual([7, 8]);
+  expect(trigger(index, "/a").fired).toEqual([7, 8]);
+  expect(trigger(index, "/").fired).toEqual([8]);
+  expect(trigger(index, "/ab").fired).toEqual([8]);
+  expect(trigger(index, "/a", true).fired).toEqual([]);
+  index.remove(8, "/");
+  index.remove(7, "/a");
+  expect(trigger(index, "/a/b/c").fired).toEqual([]);
+});
+
+test("the last call sets the mode, so a read makes a persistent watch one-shot", () => {
+  const index = new WatchIndex();
+  for (const other of [false, true]) {
+    if (other) index.add(1, "/a", standard);
+    index.add(7, "/a", recursive);
+    index.add(7, "/a", standard);
+    expect(trigger(index, "/a/b").fired).toEqual([]);
+    expect(trigger(index, "/a").removed).toContain(7);
+    expect(index.size).toBe(0);
+  }
+});
+
+test("removing a connection removes all its watches", () => {
+  const index = new WatchIndex();
+  for (const path of ["/a", "/b", "/c"]) index.add(1, path, recursive);
+  index.add(2, "/b", standard);
+  index.removeConnection(1);
+  index.removeConnection(3);
+  expect([index.size, [...index.paths()], [...index.connectionsOf("/b")]]).toEqual([
+    1,
+    ["/b"],
+    [2],
+  ]);
+  expect([...index.pathsOf(2), ...index.pathsOf(1), ...index.connectionsOf("/a")]).toEqual(["/b"]);
+});
+
+test("a path without a slash has no ancestors", () => {
+  const index = new WatchIndex();
+  index.add(1, "", recursive);
+  index.add(1, "/x", recursive);
+  expect(trigger(index, "odd").fired).toEqual([]);
+  expect(trigger(index, "").fired).toEqual([1]);
 });

@@ -19,16 +19,16 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     invariant: "An ACL or tag change commits only against the version it was authorized for.",
     file: "osd/class/bucket-index/objects.ts",
     find: 'const version = await versions.find({ type: "sequence", sequence });',
-    replace: `const version = (await versions.find({ type: "null" })) ?? (await versions.find({ type: "sequence", sequence }));
-      expected = (version && (await versions.details(version))?.details) ?? expected;`,
+    replace:
+      'const version = (await versions.find({ type: "null" })) ?? (await versions.find({ type: "sequence", sequence }));\n      expected = (version && (await versions.details(version))?.details) ?? expected;',
     killedBy: { scenario, seed: 1 },
   },
   {
     name: "access/no-reauthorization",
     invariant: "A write is authorized against the bucket settings in effect when it commits.",
     file: "gateway/s3/handlers/call.ts",
-    find: "this.authorize(bucket, this.action, allowed.asked);",
-    replace: "this.authorize(allowed.bucket, this.action, allowed.asked);",
+    find: "this.authorize(current, this.action, allowed.details);",
+    replace: "this.authorize(allowed.bucket, this.action, allowed.details);",
     killedBy: { scenario, seed: 1 },
   },
   {

@@ -4,7 +4,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
   {
     name: "bucket-index/ignores-configuration",
     invariant: "G1: every shard applies the bucket's versioning state.",
-    file: "osd/class/bucket-index/shards.ts",
+    file: "osd/class/bucket-index/bucket-index.ts",
     find: "generation <= header.generation",
     replace: "generation >= header.generation",
     killedBy: {
@@ -18,23 +18,23 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/shard.ts",
     find: "= openForKey(context, mutation);",
     replace: "= new KeyRows(openShard(context, mutation.bucket), positionOfKey(mutation.key));",
-    killedBy: { test: "test/sim/gateway-rules.test.ts", title: "a key that has moved" },
+    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a key that has moved" },
   },
   {
     name: "bucket-index/split-skips-last-changes",
     invariant: "G3: a split copies every change made before the shard was frozen.",
     file: "gateway/store/splitter.ts",
-    find: "await copyChanges(ask, moving, { from: copied, leaves: 0 });",
+    find: "await copyChanges(callShard, split, { from: copied, backlog: 0 });",
     replace: "",
-    killedBy: { test: "test/sim/gateway-rules.test.ts", title: "while a shard is copied" },
+    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "while a shard is copied" },
   },
   {
     name: "bucket-index/commits-without-intent",
     invariant: "G4: stripes that the collector has abandoned cannot be committed.",
     file: "osd/class/bucket-index/objects.ts",
-    find: 'refuse(rows.shard.context, "NO_INTENT", id);',
+    find: 'failWith(rows.shard.context, "NO_INTENT", id);',
     replace: "return;",
-    killedBy: { test: "test/sim/gateway-rules.test.ts", title: "G4:" },
+    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "G4:" },
   },
   {
     name: "bucket-index/expires-replacement",
@@ -42,7 +42,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/expiration.ts",
     find: 'versions.find({ type: "sequence", sequence })',
     replace: 'versions.find({ type: "current" })',
-    killedBy: { test: "test/sim/gateway-rules.test.ts", title: "G6:" },
+    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "G6:" },
   },
   {
     name: "bucket-index/sequence-reused-after-split",
@@ -63,13 +63,13 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     replace: "split.at) <= 0) return;",
     killedBy: {
       test: "test/osd/class/bucket-index/splitting.test.ts",
-      title: "clients that go on while a shard is split lose nothing, and counters stay exact",
+      title: "writes during a split are not lost, and counters stay exact",
     },
   },
   {
     name: "bucket-index/stale-configuration-applied",
     invariant: "A delayed settings update never replaces a newer one.",
-    file: "osd/class/bucket-index/shards.ts",
+    file: "osd/class/bucket-index/bucket-index.ts",
     find: "generation <= header.generation",
     replace: "generation === header.generation",
     killedBy: {
@@ -81,7 +81,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     name: "bucket-index/closing-shard-accepts-writes",
     invariant: "A bucket that is being deleted accepts no new objects.",
     file: "osd/class/bucket-index/shard.ts",
-    find: 'if (state === "closing") refuse(context, "CLOSING");',
+    find: 'if (state === "closing") failWith(context, "CLOSING");',
     replace: "",
     killedBy: {
       test: "test/osd/class/bucket-index/key-versions.test.ts",

@@ -4,9 +4,9 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
   {
     name: "controller/down-on-session-loss",
     invariant: "Marking an OSD down takes two independent observations (C4).",
-    file: "monitor/controller/membership/down-verdict.ts",
-    find: "(words.length > 0 || probe",
-    replace: "(words.length >= 0 || probe",
+    file: "monitor/controller/membership/mark-down.ts",
+    find: "(reports.length > 0 || probe",
+    replace: "(reports.length >= 0 || probe",
     killedBy: {
       test: "test/monitor/controller/membership/membership.test.ts",
       title: "healthy OSDs stay up",
@@ -15,13 +15,13 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
   {
     name: "controller/responds-before-publish",
     invariant: "A command is acknowledged only after its epoch is published.",
-    file: "monitor/controller/core/edits.ts",
-    find: "call !== undefined && { waiter: { call, answer: answerAt } }",
+    file: "monitor/controller/core/propose-edit.ts",
+    find: "callId !== undefined && { waiter: { callId, respond: respondAt } }",
     replace:
-      'call !== undefined && { sent: state.out.push({ type: "answer", call, message: answerAt(baseOf(drafting).epoch) }) }',
+      'callId !== undefined && { sent: state.out.push({ type: "respond", callId, message: respondAt(baseMapOf(pipeline).epoch) }) }',
     killedBy: {
       test: "test/monitor/controller/core/controller-core.test.ts",
-      title: "is answered when the epoch with it is published",
+      title: "gets its response only after its epoch is published",
     },
   },
   {
@@ -32,7 +32,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     replace: "requests.epochOf(author)",
     killedBy: {
       test: "test/monitor/controller/core/controller-core.test.ts",
-      title: "is answered with its epoch",
+      title: "returns its original epoch, even from a new controller",
     },
   },
   {

@@ -35,7 +35,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     name: "input/class-method-masks-store-error",
     invariant: "A store error inside a class method is handled as a store error.",
     file: "osd/op/plan.ts",
-    find: " || draft.rows.hasStoreFailed",
+    find: " || draft.omap.hasStoreFailed",
     replace: "",
     killedBy: { test: "test/osd/op/plan.test.ts", title: "does not mask a store error" },
   },

@@ -6,8 +6,8 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
     name: "operator/changed-members",
     invariant: "A monitor does not start with other members than its store records.",
     file: "monitor/paxos/formation.ts",
-    find: "standing, members: state.members }",
-    replace: "standing }",
+    find: "memberState,\n    members: state.members,\n  }",
+    replace: "memberState }",
     killedBy: {
       test: "test/monitor/daemon/monitor.test.ts",
       title: "refuses to restart with other members",
@@ -17,8 +17,8 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
     name: "operator/foreign-member-set",
     invariant: "A peer with another member set is never counted.",
     file: "monitor/paxos/formation.ts",
-    find: 'return { ...hello, standing: "empty", ensemble: undefined, knows: 0 };',
-    replace: "return { ...hello, knows: 0 };",
+    find: 'return { ...hello, memberState: "empty", ensembleId: undefined, peerIncarnation: 0 };',
+    replace: "return { ...hello, peerIncarnation: 0 };",
     killedBy: { test: "test/monitor/paxos/formation.test.ts", title: "stops being a peer" },
   },
   {
@@ -32,7 +32,7 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
   {
     name: "operator/quota-drift",
     invariant: "Quota usage depends on the tree's contents, not on its history.",
-    file: "monitor/tree/acl-table.ts",
+    file: "monitor/tree/acl.ts",
     find: "this.#totalCost -= aclCost(entry.list);",
     replace: "",
     killedBy: { test: "test/monitor/tree/quota.test.ts", title: "same limit and usage" },

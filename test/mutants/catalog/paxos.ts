@@ -13,17 +13,23 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     name: "paxos/ignores-promised-values",
     invariant: "A new leader proposes again the values that its promises report.",
     file: "monitor/paxos/election.ts",
-    find: "[own, ...role.promises.values()]",
-    replace: "[own]",
-    killedBy: { test: "test/sim/monitor-rules.test.ts", title: "a new leader proposes again" },
+    find: "[ownEntries, ...role.promises.values()]",
+    replace: "[ownEntries]",
+    killedBy: {
+      test: "test/sim/invariants/paxos.test.ts",
+      title: "a new leader re-proposes the values reported in promises",
+    },
   },
   {
     name: "paxos/accept-ack-before-sync",
     invariant: "An acceptor acknowledges only durable entries.",
     file: "monitor/paxos/acceptor.ts",
-    find: 'out.push({ type: "persist", writes, then: [answer] });',
-    replace: 'out.push(answer, { type: "persist", writes, then: [] });',
-    killedBy: { test: "test/sim/monitor-rules.test.ts", title: "an acceptor that has not synced" },
+    find: 'out.push({ type: "persist", writes, then: [response] });',
+    replace: 'out.push(response, { type: "persist", writes, then: [] });',
+    killedBy: {
+      test: "test/sim/invariants/paxos.test.ts",
+      title: "an acceptor that has not synced",
+    },
   },
   {
     name: "paxos/round-promised-twice",
@@ -32,7 +38,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     find: "return promise.node === from;",
     replace: "return from > 0;",
     killedBy: {
-      test: "test/sim/monitor-rules.test.ts",
+      test: "test/sim/invariants/paxos.test.ts",
       title: "promised round 1 to one candidate",
     },
   },
@@ -40,25 +46,28 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     name: "paxos/forms-without-all-members",
     invariant: "An ensemble forms only if every member reports an empty disk (M1).",
     file: "monitor/paxos/formation.ts",
-    find: "return heard.every(",
-    replace: "return heard.some(",
-    killedBy: { test: "test/sim/monitor-rules.test.ts", title: "no fresh ensemble" },
+    find: "return peers.every(",
+    replace: "return peers.some(",
+    killedBy: { test: "test/sim/invariants/paxos.test.ts", title: "no fresh ensemble" },
   },
   {
     name: "paxos/empty-disk-votes",
     invariant: "A member that lost its disk does not vote until it has caught up (M1).",
     file: "monitor/paxos/formation.ts",
-    find: '{ standing: "rejoining", ensemble }',
-    replace: '{ standing: "acceptor", ensemble }',
-    killedBy: { test: "test/sim/monitor-rules.test.ts", title: "cannot elect without 1" },
+    find: '{ memberState: "rejoining", ensembleId }',
+    replace: '{ memberState: "acceptor", ensembleId }',
+    killedBy: { test: "test/sim/invariants/paxos.test.ts", title: "cannot elect without 1" },
   },
   {
     name: "paxos/rejoin-asks-majority",
     invariant: "A member that lost its disk hears from all other members before it votes (M1).",
     file: "monitor/paxos/formation.ts",
-    find: "const haveAll = heard.every(",
-    replace: "const haveAll = heard.some(",
-    killedBy: { test: "test/sim/monitor-rules.test.ts", title: "of five, one that lost its disk" },
+    find: "const haveAllReported = peers.every(",
+    replace: "const haveAllReported = peers.some(",
+    killedBy: {
+      test: "test/sim/invariants/paxos.test.ts",
+      title: "a wiped member waits for the candidate that holds its lost promise",
+    },
   },
   {
     name: "paxos/leader-adopts-later-commit",
@@ -80,9 +89,9 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     name: "paxos/ignores-digest-mismatch",
     invariant: "A member whose state differs from the leader's exits (M5).",
     file: "monitor/replica/replica.ts",
-    find: "own === digest ||",
+    find: "localDigest === digest ||",
     replace: "digest >= 0 ||",
-    killedBy: { test: "test/sim/monitor/rules.test.ts", title: "exits on a digest mismatch" },
+    killedBy: { test: "test/sim/invariants/monitor.test.ts", title: "exits on a digest mismatch" },
   },
   {
     name: "paxos/promise-sent-unsynced",
@@ -108,7 +117,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     replace: "Math.min(commit, state.log.last)",
     killedBy: {
       test: "test/monitor/paxos/acceptor.test.ts",
-      title: "believes a commit only as far as it holds that leader's values",
+      title: "advances the commit index only over values accepted from the current leader",
     },
   },
   {
@@ -119,7 +128,8 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: {
       test: "test/monitor/paxos/election.test.ts",
-      title: "takes rows before its own promise is durable",
+      title:
+        "that installs a snapshot before its own promise is durable still recovers its accepted values",
     },
   },
   {
@@ -130,7 +140,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: {
       test: "test/monitor/paxos/paxos.prop.test.ts",
-      title: "3 members agree and go on, disks lost: false",
+      title: "3 members stay consistent and make progress (disk loss: false)",
     },
   },
 ];

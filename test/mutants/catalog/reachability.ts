@@ -4,10 +4,10 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
   {
     name: "reachability/data-port-unwatched",
     invariant: "An OSD whose data port is unreachable is marked down.",
-    file: "osd/daemon/member.ts",
+    file: "osd/daemon/membership.ts",
     find: "connectivity.keepConnected(name);",
     replace: "connectivity.keepConnected(name) ?? sentMs;",
-    killedBy: { test: "test/sim/cluster/gray-failure.test.ts", title: "drop inbound data" },
+    killedBy: { test: "test/sim/cluster/gray-failure.long.test.ts", title: "drop inbound data" },
   },
   {
     name: "reachability/boot-check-ignored",
@@ -15,12 +15,12 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
     file: "monitor/controller/membership/readmission.ts",
     find: "failed.length === 0 && !isBackingOff",
     replace: "!isBackingOff",
-    killedBy: { test: "test/sim/cluster/gray-failure.test.ts", title: "drop inbound data" },
+    killedBy: { test: "test/sim/cluster/gray-failure.long.test.ts", title: "drop inbound data" },
   },
   {
     name: "reachability/accuser-believed",
     invariant: "An OSD that reports all its peers is marked down instead of them.",
-    file: "monitor/controller/membership/link-cover.ts",
+    file: "monitor/controller/membership/broken-links.ts",
     find: "connect(from, to);",
     replace: "",
     killedBy: {
@@ -32,7 +32,7 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
     name: "reachability/stall-taken-for-broken-link",
     invariant: "A stalled OSD is not treated as unreachable.",
     file: "monitor/controller/membership/broken-links.ts",
-    find: "state.stalledMs.set(osd, ownMs)",
+    find: "state.stalledMs.set(osd, adjustedMs)",
     replace: "state.stalledMs.set(osd, 0)",
     killedBy: {
       test: "test/monitor/controller/membership/broken-links.test.ts",

@@ -15,7 +15,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   {
     name: "reclaim/ignores-lookups",
     invariant: "G7: a survey covers reads whose index lookup is still in flight.",
-    file: "gateway/store/readers.ts",
+    file: "gateway/store/read-tracker.ts",
     find: "await Promise.all(lookups);",
     replace: "void Promise.all(lookups);",
     killedBy: {
@@ -43,7 +43,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     name: "reclaim/range-removal-bypasses-split",
     invariant: "G3: a split sees every change to the rows that it moves.",
     file: "osd/class/bucket-index/shard.ts",
-    find: 'if (split.isFrozen) refuse(this.context, "BUSY");\n      //',
+    find: 'if (split.isFrozen) failWith(this.context, "BUSY");\n      //',
     replace: "//",
     killedBy: {
       test: "test/osd/class/bucket-index/uploads.test.ts",
@@ -56,6 +56,6 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     file: "osd/store/compactor.ts",
     find: "outputBytes + SPARE_BYTES",
     replace: "Math.min(outputBytes, SPARE_BYTES)",
-    killedBy: { test: "test/osd/store/compactor.test.ts", title: "postpones a compaction" },
+    killedBy: { test: "test/osd/store/compactor.long.test.ts", title: "postpones a compaction" },
   },
 ];

@@ -1,44 +1,47 @@
+import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
-import { LOG_START, logClass, markerBefore } from "../../../cluster/client/class/log.ts";
-import { ClassWorld } from "./class-world.ts";
+import { compareBytes } from "../../../cluster/base/bytes.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { ClassFixture } from "./class-fixture.ts";
+import { LOG_START, logClass, logMarker, markerBefore } from "./fixtures/log.ts";
 
-let world: ClassWorld;
+let fixture: ClassFixture;
 beforeEach(() => {
-  world = new ClassWorld();
+  fixture = new ClassFixture();
 });
 
-/** "5a": at 5 ms, with the key "a". */
+/** Parses "5a" as an entry at 5 ms with the key "a". */
 const entry = (text: string) => ({
   timeMs: Number.parseInt(text, 10),
   key: Buffer.from(text.replace(/^\d+/, "")),
   data: Buffer.from(text),
 });
 const add = (texts: readonly string[], isAtEnd = false) =>
-  world.call(logClass.add, { entries: texts.map(entry), isAtEnd });
+  fixture.call(logClass.add, { entries: texts.map(entry), isAtEnd });
 
 async function read(marker: Uint8Array = LOG_START, limit = 100) {
-  const page = await world.call(logClass.list, { marker, limit });
+  const page = await fixture.call(logClass.list, { marker, limit });
   if (typeof page === "string") throw new Error(page);
   const texts = page.entries.map(({ timeMs, key }) => `${timeMs}${Buffer.from(key)}`);
   return { ...page, texts };
 }
 
-test("entries are in the order of their times and keys, whenever they came", async () => {
+test("entries are listed by time, then key, regardless of insertion order", async () => {
   await add(["300b", "5b"]);
   await add(["300a", "4z"]);
   expect((await read()).texts).toEqual(["4z", "5b", "300a", "300b"]);
 });
 
-test("the same time and key again replace what was there", async () => {
+test("an entry with the same time and key replaces the old one", async () => {
   await add(["5a"]);
-  await world.call(logClass.add, {
+  await fixture.call(logClass.add, {
     entries: [{ ...entry("5a"), data: Buffer.from("new") }],
     isAtEnd: false,
   });
   expect((await read()).entries.map(({ data }) => String(Buffer.from(data)))).toEqual(["new"]);
 });
 
-test("a reader goes on from its marker, page by page", async () => {
+test("a reader pages through the log with markers", async () => {
   await add(["1a", "2a", "2b", "3a", "4a"]);
   const first = await read(LOG_START, 2);
   expect(first).toMatchObject({ texts: ["1a", "2a"], isComplete: false });
@@ -48,7 +51,7 @@ test("a reader goes on from its marker, page by page", async () => {
   expect((await read(markerBefore(3))).texts).toEqual(["3a", "4a"]);
 });
 
-test("a reader misses nothing that was added at the end, whatever the clock said", async () => {
+test("isAtEnd keeps entries visible to a reader despite clock skew", async () => {
   await add(["100a"]);
   const { marker } = await read();
   await add(["7a", "200a", "8a"], true);
@@ -57,33 +60,54 @@ test("a reader misses nothing that was added at the end, whatever the clock said
   expect((await read(marker)).texts).toEqual(["101a", "200a", "201a"]);
 });
 
-test("entries are trimmed up to a marker, and the log remembers how far it went", async () => {
+test("trim removes entries up to a marker and keeps the highest marker", async () => {
   await add(["1a", "2a", "3a", "4a"]);
   const { marker } = await read(LOG_START, 2);
-  await world.call(logClass.trim, { marker: LOG_START });
+  await fixture.call(logClass.trim, { marker: LOG_START });
   expect((await read()).texts).toHaveLength(4);
-  await world.call(logClass.trim, { marker });
+  await fixture.call(logClass.trim, { marker });
   expect((await read()).texts).toEqual(["3a", "4a"]);
-  await world.call(logClass.trim, { marker: markerBefore(4) });
+  await fixture.call(logClass.trim, { marker: markerBefore(4) });
   expect((await read()).texts).toEqual(["4a"]);
   const end = await read();
-  await world.call(logClass.trim, end);
+  await fixture.call(logClass.trim, end);
   expect((await read()).texts).toEqual([]);
-  expect(await world.call(logClass.info, {})).toEqual({ marker: end.marker });
+  expect(await fixture.call(logClass.info, {})).toEqual({ marker: end.marker });
 });
 
-test("a log that nobody wrote to is empty", async () => {
+test("a new log is empty", async () => {
   expect(await read()).toMatchObject({ entries: [], marker: LOG_START, isComplete: true });
-  expect(await world.call(logClass.info, {})).toEqual({ marker: LOG_START });
+  expect(await fixture.call(logClass.info, {})).toEqual({ marker: LOG_START });
 });
 
-describe("rows that are no entries", () => {
+describe("a malformed omap key fails the listing", () => {
   test.each([
     ["too short", "log.x"],
-    ["of no time", "log.\xff\xff\xff\xff\xff\xff\xff\xff"],
+    ["invalid time", "log.\xff\xff\xff\xff\xff\xff\xff\xff"],
   ])("%s", async (_, key) => {
     const row = { key: Buffer.from(key, "latin1"), value: Buffer.from("") };
-    await world.operate([{ type: "setRows", rows: [row] }]);
-    expect(await world.call(logClass.list, { marker: LOG_START, limit: 1 })).toBe("INVALID");
+    await fixture.operate([{ type: "setRows", rows: [row] }]);
+    expect(await fixture.call(logClass.list, { marker: LOG_START, limit: 1 })).toBe("INVALID");
   });
+});
+
+const request = fc.record({
+  timeMs: fc.oneof(fc.nat(3), fc.maxSafeNat()),
+  key: fc.uint8Array({ minLength: 1, maxLength: 3 }),
+});
+
+test("markers sort by time, then key", () => {
+  const property = fc.property(request, request, (left, right) => {
+    const [leftMarker, rightMarker] = [encode(logMarker, left), encode(logMarker, right)];
+    const expected = left.timeMs - right.timeMs || compareBytes(left.key, right.key);
+    expect(Math.sign(compareBytes(leftMarker, rightMarker))).toBe(Math.sign(expected));
+    expect(compareBytes(markerBefore(left.timeMs), leftMarker)).toBeLessThan(0);
+    expect(decode(logMarker, leftMarker)).toEqual(left);
+  });
+  fc.assert(property);
+});
+
+test("a marker with a negative or unsafe time fails to decode", () => {
+  expect(() => decode(logMarker, Buffer.alloc(8, 0xff))).toThrow("invalid time -1");
+  expect(() => decode(logMarker, Buffer.alloc(8, 0x7f))).toThrow("invalid time");
 });

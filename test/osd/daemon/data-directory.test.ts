@@ -13,24 +13,24 @@ import {
 
 let root = "";
 let count = 0;
-const fresh = (): string => join(root, `osd-${count++}`);
+const newPath = (): string => join(root, `osd-${count++}`);
 
 beforeAll(async () => {
   root = await mkdtemp(join(tmpdir(), "kelp-data-"));
 });
 afterAll(() => rm(root, { recursive: true }));
 
-/** With a store, and the id 3. */
-async function joined(): Promise<string> {
-  const directory = fresh();
+/** Creates the directory of osd.3, with a store. */
+async function createOsdDirectory(): Promise<string> {
+  const directory = newPath();
   const identity = await claimDirectory(directory, "ours");
   await mkdir(storeDirectory(directory));
   await recordOsd(directory, identity, osdId(3));
   return directory;
 }
 
-test("an empty directory becomes an OSD's once, and stays it", async () => {
-  const directory = join(fresh(), "deep", "below");
+test("an empty directory gets an identity once and keeps it", async () => {
+  const directory = join(newPath(), "deep", "below");
   expect(await readIdentity(directory)).toBeUndefined();
   const identity = await claimDirectory(directory, "ours");
   expect(identity).toEqual({ cluster: "ours", uuid: expect.stringMatching(/^[0-9a-f-]{36}$/) });
@@ -43,34 +43,34 @@ test("an empty directory becomes an OSD's once, and stays it", async () => {
   expect(JSON.parse(text)).toEqual({ format: 1, ...identity, osd: 3 });
 });
 
-test("of many that find an empty directory at once all find the same OSD in it", async () => {
-  const directory = fresh();
+test("concurrent claims of an empty directory return the same identity", async () => {
+  const directory = newPath();
   const claims = Array.from({ length: 8 }, () => claimDirectory(directory, "ours"));
   const uuids = new Set((await Promise.all(claims)).map(({ uuid }) => uuid));
   expect(uuids.size).toBe(1);
   expect(await readdir(directory)).toEqual(["osd.json"]);
 });
 
-test("a new disk, and one where a start was cut short, are empty", async () => {
-  const directory = fresh();
+test("lost+found and leftover temporary files count as empty", async () => {
+  const directory = newPath();
   await mkdir(join(directory, "lost+found"), { recursive: true });
   await writeFile(join(directory, "osd.json.0123456789ab"), '{"form');
   expect(await readIdentity(directory)).toBeUndefined();
   expect((await claimDirectory(directory, "ours")).osd).toBeUndefined();
 });
 
-test("another cluster's OSD is left alone, and told apart", async () => {
-  const directory = await joined();
+test("rejects the directory of another cluster's OSD", async () => {
+  const directory = await createOsdDirectory();
   await expect(claimDirectory(directory, "theirs")).rejects.toMatchObject({
     code: "CONFIG_INVALID",
     message: expect.stringMatching(
-      /holds osd\.3 of the cluster ours, and this is the cluster theirs/,
+      /holds osd\.3 of cluster ours, but the coordinator serves cluster theirs/,
     ),
   });
 });
 
-test("an OSD that lost its store does not begin with an empty one", async () => {
-  const directory = await joined();
+test("rejects a directory that has an OSD ID but no store", async () => {
+  const directory = await createOsdDirectory();
   await rm(storeDirectory(directory), { recursive: true });
   await expect(readIdentity(directory)).rejects.toMatchObject({
     code: "STORE_CORRUPT",
@@ -79,10 +79,10 @@ test("an OSD that lost its store does not begin with an empty one", async () => 
 });
 
 test.each([
-  ["somebody's files", "notes.txt", "CONFIG_INVALID", /is not empty/],
-  ["a store that is nobody's", "store", "CONFIG_INVALID", /says whose it is/],
-])("a directory with %s is refused", async (_, name, code, message) => {
-  const directory = fresh();
+  ["unrelated files", "notes.txt", "CONFIG_INVALID", /is not empty/],
+  ["a store but no identity file", "store", "CONFIG_INVALID", /has a store but no osd\.json/],
+])("rejects a directory with %s", async (_, name, code, message) => {
+  const directory = newPath();
   await mkdir(directory);
   await writeFile(join(directory, name), "");
   await expect(claimDirectory(directory, "ours")).rejects.toMatchObject({
@@ -98,21 +98,21 @@ test.each([
   ['{"format": 1, "cluster": "ours"}', "STORE_CORRUPT"],
   ['{"format": 1, "cluster": "ours", "uuid": "u", "osd": -1}', "STORE_CORRUPT"],
   ['{"format": 2}', "PROGRAM_OUTDATED"],
-])("a file that says %j is not guessed at", async (text, code) => {
-  const directory = fresh();
+])("rejects the identity file %j", async (text, code) => {
+  const directory = newPath();
   await mkdir(directory);
   await writeFile(join(directory, "osd.json"), text);
   await expect(readIdentity(directory)).rejects.toMatchObject({ code });
 });
 
-test("a file in the place of the directory is told", async () => {
-  const path = fresh();
+test("rejects a path that is a file", async () => {
+  const path = newPath();
   await writeFile(path, "");
   await expect(claimDirectory(path, "ours")).rejects.toMatchObject({ code: "STORE_FAILED" });
 });
 
-test("what came to nothing leaves an empty directory", async () => {
-  const directory = fresh();
+test("removeIdentity leaves an empty directory", async () => {
+  const directory = newPath();
   await claimDirectory(directory, "ours");
   await removeIdentity(directory);
   expect(await readIdentity(directory)).toBeUndefined();

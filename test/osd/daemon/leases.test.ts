@@ -1,34 +1,38 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
-import { GRANT_MS, LEASE_MS, LeaseBook } from "../../../osd/daemon/leases.ts";
-import { osdIds } from "../../cluster/map/world.ts";
+import { GRANT_MS, LEASE_MS, LeaseTable } from "../../../osd/daemon/leases.ts";
+import { osdIds } from "../../cluster/map/placement-fixture.ts";
 
-describe("a primary may read", () => {
-  const until = (book: LeaseBook, since: number, mapEpoch: number, ...members: number[]): number =>
-    book.untilMs(osdIds(members), { since: epoch(since), mapEpoch: epoch(mapEpoch) });
+describe("a primary's read lease", () => {
+  const until = (
+    leases: LeaseTable,
+    since: number,
+    mapEpoch: number,
+    ...members: number[]
+  ): number => leases.untilMs(osdIds(members), { since: epoch(since), mapEpoch: epoch(mapEpoch) });
 
-  test("until the first of its members takes that back", () => {
-    const book = new LeaseBook();
-    book.took(osdId(1), 100, seen(5));
-    expect(until(book, 5, 5, 1, 2)).toBe(0);
-    book.took(osdId(2), 50, seen(5));
-    expect(until(book, 5, 5, 1, 2)).toBe(50 + LEASE_MS);
+  test("ends with the earliest lease among its replicas", () => {
+    const leases = new LeaseTable();
+    leases.recordLease(osdId(1), 100, leaseAt(5));
+    expect(until(leases, 5, 5, 1, 2)).toBe(0);
+    leases.recordLease(osdId(2), 50, leaseAt(5));
+    expect(until(leases, 5, 5, 1, 2)).toBe(50 + LEASE_MS);
   });
 
-  test("by no lease from before its interval, nor by one of a map that it has not seen", () => {
-    const book = new LeaseBook();
-    book.took(osdId(1), 100, seen(5));
-    expect(until(book, 6, 6, 1)).toBe(0);
-    book.took(osdId(1), 200, seen(7));
-    expect(until(book, 6, 6, 1)).toBe(0);
-    // The one before still counts while the new map is on its way.
-    expect(until(book, 5, 6, 1)).toBe(100 + LEASE_MS);
-    expect(until(book, 5, 7, 1)).toBe(200 + LEASE_MS);
+  test("ignores leases granted before its interval or in an epoch that it has not received", () => {
+    const leases = new LeaseTable();
+    leases.recordLease(osdId(1), 100, leaseAt(5));
+    expect(until(leases, 6, 6, 1)).toBe(0);
+    leases.recordLease(osdId(1), 200, leaseAt(7));
+    expect(until(leases, 6, 6, 1)).toBe(0);
+    // The previous lease remains valid until the new map arrives.
+    expect(until(leases, 5, 6, 1)).toBe(100 + LEASE_MS);
+    expect(until(leases, 5, 7, 1)).toBe(200 + LEASE_MS);
   });
 });
 
-/** A clock that began at some time, and runs a bit fast or slow. */
+/** A clock with an offset and a slight drift. */
 interface SkewedClock {
   readonly offsetMs: number;
   readonly rate: number;
@@ -37,11 +41,12 @@ const clock: fc.Arbitrary<SkewedClock> = fc.record({
   offsetMs: fc.double({ min: 0, max: 1e9, noNaN: true }),
   rate: fc.double({ min: 0.99, max: 1.01, noNaN: true }),
 });
-const shown = ({ offsetMs, rate }: SkewedClock, realMs: number): number => offsetMs + realMs * rate;
+const readClock = ({ offsetMs, rate }: SkewedClock, realMs: number): number =>
+  offsetMs + realMs * rate;
 
-const seen = (of: number) => ({ epoch: epoch(of), saved: epoch(of - 1) });
+const leaseAt = (number: number) => ({ epoch: epoch(number), saved: epoch(number - 1) });
 
-test("no old primary reads any more when the next one begins, whatever their clocks and the delays", () => {
+test("the old primary stops reading before the new one starts, for any drift and delay", () => {
   const delay = fc.double({ min: 0, max: 3_000, noNaN: true });
   const renewal = fc.record({ pauseMs: delay, thereMs: delay, backMs: delay });
   fc.assert(
@@ -49,27 +54,31 @@ test("no old primary reads any more when the next one begins, whatever their clo
       fc.array(renewal, { minLength: 1, maxLength: 6 }),
       fc.tuple(clock, clock, clock),
       fc.record({ mapMs: delay, askMs: delay, answerMs: delay }),
-      (renewals, [ofOld, ofReplica, ofNew], { mapMs, askMs, answerMs }) => {
-        const [old, replica] = [new LeaseBook(), new LeaseBook()];
+      (renewals, [oldClock, replicaClock, newClock], { mapMs, askMs, answerMs }) => {
+        const [old, replica] = [new LeaseTable(), new LeaseTable()];
         const [oldId, replicaId] = [osdId(1), osdId(2)];
-        // In epoch 6 the replica follows another primary; the old one does not hear of it.
+        // In epoch 6 the PG has a new primary. The old primary never receives that epoch.
         const movedMs = mapMs * 2;
-        let [askedMs, lastReadMs] = [0, 0];
+        let [requestedMs, lastReadMs] = [0, 0];
         for (const { pauseMs, thereMs, backMs } of renewals) {
-          askedMs += pauseMs;
-          const grantedMs = askedMs + thereMs;
+          requestedMs += pauseMs;
+          const grantedMs = requestedMs + thereMs;
           const isMoved = grantedMs >= movedMs;
-          if (!isMoved) replica.grant(oldId, shown(ofReplica, grantedMs));
-          old.took(replicaId, shown(ofOld, askedMs), seen(isMoved ? 6 : 5));
+          if (!isMoved) replica.grant(oldId, readClock(replicaClock, grantedMs));
+          old.recordLease(replicaId, readClock(oldClock, requestedMs), leaseAt(isMoved ? 6 : 5));
           const until = old.untilMs([replicaId], { since: epoch(5), mapEpoch: epoch(5) });
-          // The old primary reads at the last moment that its clock allows, if it knows of the lease by then.
-          const endMs = (until - ofOld.offsetMs) / ofOld.rate;
+          // The old primary reads at the last moment its clock allows, provided the lease has
+          // arrived.
+          const endMs = (until - oldClock.offsetMs) / oldClock.rate;
           if (grantedMs + backMs < endMs) lastReadMs = Math.max(lastReadMs, endMs);
         }
-        const heardMs = movedMs + askMs;
-        const leftMs = Math.max(0, replica.grantedUntilMs(oldId) - shown(ofReplica, heardMs));
-        // As the new primary counts, from when it has the answer.
-        const beginMs = heardMs + answerMs + leftMs / ofNew.rate;
+        const queriedMs = movedMs + askMs;
+        const leftMs = Math.max(
+          0,
+          replica.grantedUntilMs(oldId) - readClock(replicaClock, queriedMs),
+        );
+        // The new primary starts to wait out the old lease when it receives the replica's PG info.
+        const beginMs = queriedMs + answerMs + leftMs / newClock.rate;
         expect(beginMs).toBeGreaterThanOrEqual(lastReadMs);
       },
     ),
@@ -78,10 +87,10 @@ test("no old primary reads any more when the next one begins, whatever their clo
   expect(GRANT_MS).toBeGreaterThan(LEASE_MS);
 });
 
-test("what all have on their disks is what the last of them has", () => {
-  const book = new LeaseBook();
-  book.took(osdId(1), 0, seen(9));
-  expect(book.savedBy([osdId(1), osdId(2)])).toBe(0);
-  book.took(osdId(2), 0, seen(7));
-  expect(book.savedBy([osdId(1), osdId(2)])).toBe(6);
+test("savedBy returns the minimum persisted epoch of the members", () => {
+  const leases = new LeaseTable();
+  leases.recordLease(osdId(1), 0, leaseAt(9));
+  expect(leases.savedBy([osdId(1), osdId(2)])).toBe(0);
+  leases.recordLease(osdId(2), 0, leaseAt(7));
+  expect(leases.savedBy([osdId(1), osdId(2)])).toBe(6);
 });

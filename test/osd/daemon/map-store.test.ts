@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
+import { diffMaps, toIncremental } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { deltaOf, editOf } from "../../../cluster/map/osd-map-delta.ts";
 import { loadMap } from "../../../osd/daemon/map-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
-import { EDIT_NAMES, edited, startMap } from "../../cluster/map/random-edits.ts";
+import { applyStep, EDIT_NAMES, startMap } from "../../cluster/map/random-edits.ts";
 import { createMemoryObjectStore } from "../store/memory-object-store.ts";
 
 interface Published {
@@ -14,15 +14,21 @@ interface Published {
 }
 
 function next(map: OsdMap, edit: string, seed: number): Published | undefined {
-  const made = editOf(map, edited(map, { edit, seed }));
-  if (made === undefined) return undefined;
-  const { epoch, digest } = made.map;
-  const about = { wallMs: 0, controller: "", causes: [], requests: [] };
-  return { map: made.map, record: { ...about, epoch, digest, rows: deltaOf(made.changes) } };
+  const diff = diffMaps(map, applyStep(map, { edit, seed }));
+  if (diff === undefined) return undefined;
+  const { epoch, digest } = diff.map;
+  const metadata = { wallMs: 0, controller: "", causes: [], requests: [] };
+  return {
+    map: diff.map,
+    record: { ...metadata, epoch, digest, rows: toIncremental(diff.changes) },
+  };
 }
 
-/** As an OSD keeps them that is started again after some epochs. */
-async function keep(
+/**
+ * Persists the epochs, reloading the MapStore every `restartEvery` epochs. Returns the largest
+ * batch size.
+ */
+async function persist(
   store: ObjectStore,
   epochs: Iterable<Published>,
   restartEvery: number,
@@ -30,17 +36,17 @@ async function keep(
   let { mapStore } = await loadMap(store);
   let [count, size] = [0, 0];
   for (const { map, record } of epochs) {
-    const rows = mapStore.rows(map, record);
+    const rows = mapStore.writesFor(map, record);
     size = Math.max(size, rows.length);
-    await store.commit({ lane: "map", rows });
+    await store.commit({ sequencer: "map", rows });
     count += 1;
     if (count % restartEvery === 0) ({ mapStore } = await loadMap(store));
   }
   return size;
 }
 
-describe("an OSD that starts again has the map that it had", () => {
-  test("whatever was changed since", async () => {
+describe("a restarted OSD loads its last map", () => {
+  test("after any sequence of changes", async () => {
     const step = fc.tuple(fc.constantFrom(...EDIT_NAMES), fc.nat());
     await fc.assert(
       fc.asyncProperty(
@@ -53,7 +59,7 @@ describe("an OSD that starts again has the map that it had", () => {
             const published = next((epochs.at(-1) as Published).map, edit, seed);
             if (published !== undefined) epochs.push(published);
           }
-          await keep(store, epochs, restartEvery);
+          await persist(store, epochs, restartEvery);
           const { map } = await loadMap(store);
           const last = (epochs.at(-1) as Published).map;
           expect([map?.epoch, map?.digest]).toEqual([last.epoch, last.digest]);
@@ -63,15 +69,15 @@ describe("an OSD that starts again has the map that it had", () => {
     );
   });
 
-  test("with a checkpoint now and then, so that it reads few epochs", async () => {
+  test("from a recent checkpoint", async () => {
     const store = await createMemoryObjectStore();
     const epochs: Published[] = [{ map: startMap(), record: undefined }];
     for (let seed = 0; epochs.length < 250; seed++) {
       const published = next((epochs.at(-1) as Published).map, "blocklist", seed);
       if (published !== undefined) epochs.push(published);
     }
-    // With a checkpoint, all epochs before it go.
-    expect(await keep(store, epochs, 1_000)).toBe(101);
+    // Writing a full map (a checkpoint) deletes all earlier incrementals.
+    expect(await persist(store, epochs, 1_000)).toBe(101);
     let rows = 0;
     for await (const _ of store.scanRows({ gte: Uint8Array.of(0), lt: Uint8Array.of(255) }))
       rows += 1;
@@ -79,12 +85,12 @@ describe("an OSD that starts again has the map that it had", () => {
     expect((await loadMap(store)).map?.epoch).toBe(250);
   });
 
-  test("also where it missed what was between", async () => {
+  test("after a gap in the epochs", async () => {
     const store = await createMemoryObjectStore();
     const first = startMap();
     const second = next(first, "blocklist", 1) as Published;
     const third = next(second.map, "blocklist", 2) as Published;
-    await keep(
+    await persist(
       store,
       [
         { map: first, record: undefined },
@@ -96,10 +102,13 @@ describe("an OSD that starts again has the map that it had", () => {
   });
 });
 
-test("a store without a map has none, and a damaged one says so", async () => {
+test("loadMap returns no map for an empty store and rejects a corrupt one", async () => {
   const store = await createMemoryObjectStore();
   expect((await loadMap(store)).map).toBeUndefined();
   const key = Uint8Array.of(0x6d, 0);
-  await store.commit({ lane: "map", rows: [{ type: "put", key, value: Uint8Array.of(1, 2, 3) }] });
+  await store.commit({
+    sequencer: "map",
+    rows: [{ type: "put", key, value: Uint8Array.of(1, 2, 3) }],
+  });
   await expect(loadMap(store)).rejects.toMatchObject({ code: "STORE_CORRUPT" });
 });

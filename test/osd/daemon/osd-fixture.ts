@@ -1,30 +1,35 @@
-/** OSDs and clients in this process, with a real controller and a toy server for the tree, over loopback. */
+/** In-process OSDs and clients over loopback TCP, with a real controller and a fake coordinator. */
+
 import { randomBytes } from "node:crypto";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { type PoolId, peerName, poolId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
-import { openTree } from "../../../cluster/coordination/identity.ts";
+import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { isInState } from "../../../cluster/map/pg-state.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { clientRegistry } from "../../../cluster/message/osd-op.ts";
-import { type EarlyMessenger, earlyMessenger } from "../../../cluster/net/early-messenger.ts";
 import type { Messenger } from "../../../cluster/net/messenger.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
+import {
+  createDeferredMessenger,
+  type DeferredMessenger,
+} from "../../../cluster/runtime/deferred-messenger.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { osdConfig } from "../../../osd/config/osd-config.ts";
+import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { Osd, type OsdOptions } from "../../../osd/daemon/osd.ts";
-import { osdConfig } from "../../../osd/daemon/osd-config.ts";
-import { statOfPg } from "../../../osd/daemon/pg-statistics.ts";
+import { buildPgStat } from "../../../osd/daemon/pg-status.ts";
 import { osdRegistry } from "../../../osd/message/peer-messages.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { uuidOf } from "../../support/uuid-of.ts";
 import { createMemoryObjectStore } from "../store/memory-object-store.ts";
 
-interface Running {
+interface RunningOsd {
   readonly osd: Osd;
   readonly messengers: readonly Pick<Messenger<never>, "close">[];
   readonly client: ZooKeeperClient;
@@ -34,9 +39,9 @@ const fail = (error: unknown): never => {
   throw error;
 };
 
-export class OsdWorld {
+export class OsdFixture {
   readonly cluster: KelpCluster;
-  readonly osds = new Map<OsdId, Running>();
+  readonly osds = new Map<OsdId, RunningOsd>();
   readonly stores = new Map<OsdId, ObjectStore>();
   readonly #closing: (() => Promise<void>)[] = [];
 
@@ -44,19 +49,20 @@ export class OsdWorld {
     this.cluster = cluster;
   }
 
-  static async start(): Promise<OsdWorld> {
-    return new OsdWorld(await KelpCluster.start());
+  static async start(): Promise<OsdFixture> {
+    return new OsdFixture(await KelpCluster.start());
   }
 
-  async startOsd(id: OsdId, different: Partial<OsdOptions> = {}): Promise<void> {
+  async startOsd(id: OsdId, overrides: Partial<OsdOptions> = {}): Promise<void> {
     const uuid = uuidOf(id);
     await this.cluster.out("osd", "new", uuid, "--id", `${id}`);
     const store = this.stores.get(id) ?? (await createMemoryObjectStore());
     this.stores.set(id, store);
-    const client = this.#tree();
-    const heartbeats = this.#connections(`osd.${id}`, controllerRegistry);
-    const data = this.#connections(`osd.${id}`, osdRegistry);
+    const client = this.#openCoordinator();
+    const heartbeats = this.#createMessenger(`osd.${id}`, controllerRegistry);
+    const data = this.#createMessenger(`osd.${id}`, osdRegistry);
     const osd = await Osd.start({
+      classes: OBJECT_CLASSES,
       osd: id,
       uuid,
       nonce: randomBytes(4).readUInt32LE() + 1,
@@ -74,7 +80,7 @@ export class OsdWorld {
       attach: data.attach,
       settings: loadConfig(osdConfig, {}).values,
       fail,
-      ...different,
+      ...overrides,
     });
     this.osds.set(id, { osd, messengers: [data.messenger, heartbeats.messenger], client });
   }
@@ -88,32 +94,39 @@ export class OsdWorld {
   }
 
   async createPool(name: string, pgNum: number, size = 3): Promise<PoolId> {
-    const made = await this.cluster.json("pool", "create", name, `${pgNum}`, "--size", `${size}`);
-    return poolId(made.found.pool);
+    const created = await this.cluster.json(
+      "pool",
+      "create",
+      name,
+      `${pgNum}`,
+      "--size",
+      `${size}`,
+    );
+    return poolId(created.found.pool);
   }
 
   async client(): Promise<ClusterClient> {
-    const tree = this.#tree();
+    const coordinator = this.#openCoordinator();
     const name = `client.${randomBytes(4).toString("hex")}`;
-    const { messenger, attach } = this.#connections(name, clientRegistry);
-    const place = { client: tree, clock: realClock, log: SILENT_LOG };
-    const client = new ClusterClient({ ...place, attach, onFailure: fail });
+    const { messenger, attach } = this.#createMessenger(name, clientRegistry);
+    const common = { client: coordinator, clock: realClock, log: SILENT_LOG };
+    const client = new ClusterClient({ ...common, attach, onFailure: fail });
     await client.ready();
     this.#closing.push(async () => {
       await client.close();
       await messenger.close(0);
-      await tree.close();
+      await coordinator.close();
     });
     return client;
   }
 
-  /** Whether every PG of the pool has a leader that says that it is active and clean. */
+  /** Whether the primary of every PG in the pool reports active+clean. */
   isClean(pool: PoolId, pgNum: number): boolean {
     let clean = 0;
     for (const { osd } of this.osds.values()) {
-      for (const { copy, leader } of osd.pgs) {
-        if (copy.pg.pool !== pool || leader === undefined) continue;
-        const { state } = statOfPg({ copy, leader, isCreating: false });
+      for (const { local, primary } of osd.pgs) {
+        if (local.pg.pool !== pool || primary === undefined) continue;
+        const { state } = buildPgStat({ local, primary, isCreating: false });
         if (isInState(state, "active") && isInState(state, "clean")) clean += 1;
       }
     }
@@ -126,8 +139,8 @@ export class OsdWorld {
     await this.cluster.stop();
   }
 
-  #tree(): ZooKeeperClient {
-    return openTree({
+  #openCoordinator(): ZooKeeperClient {
+    return openCoordinator({
       coordinator: this.cluster.kelp.address,
       key: this.cluster.key,
       clock: realClock,
@@ -135,8 +148,14 @@ export class OsdWorld {
     });
   }
 
-  #connections<Message>(name: string, registry: Registry<Message>): EarlyMessenger<Message> {
+  #createMessenger<Message>(name: string, registry: Registry<Message>): DeferredMessenger<Message> {
     const { key: clusterKey } = this.cluster;
-    return earlyMessenger({ name: peerName(name), clusterKey, registry, log: SILENT_LOG, fail });
+    return createDeferredMessenger({
+      name: peerName(name),
+      clusterKey,
+      registry,
+      log: SILENT_LOG,
+      fail,
+    });
   }
 }

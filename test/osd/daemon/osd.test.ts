@@ -3,30 +3,30 @@ import type { Clock } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { osdId, type PoolId } from "../../../cluster/base/ids.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import { locate } from "../../../cluster/client/locate.ts";
+import { locate } from "../../../cluster/client/routing.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { OsdWorld } from "./osd-fixture.ts";
+import { OsdFixture } from "./osd-fixture.ts";
 
 const PG_NUM = 8;
 
-let world: OsdWorld;
+let fixture: OsdFixture;
 let pool: PoolId;
 let client: ClusterClient;
 
 beforeAll(async () => {
-  world = await OsdWorld.start();
-  for (const id of [0, 1, 2]) await world.startOsd(osdId(id));
-  pool = await world.createPool("data", PG_NUM);
-  client = await world.client();
-  await clean();
+  fixture = await OsdFixture.start();
+  for (const id of [0, 1, 2]) await fixture.startOsd(osdId(id));
+  pool = await fixture.createPool("data", PG_NUM);
+  client = await fixture.client();
+  await waitUntilClean();
 }, 60_000);
 
 afterAll(async () => {
-  await world.stop();
+  await fixture.stop();
 });
 
-async function clean(): Promise<void> {
-  await vi.waitFor(() => expect(world.isClean(pool, PG_NUM)).toBe(true), { timeout: 20_000 });
+async function waitUntilClean(): Promise<void> {
+  await vi.waitFor(() => expect(fixture.isClean(pool, PG_NUM)).toBe(true), { timeout: 20_000 });
 }
 
 async function put(object: string, text: string): Promise<void> {
@@ -41,48 +41,46 @@ async function get(object: string): Promise<string> {
   return result.type === "done" ? Buffer.from(result.data).toString() : result.failure.code;
 }
 
-test("an object is what was written last", async () => {
+test("a read returns the last write", async () => {
   await put("one", "first");
   await put("one", "second");
   expect(await get("one")).toBe("second");
   expect(await get("none")).toBe("NOT_FOUND");
 });
 
-test("an OSD that was away gets what it missed", async () => {
+test("a restarted OSD recovers the writes that it missed", async () => {
   await Promise.all(Array.from({ length: 50 }, (_, i) => put(`o${i}`, `a${i}`)));
-  await world.stopOsd(osdId(2));
+  await fixture.stopOsd(osdId(2));
   await Promise.all(Array.from({ length: 50 }, (_, i) => put(`o${i}`, `b${i}`)));
-  await world.startOsd(osdId(2));
-  await clean();
-  await world.stopOsd(osdId(0));
+  await fixture.startOsd(osdId(2));
+  await waitUntilClean();
+  await fixture.stopOsd(osdId(0));
   const read = await Promise.all(Array.from({ length: 50 }, (_, i) => get(`o${i}`)));
   expect(read).toEqual(Array.from({ length: 50 }, (_, i) => `b${i}`));
-  await world.startOsd(osdId(0));
-  await clean();
+  await fixture.startOsd(osdId(0));
+  await waitUntilClean();
 });
 
-test("a new OSD is filled", async () => {
+test("a new OSD is backfilled", async () => {
   const id = osdId(3);
-  await world.startOsd(id);
+  await fixture.startOsd(id);
   const names = ["one", ...Array.from({ length: 50 }, (_, i) => `o${i}`)];
-  const isPlacedThere = (name: string): boolean =>
-    locate(world.cluster.map, pool, name)?.up.osds.includes(id) === true;
+  const mapsToNewOsd = (name: string): boolean =>
+    locate(fixture.cluster.map, pool, name)?.up.osds.includes(id) === true;
   await vi.waitFor(
     async () => {
-      const objects = await world.stores.get(id)?.list({ pool, limit: 100 });
+      const objects = await fixture.stores.get(id)?.list({ pool, limit: 100 });
       expect(objects).not.toHaveLength(0);
-      expect(objects?.map(({ key }) => key.name).sort()).toEqual(
-        names.filter(isPlacedThere).sort(),
-      );
+      expect(objects?.map(({ key }) => key.name).sort()).toEqual(names.filter(mapsToNewOsd).sort());
     },
     { timeout: 20_000 },
   );
-  await clean();
+  await waitUntilClean();
   const read = await Promise.all(Array.from({ length: 50 }, (_, i) => get(`o${i}`)));
   expect(read).toEqual(Array.from({ length: 50 }, (_, i) => `b${i}`));
 });
 
-test("an OSD whose disk hangs ends, though it could answer all who ask whether it lives", async () => {
+test("an OSD fails if its disk hangs, although it still responds to heartbeats", async () => {
   const id = osdId(4);
   const failures: unknown[] = [];
   const fail = (error: unknown): void => void failures.push(error);
@@ -91,26 +89,26 @@ test("an OSD whose disk hangs ends, though it could answer all who ask whether i
     nowMs: () => realClock.nowMs() * 100,
     after: (durationMs, callback) => realClock.after(durationMs / 100, callback),
   };
-  await world.startOsd(id, { clock: hundredTimesFaster, fail });
-  const store = world.stores.get(id);
-  if (store === undefined) throw new Error("it has no store");
-  let answer = (): void => {};
+  await fixture.startOsd(id, { clock: hundredTimesFaster, fail });
+  const store = fixture.stores.get(id);
+  if (store === undefined) throw new Error("the OSD has no store");
+  let unblock = (): void => {};
   const hanging = new Promise<void>((resolve) => {
-    answer = resolve;
+    unblock = resolve;
   });
   vi.spyOn(store, "commit").mockReturnValue(hanging);
   const hung = expect.objectContaining({ code: "STORE_FAILED" });
   await vi.waitFor(() => expect(failures).toContainEqual(hung), { timeout: 20_000 });
-  answer();
+  unblock();
 });
 
-test("an OSD whose disk is gone ends with that, also while nobody writes", async () => {
+test("an idle OSD fails if its disk disappears", async () => {
   const id = osdId(5);
   const failures: unknown[] = [];
-  await world.startOsd(id, { fail: (error) => failures.push(error) });
-  const store = world.stores.get(id);
-  if (store === undefined) throw new Error("it has no store");
-  const gone = new ClusterError("STORE_FAILED", "no such directory");
-  vi.spyOn(store, "space").mockRejectedValue(gone);
-  await vi.waitFor(() => expect(failures).toContain(gone), { timeout: 20_000 });
+  await fixture.startOsd(id, { fail: (error) => failures.push(error) });
+  const store = fixture.stores.get(id);
+  if (store === undefined) throw new Error("the OSD has no store");
+  const diskError = new ClusterError("STORE_FAILED", "no such directory");
+  vi.spyOn(store, "space").mockRejectedValue(diskError);
+  await vi.waitFor(() => expect(failures).toContain(diskError), { timeout: 20_000 });
 });

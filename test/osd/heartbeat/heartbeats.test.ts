@@ -1,56 +1,65 @@
 import { describe, expect, test } from "vitest";
-import { epoch, osdId } from "../../../cluster/base/ids.ts";
+import { epoch, type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import {
   createHeartbeats,
   type HeartbeatEffect,
   type HeartbeatEvent,
   PING_MS,
-  REPORT_AGAIN_MS,
+  REPORT_REPEAT_MS,
   stepHeartbeats,
-  unreachableFor,
+  unreachableDurationMs,
 } from "../../../osd/heartbeat/heartbeats.ts";
-import { osdMapWorld } from "../../cluster/map/osd-map-world.ts";
+import {
+  heartbeatPeers,
+  MAX_PG_PEERS,
+  PINGING_HOSTS,
+  SAME_HOST_PEERS,
+} from "../../../osd/heartbeat/peers.ts";
+import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 
 const GRACE_MS = 5_000;
 const TICK_MS = 50;
-const MAP = osdMapWorld({ racks: 1, hosts: 3, osds: 1 });
-/** Of every OSD in it. */
+const MAP = buildOsdMap({ racks: 1, hosts: 3, osds: 1 });
+/** The boot epoch of every OSD in MAP. */
 const UP_FROM = epoch(1);
 
-class Heart {
+class Fixture {
   readonly state = createHeartbeats(osdId(0), GRACE_MS);
   nowMs = 0;
 
   constructor() {
-    this.follow(MAP);
+    this.setMap(MAP);
   }
 
   step(event: HeartbeatEvent | { readonly type: "tick"; readonly lateMs: number }) {
     return stepHeartbeats(this.state, event, this.nowMs);
   }
 
-  follow(map: OsdMap): void {
-    this.step({ type: "mapChanged", map, sharing: new Set() });
+  setMap(map: OsdMap): void {
+    this.step({ type: "mapChanged", map, pgPeers: new Set() });
   }
 
-  /** Peers that answer do so at once. What is not a ping is returned. */
+  /**
+   * Advances time, with immediate responses from the `responding` peers. Returns all effects but
+   * pings.
+   */
   run(
     durationMs: number,
-    answering: readonly number[],
-    pong: { dataHeardMs?: number | undefined; unreachableMs?: number } = {},
+    responding: readonly number[],
+    pong: { lastDataReceivedMs?: number | undefined; unreachableMs?: number } = {},
   ): HeartbeatEffect[] {
     const others: HeartbeatEffect[] = [];
     for (const endMs = this.nowMs + durationMs; this.nowMs < endMs; this.nowMs += TICK_MS) {
       for (const effect of this.step({ type: "tick", lateMs: 0 })) {
         if (effect.type !== "ping") others.push(effect);
-        else if (answering.includes(effect.peer)) {
+        else if (responding.includes(effect.peer)) {
           others.push(
             ...this.step({
               ...effect,
-              type: "ponged",
+              type: "pong",
               upFrom: UP_FROM,
-              dataHeardMs: this.nowMs,
+              lastDataReceivedMs: this.nowMs,
               ...pong,
             }),
           );
@@ -64,143 +73,230 @@ class Heart {
 const silent = (osd: number) => ({ type: "reportFailure", osd, upFrom: 1, kind: "silent" });
 
 describe("heartbeats", () => {
-  test("go to every peer, every second", () => {
-    const heart = new Heart();
-    expect(heart.step({ type: "tick", lateMs: 0 })).toEqual([
+  test("are sent to every peer once a second", () => {
+    const fixture = new Fixture();
+    expect(fixture.step({ type: "tick", lateMs: 0 })).toEqual([
       { type: "ping", peer: 1, sentMs: 0 },
       { type: "ping", peer: 2, sentMs: 0 },
     ]);
-    heart.nowMs = PING_MS - 1;
-    expect(heart.step({ type: "tick", lateMs: 0 })).toEqual([]);
-    heart.nowMs = PING_MS;
-    expect(heart.step({ type: "tick", lateMs: 0 })).toHaveLength(2);
+    fixture.nowMs = PING_MS - 1;
+    expect(fixture.step({ type: "tick", lateMs: 0 })).toEqual([]);
+    fixture.nowMs = PING_MS;
+    expect(fixture.step({ type: "tick", lateMs: 0 })).toHaveLength(2);
   });
 
-  test("that are answered report nothing", () => {
-    expect(new Heart().run(60_000, [1, 2])).toEqual([]);
+  test("cause no report while peers respond", () => {
+    expect(new Fixture().run(60_000, [1, 2])).toEqual([]);
   });
 
-  test("without an answer for the grace are reported, and again while it lasts", () => {
-    const heart = new Heart();
-    expect(heart.run(GRACE_MS, [1])).toEqual([]);
-    expect(heart.run(TICK_MS, [1])).toMatchObject([{ ...silent(2), silentMs: GRACE_MS }]);
-    const again = heart.run(2 * REPORT_AGAIN_MS, [1]);
+  test("report a peer that is silent for the grace period, and repeat the report", () => {
+    const fixture = new Fixture();
+    expect(fixture.run(GRACE_MS, [1])).toEqual([]);
+    expect(fixture.run(TICK_MS, [1])).toMatchObject([{ ...silent(2), silentMs: GRACE_MS }]);
+    const again = fixture.run(2 * REPORT_REPEAT_MS, [1]);
     expect(again).toMatchObject([silent(2), silent(2)]);
   });
 
-  test("that are answered again take the report back, once", () => {
-    const heart = new Heart();
-    heart.run(GRACE_MS + PING_MS, [1]);
+  test("withdraw the report once when the peer responds again", () => {
+    const fixture = new Fixture();
+    fixture.run(GRACE_MS + PING_MS, [1]);
     // The report is repeated in the tick that sends the first answered ping.
-    expect(heart.run(3 * PING_MS, [1, 2])).toMatchObject([
+    expect(fixture.run(3 * PING_MS, [1, 2])).toMatchObject([
       silent(2),
       { type: "reportAlive", osd: 2, upFrom: 1 },
     ]);
   });
 
-  test("of which an old answer comes late do not count as heard", () => {
-    const heart = new Heart();
-    heart.run(GRACE_MS, [1]);
-    heart.step({ type: "ponged", peer: osdId(2), upFrom: UP_FROM, sentMs: 0, dataHeardMs: 0 });
-    expect(heart.run(TICK_MS, [1])).toMatchObject([silent(2)]);
+  test("do not treat a late response to an old ping as recent liveness", () => {
+    const fixture = new Fixture();
+    fixture.run(GRACE_MS, [1]);
+    fixture.step({
+      type: "pong",
+      peer: osdId(2),
+      upFrom: UP_FROM,
+      sentMs: 0,
+      lastDataReceivedMs: 0,
+    });
+    expect(fixture.run(TICK_MS, [1])).toMatchObject([silent(2)]);
   });
 });
 
 describe("a refused connection", () => {
-  test("is reported at once, and once until it is time to say so again", () => {
-    const heart = new Heart();
+  test("is reported immediately, then at the normal report period", () => {
+    const fixture = new Fixture();
     const report = { type: "reportFailure", osd: 1, kind: "refused", silentMs: 0 };
-    expect(heart.step({ type: "refused", peer: osdId(1), upFrom: UP_FROM })).toMatchObject([
+    expect(fixture.step({ type: "refused", peer: osdId(1), upFrom: UP_FROM })).toMatchObject([
       report,
     ]);
-    expect(heart.step({ type: "refused", peer: osdId(1), upFrom: UP_FROM })).toEqual([]);
-    expect(heart.run(REPORT_AGAIN_MS, [2])).toEqual([]);
-    expect(heart.run(TICK_MS, [2])).toMatchObject([{ type: "reportFailure", kind: "refused" }]);
+    expect(fixture.step({ type: "refused", peer: osdId(1), upFrom: UP_FROM })).toEqual([]);
+    expect(fixture.run(REPORT_REPEAT_MS, [2])).toEqual([]);
+    expect(fixture.run(TICK_MS, [2])).toMatchObject([{ type: "reportFailure", kind: "refused" }]);
   });
 
-  test("and an answer are of the process that was asked for, not of one that came after it", () => {
-    const heart = new Heart();
+  test("or a response from an earlier incarnation is ignored", () => {
+    const fixture = new Fixture();
     const upFrom = epoch(UP_FROM - 1);
-    expect(heart.step({ type: "refused", peer: osdId(1), upFrom })).toEqual([]);
-    heart.run(GRACE_MS, [1]);
-    heart.step({ type: "ponged", peer: osdId(2), upFrom, sentMs: heart.nowMs, dataHeardMs: 0 });
-    expect(heart.run(TICK_MS, [1])).toMatchObject([silent(2)]);
+    expect(fixture.step({ type: "refused", peer: osdId(1), upFrom })).toEqual([]);
+    fixture.run(GRACE_MS, [1]);
+    fixture.step({
+      type: "pong",
+      peer: osdId(2),
+      upFrom,
+      sentMs: fixture.nowMs,
+      lastDataReceivedMs: 0,
+    });
+    expect(fixture.run(TICK_MS, [1])).toMatchObject([silent(2)]);
   });
 
-  test("is nobody's if it is no peer's", () => {
-    expect(new Heart().step({ type: "refused", peer: osdId(7), upFrom: UP_FROM })).toEqual([]);
+  test("or a response from an OSD that is not a peer is ignored", () => {
+    expect(new Fixture().step({ type: "refused", peer: osdId(7), upFrom: UP_FROM })).toEqual([]);
     expect(
-      new Heart().step({
-        type: "ponged",
+      new Fixture().step({
+        type: "pong",
         peer: osdId(7),
         upFrom: UP_FROM,
         sentMs: 0,
-        dataHeardMs: 0,
+        lastDataReceivedMs: 0,
       }),
     ).toEqual([]);
   });
 });
 
-describe("a peer has its full time", () => {
-  test("when it comes up again: it is another incarnation", () => {
-    const heart = new Heart();
-    heart.run(GRACE_MS - TICK_MS, [1]);
+describe("the grace period", () => {
+  test("restarts for a new incarnation of the peer", () => {
+    const fixture = new Fixture();
+    fixture.run(GRACE_MS - TICK_MS, [1]);
     const info = { ...MAP.osds.get(osdId(2)), upFrom: epoch(9) };
-    heart.follow({ ...MAP, osds: new Map(MAP.osds).set(osdId(2), info as never) });
-    expect(heart.run(GRACE_MS, [1])).toEqual([]);
-    expect(heart.run(TICK_MS, [1])).toMatchObject([{ ...silent(2), upFrom: 9 }]);
+    fixture.setMap({ ...MAP, osds: new Map(MAP.osds).set(osdId(2), info as never) });
+    expect(fixture.run(GRACE_MS, [1])).toEqual([]);
+    expect(fixture.run(TICK_MS, [1])).toMatchObject([{ ...silent(2), upFrom: 9 }]);
   });
 
-  test("when we stood still: its answers wait in our queue", () => {
-    const heart = new Heart();
-    heart.run(PING_MS, [1, 2]);
-    heart.nowMs += 60_000;
-    const effects = heart.step({ type: "tick", lateMs: 60_000 });
+  test("excludes time for which this OSD was stalled", () => {
+    const fixture = new Fixture();
+    fixture.run(PING_MS, [1, 2]);
+    fixture.nowMs += 60_000;
+    const effects = fixture.step({ type: "tick", lateMs: 60_000 });
     expect(effects.filter(({ type }) => type === "reportFailure")).toEqual([]);
   });
 
-  test("and less of it when the grace is made shorter", () => {
-    const heart = new Heart();
-    heart.run(2_000, [1, 2]);
-    heart.run(2_000, [1]);
-    heart.step({ type: "graceChanged", graceMs: 2_000 });
-    expect(heart.run(TICK_MS, [1])).toMatchObject([silent(2)]);
+  test("can be shortened at runtime", () => {
+    const fixture = new Fixture();
+    fixture.run(2_000, [1, 2]);
+    fixture.run(2_000, [1]);
+    fixture.step({ type: "graceChanged", graceMs: 2_000 });
+    expect(fixture.run(TICK_MS, [1])).toMatchObject([silent(2)]);
   });
 });
 
-test("who is down in the map is pinged no more", () => {
-  const heart = new Heart();
+test("an OSD that is down in the map is no longer pinged", () => {
+  const fixture = new Fixture();
   const info = { ...MAP.osds.get(osdId(2)), up: false };
-  heart.follow({ ...MAP, osds: new Map(MAP.osds).set(osdId(2), info as never) });
-  expect(heart.step({ type: "tick", lateMs: 0 })).toEqual([{ type: "ping", peer: 1, sentMs: 0 }]);
+  fixture.setMap({ ...MAP, osds: new Map(MAP.osds).set(osdId(2), info as never) });
+  expect(fixture.step({ type: "tick", lateMs: 0 })).toEqual([{ type: "ping", peer: 1, sentMs: 0 }]);
 });
 
 describe("the data port", () => {
-  const disconnected = { dataHeardMs: undefined };
+  const disconnected = { lastDataReceivedMs: undefined };
 
   test("is reported while it is silent although heartbeats are answered", () => {
-    const heart = new Heart();
-    expect(heart.run(GRACE_MS, [1, 2], disconnected)).toEqual([]);
-    const reports = heart.run(3 * REPORT_AGAIN_MS, [1, 2], disconnected);
+    const fixture = new Fixture();
+    expect(fixture.run(GRACE_MS, [1, 2], disconnected)).toEqual([]);
+    const reports = fixture.run(3 * REPORT_REPEAT_MS, [1, 2], disconnected);
     expect(reports).toMatchObject([1, 2, 1, 2, 1, 2].map((osd) => ({ osd, kind: "data" })));
-    expect(unreachableFor(heart.state, osdId(1), heart.nowMs)).toBe(7_000);
-    expect(heart.run(PING_MS, [1, 2]).map(({ type }) => type)).toEqual([
+    expect(unreachableDurationMs(fixture.state, osdId(1), fixture.nowMs)).toBe(7_000);
+    expect(fixture.run(PING_MS, [1, 2]).map(({ type }) => type)).toEqual([
       "reportAlive",
       "reportAlive",
     ]);
   });
 
   test("is not reported while it reconnects after the peer was stalled", () => {
-    const heart = new Heart();
-    heart.run(20_000, []);
-    const effects = heart.run(2 * PING_MS, [1, 2], disconnected);
+    const fixture = new Fixture();
+    fixture.run(20_000, []);
+    const effects = fixture.run(2 * PING_MS, [1, 2], disconnected);
     expect(effects).not.toContainEqual(expect.objectContaining({ kind: "data" }));
   });
 });
 
-test("relays a peer's failure to reach this OSD to the controller, but not back to the peer", () => {
-  const heart = new Heart();
-  const effects = heart.run(PING_MS, [1], { unreachableMs: 6_000 });
+test("forwards a peer's report that it cannot reach this OSD to the controller, but not back to the peer", () => {
+  const fixture = new Fixture();
+  const effects = fixture.run(PING_MS, [1], { unreachableMs: 6_000 });
   expect(effects).toMatchObject([{ osd: 1, kind: "reverse", silentMs: 6_000 }]);
-  expect(unreachableFor(heart.state, osdId(1), heart.nowMs)).toBeUndefined();
+  expect(unreachableDurationMs(fixture.state, osdId(1), fixture.nowMs)).toBeUndefined();
+});
+
+const NO_PG_PEERS: ReadonlySet<OsdId> = new Set();
+const pgPeers = (...ids: number[]): ReadonlySet<OsdId> => new Set(ids.map(osdId));
+
+/** For each OSD, the hosts that ping it. */
+function pingingHosts(map: OsdMap): Map<OsdId, string[]> {
+  const hosts = new Map<OsdId, string[]>([...map.osds.keys()].map((id) => [id, []]));
+  for (const [self, { host }] of map.osds) {
+    for (const peer of heartbeatPeers(map, self, NO_PG_PEERS)) hosts.get(peer)?.push(host);
+  }
+  return hosts;
+}
+
+describe("an OSD pings", () => {
+  test("all other OSDs that are up in a small cluster", () => {
+    const map = buildOsdMap(
+      { racks: 1, hosts: 4, osds: 1 },
+      { osd: (id) => (id === 3 ? { up: false } : {}) },
+    );
+    expect(heartbeatPeers(map, osdId(1), NO_PG_PEERS)).toEqual([0, 2]);
+  });
+
+  test("its PG peers that are up", () => {
+    const map = buildOsdMap(
+      { racks: 1, hosts: 10, osds: 10 },
+      { osd: (id) => (id === 99 ? { up: false } : {}) },
+    );
+    const peers = heartbeatPeers(map, osdId(50), pgPeers(7, 50, 98, 99));
+    expect(peers).toEqual(expect.arrayContaining([7, 98]));
+    expect(peers).not.toEqual(expect.arrayContaining([50]));
+    expect(peers).not.toEqual(expect.arrayContaining([99]));
+  });
+
+  test("a bounded number of peers in a large cluster", () => {
+    const map = buildOsdMap({ racks: 1, hosts: 100, osds: 10 });
+    const all = new Set(map.osds.keys());
+    const most = MAX_PG_PEERS + PINGING_HOSTS + SAME_HOST_PEERS;
+    expect(heartbeatPeers(map, osdId(3), all).length).toBeLessThanOrEqual(most);
+  });
+});
+
+describe("every OSD is pinged", () => {
+  test.each([
+    ["one OSD per host", { racks: 1, hosts: 12, osds: 1 }],
+    ["many OSDs per host", { racks: 1, hosts: 20, osds: 5 }],
+  ])("from several other hosts: %s", (_, tree) => {
+    const map = buildOsdMap(tree);
+    for (const [id, hosts] of pingingHosts(map)) {
+      const own = map.osds.get(id)?.host;
+      const others = new Set(hosts.filter((host) => host !== own));
+      expect(others.size).toBe(PINGING_HOSTS);
+    }
+  });
+
+  test("from several hosts when host sizes differ widely", () => {
+    const map = buildOsdMap(
+      { racks: 1, hosts: 1, osds: 40 },
+      { osd: (id) => ({ host: id < 30 ? "large" : `small${id % 5}` }) },
+    );
+    for (const [id, hosts] of pingingHosts(map)) {
+      const own = map.osds.get(id)?.host;
+      expect(new Set(hosts.filter((host) => host !== own)).size).toBeGreaterThan(1);
+    }
+  });
+
+  test("by its neighbours in a single-host cluster", () => {
+    const map = buildOsdMap({ racks: 1, hosts: 1, osds: 8 });
+    for (const hosts of pingingHosts(map).values()) expect(hosts).toHaveLength(SAME_HOST_PEERS);
+  });
+
+  test("in a cluster of two OSDs", () => {
+    const map = buildOsdMap({ racks: 1, hosts: 2, osds: 1 });
+    expect([...pingingHosts(map).values()]).toEqual([["host1"], ["host0"]]);
+  });
 });

@@ -1,22 +1,23 @@
-/** Objects in memory, as plain as they can be, with as much of a store as planning needs. */
+/** A plain in-memory object, and just enough of a store to plan operations on it. */
+
 import { concatBytes, fromHex, toHex } from "../../../cluster/base/bytes.ts";
 import { epoch, type PeerName, peerName, poolId } from "../../../cluster/base/ids.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
 import type { ClassRegistry } from "../../../osd/class/object-class.ts";
-import type { ObjectChange } from "../../../osd/message/object-change.ts";
 import { type Plan, plan } from "../../../osd/op/plan.ts";
 import type { ObjectStore, OpenObject } from "../../../osd/store/object-store.ts";
+import type { ObjectChange } from "../../../osd/types/object-change.ts";
+import { TEST_CLASSES } from "../class/fixtures/classes.ts";
 
-export interface ToyObject {
+export interface FakeObject {
   readonly data: Uint8Array;
   readonly attributes: ReadonlyMap<string, Uint8Array>;
-  /** By the hexadecimal form of the key, whose order is that of the keys. */
+  /** Omap entries by hex-encoded key, which sorts like the key. */
   readonly rows: ReadonlyMap<string, Uint8Array>;
 }
 
-export const EMPTY_OBJECT: ToyObject = {
+export const EMPTY_OBJECT: FakeObject = {
   data: new Uint8Array(0),
   attributes: new Map(),
   rows: new Map(),
@@ -27,7 +28,7 @@ export const CLIENT: PeerName = peerName("client.a");
 
 type RowStore = Pick<ObjectStore, "readParts" | "getRows" | "getRange">;
 
-export function openToy(object: ToyObject | undefined, name = "o"): OpenObject {
+export function openFake(object: FakeObject | undefined, name = "o"): OpenObject {
   const head = object && {
     version: VERSION,
     size: object.data.byteLength,
@@ -36,7 +37,7 @@ export function openToy(object: ToyObject | undefined, name = "o"): OpenObject {
   return { key: { pool: poolId(1), hash: 0, name }, head, close() {} };
 }
 
-export function toyStore({ data, rows }: ToyObject): RowStore {
+export function fakeStore({ data, rows }: FakeObject): RowStore {
   return {
     readParts: async (_, offset, length) => [data.subarray(offset, offset + length)],
     getRows: async (_, keys) => keys.map((key) => rows.get(toHex(key))),
@@ -53,7 +54,7 @@ export function toyStore({ data, rows }: ToyObject): RowStore {
   };
 }
 
-export interface Asking {
+export interface PlanOptions {
   readonly payload?: Uint8Array;
   readonly client?: PeerName;
   readonly wallMs?: number;
@@ -68,15 +69,15 @@ export function rethrow(_method: string, error: unknown): never {
   throw error;
 }
 
-export function planToy(
-  object: ToyObject | undefined,
+export function planFake(
+  object: FakeObject | undefined,
   steps: readonly ObjectStep[],
-  asking: Asking = {},
+  options: PlanOptions = {},
 ): Promise<Plan> {
-  const { payload = new Uint8Array(0), client = CLIENT, wallMs = 0, name } = asking;
-  const { classes = OBJECT_CLASSES, onMethodError = rethrow } = asking;
-  const store = { ...toyStore(object ?? EMPTY_OBJECT), ...asking.store };
-  return plan(openToy(object, name), steps, payload, {
+  const { payload = new Uint8Array(0), client = CLIENT, wallMs = 0, name } = options;
+  const { classes = TEST_CLASSES, onMethodError = rethrow } = options;
+  const store = { ...fakeStore(object ?? EMPTY_OBJECT), ...options.store };
+  return plan(openFake(object, name), steps, payload, {
     store,
     classes,
     client,
@@ -85,16 +86,16 @@ export function planToy(
   });
 }
 
-/** To the letter of object-change.ts. */
+/** A literal implementation of the semantics in object-change.ts. */
 export function applyChange(
-  object: ToyObject | undefined,
+  object: FakeObject | undefined,
   change: Omit<ObjectChange, "version">,
   payload: readonly Uint8Array[],
-): ToyObject | undefined {
+): FakeObject | undefined {
   if (!change.exists) return undefined;
   const old = object === undefined || change.isFresh ? EMPTY_OBJECT : object;
   const data = new Uint8Array(change.size);
-  data.set(old.data.subarray(0, change.keeps));
+  data.set(old.data.subarray(0, change.keepBytes));
   const bytes = concatBytes(...payload);
   let taken = 0;
   for (const { offset, length } of change.writes) {
@@ -118,7 +119,7 @@ export function removeRange(
   }
 }
 
-export function setOrDelete<K, V>(map: Map<K, V>, key: K, value: V | undefined): void {
+function setOrDelete<K, V>(map: Map<K, V>, key: K, value: V | undefined): void {
   if (value === undefined) map.delete(key);
   else map.set(key, value);
 }

@@ -4,19 +4,19 @@ import { toHex } from "../../../cluster/base/bytes.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
-import { objectChange } from "../../../osd/message/object-change.ts";
+import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { isMutation, type Plan } from "../../../osd/op/plan.ts";
-import { applyChange, planToy, type ToyObject, VERSION } from "./fake-object.ts";
-import { twinPlan } from "./reference-model.ts";
+import { objectChange } from "../../../osd/types/object-change.ts";
+import { applyChange, type FakeObject, planFake, VERSION } from "./fake-object.ts";
+import { runModel } from "./reference-model.ts";
 
 const { KELP_LONG } = process.env;
 const RUNS = KELP_LONG ? 500_000 : 2_000;
 
-/** Old bytes are 1 to 100 and new ones more, so that what was written never looks like what was there. */
-const OLD_BYTE_MAX = 100;
+/** Initial bytes are at most this value and written bytes are above it, so they never collide. */
+const MAX_INITIAL_BYTE = 100;
 
-const place = fc.nat(12);
+const position = fc.nat(12);
 const size = fc.nat(6);
 const key = fc.constantFrom("", "a", "b", "ba", "c", "d").map((text) => Buffer.from(text));
 const name = fc.constantFrom("x", "y", "z");
@@ -37,8 +37,8 @@ const condition: fc.Arbitrary<ObjectStep> = fc.oneof(
   fc.record({ type: fc.constant("compareRow" as const), key, value: maybeValue }),
 );
 
-const question: fc.Arbitrary<ObjectStep> = fc.oneof(
-  fc.record({ type: fc.constant("read" as const), offset: place, length: size }),
+const query: fc.Arbitrary<ObjectStep> = fc.oneof(
+  fc.record({ type: fc.constant("read" as const), offset: position, length: size }),
   fc.record({ type: fc.constant("stat" as const) }),
   fc.record({ type: fc.constant("getAttributes" as const) }),
   fc.record({ type: fc.constant("getRows" as const), keys }),
@@ -47,12 +47,12 @@ const question: fc.Arbitrary<ObjectStep> = fc.oneof(
 
 const change: fc.Arbitrary<ObjectStep> = fc.oneof(
   fc.record({ type: fc.constant("create" as const), isExclusive: fc.boolean() }),
-  fc.record({ type: fc.constant("write" as const), offset: place, length: size }),
-  fc.record({ type: fc.constant("write" as const), offset: place, length: size }),
+  fc.record({ type: fc.constant("write" as const), offset: position, length: size }),
+  fc.record({ type: fc.constant("write" as const), offset: position, length: size }),
   fc.record({ type: fc.constant("writeFull" as const), length: size }),
   fc.record({ type: fc.constant("append" as const), length: size }),
-  fc.record({ type: fc.constant("zero" as const), offset: place, length: size }),
-  fc.record({ type: fc.constant("truncate" as const), size: place }),
+  fc.record({ type: fc.constant("zero" as const), offset: position, length: size }),
+  fc.record({ type: fc.constant("truncate" as const), size: position }),
   fc.record({ type: fc.constant("remove" as const) }),
   fc.record({
     type: fc.constant("setAttributes" as const),
@@ -66,24 +66,24 @@ const change: fc.Arbitrary<ObjectStep> = fc.oneof(
 
 const step = fc.oneof(
   { weight: 1, arbitrary: condition },
-  { weight: 5, arbitrary: question },
+  { weight: 5, arbitrary: query },
   { weight: 20, arbitrary: change },
 );
 
-const oldObject: fc.Arbitrary<ToyObject> = fc.record({
-  data: fc.uint8Array({ min: 1, max: OLD_BYTE_MAX, maxLength: 12 }),
+const oldObject: fc.Arbitrary<FakeObject> = fc.record({
+  data: fc.uint8Array({ min: 1, max: MAX_INITIAL_BYTE, maxLength: 12 }),
   attributes: fc.array(fc.tuple(name, value)).map((pairs) => new Map(pairs)),
   rows: fc.array(row).map((rows) => new Map(rows.map((each) => [toHex(each.key), each.value]))),
 });
 
-test("an operation does what its steps would do one after the other", async () => {
+test("a planned operation matches the reference model", async () => {
   const operation = fc.asyncProperty(
     fc.option(oldObject, { nil: undefined }),
     fc.array(step, { maxLength: 12 }),
     async (object, steps) => {
       const payload = payloadOf(steps);
-      const planned = await planToy(object, steps, { payload });
-      const expected = twinPlan(object, steps, payload);
+      const planned = await planFake(object, steps, { payload });
+      const expected = runModel(object, steps, payload);
       if ("code" in expected) {
         expect(planned).toMatchObject({ type: "failed", failure: expected });
         return;
@@ -101,7 +101,7 @@ test("an operation does what its steps would do one after the other", async () =
 function payloadOf(steps: readonly ObjectStep[]): Uint8Array {
   const lengths = steps.map((each) => (isWrite(each) ? each.length : 0));
   const total = lengths.reduce((sum, length) => sum + length, 0);
-  return Uint8Array.from({ length: total }, (_, index) => OLD_BYTE_MAX + 1 + index);
+  return Uint8Array.from({ length: total }, (_, index) => MAX_INITIAL_BYTE + 1 + index);
 }
 
 function isWrite(each: ObjectStep): each is Extract<ObjectStep, { type: "write" | "append" }> {
@@ -109,12 +109,12 @@ function isWrite(each: ObjectStep): each is Extract<ObjectStep, { type: "write" 
 }
 
 function expectChange(
-  before: ToyObject | undefined,
+  before: FakeObject | undefined,
   { change, payload, changedRows }: Extract<Plan, { type: "change" }>,
-  after: ToyObject | undefined,
+  after: FakeObject | undefined,
 ): void {
-  expect(shown(applyChange(before, change, payload))).toEqual(shown(after));
-  // It fits into its declaration.
+  expect(summarize(applyChange(before, change, payload))).toEqual(summarize(after));
+  // The change must be encodable.
   encode(objectChange, { version: VERSION, ...change });
   let end = -1;
   for (const { offset, length } of change.writes) {
@@ -124,17 +124,19 @@ function expectChange(
   }
   expect(end).toBeLessThanOrEqual(change.size);
   if (changedRows === undefined || after === undefined) return;
-  // All else is as it was, except the attributes.
+  // Apart from the listed omap keys and the xattrs, the object must be unchanged.
   const rows = new Map(before?.rows);
   for (const each of changedRows.map(toHex)) {
     const found = after.rows.get(each);
     if (found === undefined) rows.delete(each);
     else rows.set(each, found);
   }
-  expect(shown(before && { ...before, attributes: after.attributes, rows })).toEqual(shown(after));
+  expect(summarize(before && { ...before, attributes: after.attributes, rows })).toEqual(
+    summarize(after),
+  );
 }
 
-function shown(object: ToyObject | undefined): unknown {
+function summarize(object: FakeObject | undefined): unknown {
   if (object === undefined) return undefined;
   const texts = (map: ReadonlyMap<string, Uint8Array>) =>
     [...map].map(([each, bytes]) => `${each}=${toHex(bytes)}`).sort();

@@ -1,9 +1,11 @@
-/** Carries out steps one after the other on a plain object, without a thought for changes, stores or limits. */
+/**
+ * Reference model of the planner: applies steps directly to a plain object and ignores all limits.
+ */
 import { concatBytes, equalBytes, fromHex, toHex } from "../../../cluster/base/bytes.ts";
 import { isSameVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep, OperationFailure, StepResult } from "../../../cluster/message/osd-op.ts";
 import { isMutation } from "../../../osd/op/plan.ts";
-import { removeRange, type ToyObject, VERSION } from "./fake-object.ts";
+import { type FakeObject, removeRange, VERSION } from "./fake-object.ts";
 
 type State = {
   data: Uint8Array;
@@ -13,35 +15,35 @@ type State = {
 
 const blank = (): State => ({ data: new Uint8Array(0), attributes: new Map(), rows: new Map() });
 
-export type TwinOutcome =
-  | { object: ToyObject | undefined; results: StepResult[]; data: Uint8Array[] }
+export type ModelOutcome =
+  | { object: FakeObject | undefined; results: StepResult[]; data: Uint8Array[] }
   | { code: OperationFailure; step: number };
 
-export function twinPlan(
-  before: ToyObject | undefined,
+export function runModel(
+  before: FakeObject | undefined,
   steps: readonly ObjectStep[],
   payload: Uint8Array,
-): TwinOutcome {
+): ModelOutcome {
   const isChange = isMutation(steps, new Map());
-  const twin = new Twin(before, payload, isChange);
+  const model = new ObjectModel(before, payload, isChange);
   const results: StepResult[] = [];
   for (const [index, step] of steps.entries()) {
-    const result = twin.run(step);
+    const result = model.run(step);
     if (typeof result === "string") return { code: result, step: index };
     results.push(result ?? { type: "done" });
   }
-  return { object: twin.object, results, data: twin.read };
+  return { object: model.object, results, data: model.read };
 }
 
-class Twin {
+class ObjectModel {
   readonly read: Uint8Array[] = [];
-  readonly #before: ToyObject | undefined;
+  readonly #before: FakeObject | undefined;
   #payload: Uint8Array;
   object: State | undefined;
 
   readonly #isChange: boolean;
 
-  constructor(before: ToyObject | undefined, payload: Uint8Array, isChange: boolean) {
+  constructor(before: FakeObject | undefined, payload: Uint8Array, isChange: boolean) {
     this.#isChange = isChange;
     this.#before = before;
     this.#payload = payload;
@@ -68,25 +70,26 @@ class Twin {
         return isSame(object?.rows.get(toHex(step.key)), step.value) ? undefined : "MISMATCH";
       case "create":
         if (step.isExclusive && object !== undefined) return "EXISTS";
-        this.#made();
+        this.#getOrCreate();
         return undefined;
       case "write":
         this.#write(step.offset, step.length);
         return undefined;
       case "writeFull":
-        this.#made().data = new Uint8Array(0);
+        this.#getOrCreate().data = new Uint8Array(0);
         this.#write(0, step.length);
         return undefined;
       case "append":
-        this.#write(this.#made().data.byteLength, step.length);
+        this.#write(this.#getOrCreate().data.byteLength, step.length);
         return undefined;
       case "setAttributes":
-        for (const [name, value] of step.attributes) this.#made().attributes.set(name, value);
-        this.#made();
+        for (const [name, value] of step.attributes)
+          this.#getOrCreate().attributes.set(name, value);
+        this.#getOrCreate();
         return undefined;
       case "setRows":
-        for (const { key, value } of step.rows) this.#made().rows.set(toHex(key), value);
-        this.#made();
+        for (const { key, value } of step.rows) this.#getOrCreate().rows.set(toHex(key), value);
+        this.#getOrCreate();
         return undefined;
     }
     return object === undefined ? "NOT_FOUND" : this.#runOn(object, step);
@@ -144,16 +147,16 @@ class Twin {
         removeRange(object.rows, step);
         return undefined;
     }
-    throw new Error(`the twin knows no ${step.type}`);
+    throw new Error(`the reference model does not implement ${step.type}`);
   }
 
-  #made(): State {
+  #getOrCreate(): State {
     this.object ??= blank();
     return this.object;
   }
 
   #write(offset: number, length: number): void {
-    const object = this.#made();
+    const object = this.#getOrCreate();
     const bytes = this.#payload.subarray(0, length);
     this.#payload = this.#payload.subarray(length);
     if (length === 0) return;

@@ -1,19 +1,182 @@
-import { expect, test } from "vitest";
-import type { ObjectDraft } from "../../../osd/op/object-draft.ts";
-import { handle, handles, type StepHandlers } from "../../../osd/op/step-handlers.ts";
+import { describe, expect, test } from "vitest";
+import { epoch } from "../../../cluster/base/ids.ts";
+import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
+import {
+  MAX_OBJECT_SIZE,
+  MAX_OMAP_ENTRIES,
+  type ObjectStep,
+} from "../../../cluster/message/osd-op.ts";
+import { PayloadReader } from "../../../osd/op/step-handlers.ts";
+import { EMPTY_OBJECT, planFake, VERSION } from "./fake-object.ts";
 
-const HANDLERS: StepHandlers<"truncate" | "append", string, [by: string]> = {
-  truncate: (_, { size }, by) => `${by} truncates to ${size}`,
-  append: (_, { length }, by) => `${by} appends ${length}`,
-};
+const from = Buffer.from("");
 
-test("a step goes to the handler of its type", () => {
-  const draft = {} as ObjectDraft;
-  expect(handle(HANDLERS, draft, { type: "truncate", size: 3 }, "a")).toBe("a truncates to 3");
-  expect(handle(HANDLERS, draft, { type: "append", length: 4 }, "b")).toBe("b appends 4");
+describe("steps that create a missing object", () => {
+  test.each<ObjectStep>([
+    { type: "create", isExclusive: true },
+    { type: "create", isExclusive: false },
+    { type: "write", offset: 0, length: 0 },
+    { type: "writeFull", length: 0 },
+    { type: "append", length: 0 },
+    { type: "setAttributes", attributes: new Map() },
+    { type: "setRows", rows: [] },
+  ])("$type", async (step) => {
+    const planned = await planFake(undefined, [step]);
+    expect(planned).toMatchObject({ type: "change", change: { exists: true, size: 0 } });
+  });
 });
 
-test("a table handles only the types that it has", () => {
-  expect(handles(HANDLERS, { type: "append", length: 4 })).toBe(true);
-  expect(handles(HANDLERS, { type: "remove" })).toBe(false);
+describe("steps that require the object to exist", () => {
+  test.each<ObjectStep>([
+    { type: "zero", offset: 0, length: 1 },
+    { type: "truncate", size: 1 },
+    { type: "remove" },
+    { type: "removeAttributes", names: [] },
+    { type: "removeRows", keys: [] },
+    { type: "removeRange", from },
+  ])("$type", async (step) => {
+    expect(await planFake(undefined, [step])).toMatchObject({ failure: { code: "NOT_FOUND" } });
+    const removed = await planFake(EMPTY_OBJECT, [{ type: "remove" }, step]);
+    expect(removed).toMatchObject({ failure: { code: "NOT_FOUND", step: 1 } });
+    expect(await planFake(EMPTY_OBJECT, [step])).toMatchObject({ type: "change" });
+  });
+});
+
+test("an exclusive create fails if the object exists", async () => {
+  const create: ObjectStep = { type: "create", isExclusive: true };
+  expect(await planFake(EMPTY_OBJECT, [create])).toMatchObject({ failure: { code: "EXISTS" } });
+  expect(await planFake(EMPTY_OBJECT, [{ type: "remove" }, create])).toMatchObject({
+    change: { exists: true, isFresh: true },
+  });
+});
+
+test("an offset beyond the maximum size fails even for an empty write", async () => {
+  const step: ObjectStep = { type: "write", offset: MAX_OBJECT_SIZE + 1, length: 0 };
+  expect(await planFake(undefined, [step])).toMatchObject({
+    failure: {
+      code: "INVALID",
+      detail: expect.stringContaining("offset too large: 134217729 bytes"),
+    },
+  });
+});
+
+test("one operation can read the size, xattrs and omap", async () => {
+  const key = Buffer.from("k");
+  const value = Buffer.from("v");
+  const attributes = new Map([["a", value]]);
+  const object = { data: value, attributes, rows: new Map([[key.toString("hex"), value]]) };
+  const planned = await planFake(object, [
+    { type: "stat" },
+    { type: "getAttributes" },
+    { type: "getRows", keys: [Buffer.from("j"), key] },
+    { type: "getRange", from, limit: 10 },
+  ]);
+  const rows = { type: "rows", rows: [{ key, value }], isComplete: true };
+  expect(planned).toMatchObject({
+    type: "read",
+    results: [
+      { type: "stat", size: 1, version: VERSION },
+      { type: "attributes", attributes },
+      rows,
+      rows,
+    ],
+  });
+});
+
+test("a stat sees the effect of an earlier write", async () => {
+  const steps: ObjectStep[] = [{ type: "append", length: 3 }, { type: "stat" }];
+  const planned = await planFake(undefined, steps, { payload: new Uint8Array(3) });
+  const stat = { type: "stat", size: 3, version: VERSION_ZERO };
+  expect(planned).toMatchObject({ results: [{ type: "done" }, stat] });
+});
+
+describe("reads of a missing object fail with NOT_FOUND", () => {
+  test.each<ObjectStep>([
+    { type: "stat" },
+    { type: "getAttributes" },
+    { type: "getRows", keys: [] },
+    { type: "getRange", from, limit: 1 },
+    { type: "read", offset: 0, length: 1 },
+  ])("$type", async (step) => {
+    const planned = await planFake(undefined, [step]);
+    expect(planned).toMatchObject({ failure: { code: "NOT_FOUND" } });
+  });
+});
+
+test("omap reads are limited to the maximum number of entries", async () => {
+  const keys = Array.from({ length: MAX_OMAP_ENTRIES + 1 }, (_, index) =>
+    Buffer.of(index >> 8, index),
+  );
+  const rows = new Map(keys.map((key) => [key.toString("hex"), from]));
+  const object = { ...EMPTY_OBJECT, rows };
+  expect(await planFake(object, [{ type: "getRows", keys }])).toMatchObject({
+    failure: { code: "INVALID", detail: "step too large: 10001 omap entries (limit 10000)" },
+  });
+  const planned = await planFake(object, [{ type: "getRange", from, limit: 2 ** 32 - 1 }]);
+  expect(planned).toMatchObject({
+    results: [{ isComplete: false, rows: { length: MAX_OMAP_ENTRIES } }],
+  });
+});
+
+const [one, two] = [Buffer.from("1"), Buffer.from("2")];
+const OBJECT = {
+  ...EMPTY_OBJECT,
+  attributes: new Map([["a", one]]),
+  rows: new Map([[Buffer.from("k").toString("hex"), one]]),
+};
+const older = { epoch: epoch(3), number: 16 };
+const attribute = (name: string, value?: Uint8Array): ObjectStep => ({
+  type: "compareAttribute",
+  name,
+  value,
+});
+const row = (key: string, value?: Uint8Array): ObjectStep => ({
+  type: "compareRow",
+  key: Buffer.from(key),
+  value,
+});
+
+test.each<[ObjectStep, boolean, string | undefined]>([
+  [{ type: "assertExists" }, true, undefined],
+  [{ type: "assertExists" }, false, "NOT_FOUND: object does not exist"],
+  [{ type: "assertAbsent" }, true, "EXISTS: object already exists"],
+  [{ type: "assertAbsent" }, false, undefined],
+  [{ type: "assertVersion", version: VERSION }, true, undefined],
+  [
+    { type: "assertVersion", version: older },
+    true,
+    "MISMATCH: object version is 3'17, expected 3'16",
+  ],
+  [{ type: "assertVersion", version: VERSION_ZERO }, false, undefined],
+  [attribute("a", one), true, undefined],
+  [attribute("a", two), true, 'MISMATCH: xattr "a" has a different value'],
+  [attribute("a"), true, 'MISMATCH: xattr "a" already exists'],
+  [attribute("b", one), true, 'MISMATCH: xattr "b" does not exist'],
+  [attribute("b"), true, undefined],
+  [attribute("b"), false, undefined],
+  [row("k", one), true, undefined],
+  [row("k", two), true, 'MISMATCH: omap key "k" has a different value'],
+  [row("k"), true, 'MISMATCH: omap key "k" already exists'],
+  [row("l", one), false, 'MISMATCH: omap key "l" does not exist'],
+  [row("l"), false, undefined],
+])("condition %j (object exists: %s)", async (step, exists, expected) => {
+  const planned = await planFake(exists ? OBJECT : undefined, [step]);
+  const failure = planned.type === "failed" ? planned.failure : undefined;
+  expect(failure && `${failure.code}: ${failure.detail}`).toBe(expected);
+});
+
+test("PayloadReader returns consecutive slices without copying", () => {
+  const payload = Uint8Array.of(1, 2, 3);
+  const reader = new PayloadReader(payload);
+  expect(reader.take(2)).toEqual(Uint8Array.of(1, 2));
+  expect(reader.take(0)).toEqual(Uint8Array.of());
+  expect(reader.take(1).buffer).toBe(payload.buffer);
+  expect(() => reader.finish()).not.toThrow();
+});
+
+test("PayloadReader rejects a payload that is too short or too long", () => {
+  const reader = new PayloadReader(Uint8Array.of(1, 2, 3));
+  reader.take(1);
+  expect(() => reader.take(3)).toThrow("writes 3 bytes but only 2 remain");
+  expect(() => reader.finish()).toThrow("2 bytes that no step writes");
 });

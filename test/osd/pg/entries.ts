@@ -1,18 +1,18 @@
-/** Versions and log entries in short, for tests. */
+/** Shorthand constructors for object versions and log entries. */
 import { epoch } from "../../../cluster/base/ids.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 
-import type { LogEntry } from "../../../osd/pg/state/log-entry.ts";
+import type { LogEntry } from "../../../osd/types/log-entry.ts";
 
-/** As it is printed: v("3'7"). */
+/** Parses the printed form, as in v("3'7"). */
 export function v(text: string): ObjectVersion {
-  const [of = "", number = ""] = text.split("'");
-  return { epoch: epoch(Number(of)), number: Number(number) };
+  const [epochText = "", number = ""] = text.split("'");
+  return { epoch: epoch(Number(epochText)), number: Number(number) };
 }
 
-/** A write of a small object that changed anything about it, unless said otherwise. */
-export function entry(version: string, given: Partial<LogEntry> = {}): LogEntry {
-  const object = given.object ?? "o";
+/** A log entry for a full write of object "o", with the given overrides. */
+export function entry(version: string, overrides: Partial<LogEntry> = {}): LogEntry {
+  const object = overrides.object ?? "o";
   return {
     version: v(version),
     prior: VERSION_ZERO,
@@ -24,11 +24,11 @@ export function entry(version: string, given: Partial<LogEntry> = {}): LogEntry 
     rows: undefined,
     objects: 0,
     bytes: 0,
-    ...given,
+    ...overrides,
   };
 }
 
-/** Any will do, as long as it is always the same. */
+/** An arbitrary deterministic hash (FNV-1a). */
 export function hashOf(object: string): number {
   let hash = 0x811c_9dc5;
   for (const char of object) hash = Math.imul(hash ^ char.charCodeAt(0), 0x0100_0193) >>> 0;

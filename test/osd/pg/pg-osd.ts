@@ -1,4 +1,7 @@
-/** A process of a PgWorld: what an OSD is apart from its place in the cluster. */
+/**
+ * One OSD of a PgCluster: real PGs, dispatcher and object store, without membership or heartbeats.
+ */
+
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type Epoch, type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
@@ -6,47 +9,50 @@ import { loadConfig } from "../../../cluster/config/config.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
+import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { EMPTY_MAP } from "../../../cluster/map/osd-map-delta.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
-import { messageSize } from "../../../cluster/net/outgoing.ts";
 import type {
-  Outgoing,
-  Received,
+  InboundMessage,
+  OutboundMessage,
   RequestContext,
   Transport,
 } from "../../../cluster/net/transport.ts";
-import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
-import { Dispatch } from "../../../osd/daemon/dispatch.ts";
-import { LEASE_MS, LeaseBook } from "../../../osd/daemon/leases.ts";
+import { messageSize } from "../../../cluster/net/transport.ts";
+import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { osdConfig } from "../../../osd/config/osd-config.ts";
+import { Dispatcher } from "../../../osd/daemon/dispatcher.ts";
+import { LEASE_MS, LeaseTable } from "../../../osd/daemon/leases.ts";
 import { loadMap } from "../../../osd/daemon/map-store.ts";
-import { osdConfig } from "../../../osd/daemon/osd-config.ts";
-import { OsdWork } from "../../../osd/daemon/osd-work.ts";
-import { Maps, PeerCalls } from "../../../osd/daemon/peer-calls.ts";
-import { Pgs } from "../../../osd/daemon/pgs.ts";
+import { OsdActivity } from "../../../osd/daemon/osd-activity.ts";
+import { MapTracker, PeerClient } from "../../../osd/daemon/peer-client.ts";
+import { PgRegistry } from "../../../osd/daemon/pg-registry.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { isMutation, plan } from "../../../osd/op/plan.ts";
 import type { PgHost } from "../../../osd/pg/backend/pg-host.ts";
-import { loadCopies } from "../../../osd/pg/state/local-pg.ts";
-import { PG_ROWS } from "../../../osd/pg/state/pg-rows.ts";
+import { loadLocalPgs } from "../../../osd/pg/state/local-pg.ts";
+import { ALL_PG_KEYS } from "../../../osd/pg/state/pg-keys.ts";
 import { Reservations } from "../../../osd/scheduler/reservations.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
-import { Incarnation } from "../../sim/incarnation.ts";
-import type { Scheduler } from "../../sim/scheduler.ts";
+import { Incarnation } from "../../sim/engine/incarnation.ts";
+import type { Scheduler } from "../../sim/engine/scheduler.ts";
+import { TEST_CLASSES } from "../class/fixtures/classes.ts";
 import { rethrow } from "../op/fake-object.ts";
 import { storedJournalFile } from "../store/stored-journal-file.ts";
 
 const TICK_MS = 100;
 const SYNC_MS = 1;
 
-export interface Request {
+export interface WireMessage {
   readonly message: OsdMessage;
   readonly payload: Uint8Array;
 }
 
-/** What is on the disk of an OSD. Batches take their time, and go with the process that wrote them. */
-export class StoredRows {
+/**
+ * An OSD's disk. Batches take virtual time, and those in flight are lost when the OSD is killed.
+ */
+export class FakeDisk {
   readonly meta: SlowStore;
   readonly extents: SlowStore;
   readonly journal: SlowStore;
@@ -57,16 +63,16 @@ export class StoredRows {
     this.journal = new SlowStore(scheduler);
   }
 
-  drop(): void {
-    this.meta.drop();
-    this.extents.drop();
-    this.journal.drop();
+  dropInFlight(): void {
+    this.meta.dropInFlight();
+    this.extents.dropInFlight();
+    this.journal.dropInFlight();
   }
 }
 
 class SlowStore extends MemoryStore {
   readonly #scheduler: Scheduler;
-  #process = 0;
+  #generation = 0;
 
   constructor(scheduler: Scheduler) {
     super();
@@ -74,180 +80,185 @@ class SlowStore extends MemoryStore {
   }
 
   override batch(writes: readonly Write[]): Promise<void> {
-    const process = this.#process;
+    const process = this.#generation;
     return new Promise((resolve) => {
       this.#scheduler.after(SYNC_MS, () => {
-        if (process === this.#process) void super.batch(writes).then(resolve);
+        if (process === this.#generation) void super.batch(writes).then(resolve);
       });
     });
   }
 
-  drop(): void {
-    this.#process += 1;
+  dropInFlight(): void {
+    this.#generation += 1;
   }
 }
 
-/** What the process has around it. */
-export interface Surroundings {
+/** The network and controller, as seen by a PgOsd. */
+export interface OsdEnvironment {
   readonly scheduler: Scheduler;
   readonly options: {
     readonly logEntries?: number;
   };
-  /** Resolves when background work may go on. */
+  /** Resolves when the scheduler admits background work (recovery, backfill or scrub). */
   admit(): Promise<void>;
-  send(from: PeerName, to: OsdId, request: Request): void;
-  /** Undefined if there is no answer in time, or a way is lost. */
+  send(from: PeerName, to: OsdId, request: WireMessage): void;
+  /** Resolves to undefined on a timeout, including when a message is dropped. */
   request(
     from: PeerName,
     to: OsdId,
-    request: Request,
+    request: WireMessage,
     timeoutMs: number,
-  ): Promise<Request | undefined>;
-  askUpThru(osd: OsdId, since: Epoch): void;
-  askPgTemp(pg: PgId, osds: readonly OsdId[]): void;
-  tellCreated(pg: PgId): void;
+  ): Promise<WireMessage | undefined>;
+  requestUpThru(osd: OsdId, since: Epoch): void;
+  requestPgTemp(pg: PgId, osds: readonly OsdId[]): void;
+  reportCreated(pg: PgId): void;
   fail(error: unknown): void;
 }
 
 interface PgOsdOptions {
-  readonly world: Surroundings;
+  readonly cluster: OsdEnvironment;
   readonly id: OsdId;
   readonly nonce: number;
-  readonly disk: StoredRows;
+  readonly disk: FakeDisk;
 }
 
 export class PgOsd {
   readonly id: OsdId;
-  readonly pgs: Pgs;
+  readonly pgs: PgRegistry;
   readonly store: KvObjectStore;
-  readonly dispatch: Dispatch;
-  readonly peers: PeerCalls;
-  /** Its clock, and what stops and ends it. */
-  readonly life: Incarnation;
-  readonly leases = new LeaseBook();
-  readonly work: OsdWork;
+  readonly dispatcher: Dispatcher;
+  readonly peers: PeerClient;
+  /** The simulated process: its clock, and controls to pause and kill it. */
+  readonly incarnation: Incarnation;
+  readonly leases = new LeaseTable();
+  readonly activity: OsdActivity;
   readonly #options: PgOsdOptions;
-  readonly #maps: Maps;
+  readonly #maps: MapTracker;
   readonly #name: PeerName;
 
   static async start(options: PgOsdOptions): Promise<PgOsd> {
-    const { world, disk } = options;
+    const { cluster, disk } = options;
     const { meta, extents } = disk;
     const space = async () => ({ totalBytes: 1 << 30, usedBytes: 0 });
     const journal = storedJournalFile(disk.journal);
-    const store = await openObjectStore({ meta, extents, journal, space });
+    const store = await openObjectStore({ meta, blobs: new KvBlobStore(extents), journal, space });
     const { map, mapStore } = await loadMap(store);
-    const { nowMs } = world.scheduler;
-    const copies = await loadCopies(store.scanRows(PG_ROWS), nowMs);
-    return new PgOsd(options, store, { map: map ?? EMPTY_MAP, mapStore, copies });
+    const { nowMs } = cluster.scheduler;
+    const localPgs = await loadLocalPgs(store.scanRows(ALL_PG_KEYS), nowMs);
+    return new PgOsd(options, store, { map: map ?? EMPTY_MAP, mapStore, localPgs });
   }
 
   private constructor(
     options: PgOsdOptions,
     store: KvObjectStore,
-    known: Pick<ConstructorParameters<typeof Pgs>[0], "map" | "mapStore" | "copies">,
+    stored: Pick<ConstructorParameters<typeof PgRegistry>[0], "map" | "mapStore" | "localPgs">,
   ) {
-    const { world, id: self, nonce } = options;
+    const { cluster, id: self, nonce } = options;
     const clock = new Incarnation({
-      scheduler: world.scheduler,
+      scheduler: cluster.scheduler,
       skew: { startMs: 0, driftPpm: 0, wallOffsetMs: 0 },
-      bug: (error) => world.fail(error),
+      onError: (error) => cluster.fail(error),
     });
-    this.life = clock;
+    this.incarnation = clock;
     this.#options = options;
     this.id = self;
     this.store = store;
     this.#name = peerName(`osd.${self}`);
-    const maps = new Maps(known.map, clock);
+    const maps = new MapTracker(stored.map, clock);
     this.#maps = maps;
     const transport = this.#transport();
-    const peers = new PeerCalls({ self, nonce, clock, log: SILENT_LOG, transport, maps });
+    const peers = new PeerClient({ self, nonce, clock, log: SILENT_LOG, transport, maps });
     this.peers = peers;
     const host = this.#host();
-    this.pgs = new Pgs({
+    this.pgs = new PgRegistry({
       host,
       clock,
-      ...known,
+      ...stored,
       isUpIn: (map) => map.osds.get(self)?.nonce === nonce && map.osds.get(self)?.up === true,
     });
     const reservations = {
       backfill: new Reservations(() => 1, clock),
       scrub: new Reservations(() => 1, clock),
     };
-    this.work = new OsdWork({ clock, settings: host.settings });
-    const { pgs, leases, work } = this;
-    const parts = { host, maps, peers, pgs, leases, work, reservations };
-    this.dispatch = new Dispatch(parts);
+    this.activity = new OsdActivity({ clock, settings: host.settings });
+    const { pgs, leases, activity } = this;
+    const services = { host, maps, peers, pgs, leases, activity, reservations };
+    this.dispatcher = new Dispatcher(services);
     this.#tick();
   }
 
   get isAlive(): boolean {
-    return this.life.isAlive;
+    return this.incarnation.isAlive;
   }
 
   get map(): OsdMap {
     return this.#maps.map;
   }
 
-  follow(map: OsdMap, record: EpochRecord | undefined): void {
-    this.peers.follow(map);
-    this.#maps.advance(map, () => this.pgs.follow(map, record));
+  advanceMap(map: OsdMap, record: EpochRecord | undefined): void {
+    this.peers.updateRoutes(map);
+    this.#maps.advance(map, () => this.pgs.advanceMap(map, record));
   }
 
   kill(): void {
-    this.life.die();
-    this.#options.disk.drop();
-    for (const pg of this.pgs) pg.rest();
+    this.incarnation.kill();
+    this.#options.disk.dropInFlight();
+    for (const pg of this.pgs) pg.endInterval();
   }
 
-  receive(received: Received<OsdMessage>): void {
-    this.life.run(() => void this.dispatch.receive(received));
+  receive(received: InboundMessage<OsdMessage>): void {
+    this.incarnation.run(() => void this.dispatcher.receive(received));
   }
 
-  async answer(received: Received<OsdMessage>, context: RequestContext): Promise<Request> {
-    return whole(await this.life.call(() => this.dispatch.answer(received, context)));
+  async handleRequest(
+    received: InboundMessage<OsdMessage>,
+    context: RequestContext,
+  ): Promise<WireMessage> {
+    return toWireMessage(
+      await this.incarnation.call(() => this.dispatcher.handleRequest(received, context)),
+    );
   }
 
   #tick(): void {
-    const { life: clock } = this;
+    const { incarnation: clock } = this;
     for (const pg of this.pgs) {
       pg.tick(clock.nowMs());
-      if (pg.leader?.phase === "active")
-        this.#renew(membersOf(pg.leader.interval.situation.acting));
+      if (pg.primary?.phase === "active")
+        this.#renewLeases(membersOf(pg.primary.interval.mapping.acting));
     }
     clock.after(TICK_MS, () => this.#tick());
   }
 
-  #renew(members: readonly OsdId[]): void {
-    const askedMs = this.life.nowMs();
-    const question = { type: "lease", sender: this.peers.sender } as const;
+  #renewLeases(members: readonly OsdId[]): void {
+    const requestedMs = this.incarnation.nowMs();
+    const request = { type: "lease", sender: this.peers.sender } as const;
     for (const osd of members) {
       if (osd === this.id) continue;
-      void this.peers.question(osd, question, "leased", LEASE_MS / 2).then((answer) => {
-        if (answer !== undefined) this.leases.took(osd, askedMs, answer);
+      void this.peers.callOnce(osd, request, "leased", LEASE_MS / 2).then((response) => {
+        if (response !== undefined) this.leases.recordLease(osd, requestedMs, response);
       });
     }
   }
 
   #transport(): Transport<OsdMessage> {
-    const { world } = this.#options;
+    const { cluster } = this.#options;
     const self = this.#name;
-    const numberOf = (peer: PeerName): OsdId => Number(peer.slice("osd.".length)) as OsdId;
+    const osdIdOf = (peer: PeerName): OsdId => Number(peer.slice("osd.".length)) as OsdId;
     return {
       self,
       route: () => {},
       send: (peer, outgoing) => {
-        if (this.isAlive) world.send(self, numberOf(peer), whole(outgoing));
+        if (this.isAlive) cluster.send(self, osdIdOf(peer), toWireMessage(outgoing));
         return true;
       },
       request: async (peer, outgoing, { timeoutMs = 30_000, signal } = {}) => {
-        const answering = world.request(self, numberOf(peer), whole(outgoing), timeoutMs);
+        const pending = cluster.request(self, osdIdOf(peer), toWireMessage(outgoing), timeoutMs);
         const aborted = new Promise<undefined>((resolve) => {
           signal?.addEventListener("abort", () => resolve(undefined), { once: true });
         });
-        const answer = await this.life.pass(Promise.race([answering, aborted]));
-        if (answer === undefined) throw new ClusterError("TIMEOUT", "no answer in time");
-        return { from: peer, ...answer };
+        const response = await this.incarnation.gate(Promise.race([pending, aborted]));
+        if (response === undefined) throw new ClusterError("TIMEOUT", "request timed out");
+        return { from: peer, ...response };
       },
       close: async () => {},
     };
@@ -255,10 +266,10 @@ export class PgOsd {
 
   #host(): PgHost {
     const { id: self } = this;
-    const { world } = this.#options;
+    const { cluster } = this.#options;
     const [maps, peers, store] = [this.#maps, this.peers, this.store];
-    const classes = OBJECT_CLASSES;
-    const { logEntries = 1_000 } = world.options;
+    const classes = TEST_CLASSES;
+    const { logEntries = 1_000 } = cluster.options;
     const settings = {
       ...loadConfig(osdConfig, {}).values,
       pgLogEntries: logEntries,
@@ -267,7 +278,7 @@ export class PgOsd {
     };
     return {
       self,
-      clock: this.life,
+      clock: this.incarnation,
       log: SILENT_LOG,
       store,
       settings,
@@ -288,32 +299,32 @@ export class PgOsd {
       get sender() {
         return peers.sender;
       },
-      nextMap: (withinMs) => maps.nextWithin(withinMs),
-      ask: (interval, osd, question, type, payload) =>
-        peers.ask(interval, osd, question, type, payload),
+      waitForMap: (withinMs) => maps.waitForNextMap(withinMs),
+      call: (interval, osd, request, type, payload) =>
+        peers.call(interval, osd, request, type, payload),
       send: (osd, message, payload) => peers.send(osd, message, payload),
-      askUpThru: (since) => world.askUpThru(self, since),
-      askPgTemp: (pg, osds) => world.askPgTemp(pg, osds),
-      tellCreated: (pg) => world.tellCreated(pg),
+      requestUpThru: (since) => cluster.requestUpThru(self, since),
+      requestPgTemp: (pg, osds) => cluster.requestPgTemp(pg, osds),
+      reportCreated: (pg) => cluster.reportCreated(pg),
       leaseUntilMs: (members, since) =>
         this.leases.untilMs(members, { since, mapEpoch: maps.map.epoch }),
       grantedUntilMs: (osd) => this.leases.grantedUntilMs(osd),
-      renewLeases: (members) => this.#renew(members),
-      admit: () => world.admit(),
-      committed: () => {},
-      spent: () => {},
-      recovered: () => {},
+      renewLeases: (members) => this.#renewLeases(members),
+      admit: () => cluster.admit(),
+      recordCommit: () => {},
+      charge: () => {},
+      recordRecovery: () => {},
       reserve: async () => () => {},
-      forget: (pg) => this.pgs.forget(pg),
+      unregisterPg: (pg) => this.pgs.unregister(pg),
       fail: (error) => {
-        if (this.isAlive) world.fail(error);
+        if (this.isAlive) cluster.fail(error);
       },
     };
   }
 }
 
-/** As it arrives: what does not fit into a message fails here as it would there. */
-function whole(outgoing: Outgoing<OsdMessage>): Request {
+/** Flattens the payload, and throws if the message would be too large for the real transport. */
+function toWireMessage(outgoing: OutboundMessage<OsdMessage>): WireMessage {
   messageSize(osdRegistry, outgoing);
   const { message, payload = new Uint8Array(0) } = outgoing;
   return { message, payload: payload instanceof Uint8Array ? payload : Buffer.concat(payload) };

@@ -1,6 +1,7 @@
 /**
- * Clients append to objects while OSDs are killed, come back, are taken out and lose messages. What was acknowledged is there
- * once, for ever, and when all is well again every copy is the same.
+ * Clients append to objects while OSDs are killed, restarted and marked out, and messages are
+ * dropped. Every acknowledged append must appear exactly once, and all replicas must be equal after
+ * recovery.
  */
 import { expect, test } from "vitest";
 import type { OsdId } from "../../../cluster/base/ids.ts";
@@ -14,7 +15,7 @@ import {
 } from "../../../cluster/base/prng.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { PgWorld } from "./pg-world.ts";
+import { PgCluster } from "./pg-cluster.ts";
 
 const { KELP_LONG } = process.env;
 const SEEDS = KELP_LONG ? 2_000 : 4;
@@ -24,12 +25,12 @@ class Client {
   readonly acknowledged = new Map(OBJECTS.map((object) => [object, [] as string[]]));
   readonly tried = new Set<string>();
   isStopped = false;
-  readonly #world: PgWorld;
+  readonly #cluster: PgCluster;
   readonly #prng: Prng;
   readonly #name: string;
 
-  constructor(world: PgWorld, prng: Prng, name: string) {
-    this.#world = world;
+  constructor(cluster: PgCluster, prng: Prng, name: string) {
+    this.#cluster = cluster;
     this.#prng = prng;
     this.#name = name;
   }
@@ -37,14 +38,14 @@ class Client {
   async run(): Promise<void> {
     for (let number = 1; !this.isStopped; number++) {
       const object = randomPick(this.#prng, OBJECTS);
-      const asked = { client: `client.${this.#name}`, number };
+      const options = { client: `client.${this.#name}`, number };
       const known = this.acknowledged.get(object) as string[];
-      if (randomChance(this.#prng, 0.3)) await this.#read(object, [...known], asked);
+      if (randomChance(this.#prng, 0.3)) await this.#read(object, [...known], options);
       else {
         const data = `${this.#name}${number},`;
         this.tried.add(data);
         const append = [{ type: "append", length: data.length }] as const;
-        const { type } = await this.#world.operate(object, append, { ...asked, data });
+        const { type } = await this.#cluster.operate(object, append, { ...options, data });
         if (type === "operated") known.push(data);
       }
     }
@@ -53,13 +54,13 @@ class Client {
   async #read(
     object: string,
     known: readonly string[],
-    asked: { client: string; number: number },
+    options: { client: string; number: number },
   ): Promise<void> {
     const read = [{ type: "read", offset: 0, length: 1 << 20 }] as const;
-    const answer = await this.#world.operate(object, read, asked);
-    // An object that its last holders alone have is not shown at all.
-    if (answer.type === "failed" && answer.code === "UNFOUND") return;
-    expect(missingIn(partsOf(answer.text), known)).toEqual([]);
+    const response = await this.#cluster.operate(object, read, options);
+    // The object is unfound while all OSDs with its latest version are down.
+    if (response.type === "failed" && response.code === "UNFOUND") return;
+    expect(missingIn(partsOf(response.text), known)).toEqual([]);
   }
 }
 
@@ -67,63 +68,67 @@ function partsOf(text: string): string[] {
   return text.match(/[^,]+,/g) ?? [];
 }
 
-/** There can be thousands, so not each is compared with all. */
+/** Uses a set, because there can be thousands of parts. */
 function missingIn(parts: readonly string[], expected: Iterable<string>): string[] {
-  const there = new Set(parts);
-  return [...expected].filter((part) => !there.has(part));
+  const found = new Set(parts);
+  return [...expected].filter((part) => !found.has(part));
 }
 
-/** One thing that goes wrong, or right again. */
-async function disturb(world: PgWorld, prng: Prng, gone: Set<OsdId>): Promise<void> {
-  const id = randomPick(prng, [...world.map.osds.keys()]);
-  const what = randomInt(prng, 8);
-  if (what < 3 && !gone.has(id)) {
-    gone.add(id);
-    world.kill(id);
-    await world.pass(randomPick(prng, [0, 1, 3_000]));
-    world.markDown(id);
-  } else if (what < 6 && gone.size > 0) {
-    const back = randomPick(prng, [...gone]);
-    gone.delete(back);
-    await world.restart(back);
-  } else if (what === 6) world.setWeight(id, randomChance(prng, 0.4) ? 0 : WEIGHT_ONE);
+/** Injects or heals one fault. */
+async function injectFault(cluster: PgCluster, prng: Prng, stopped: Set<OsdId>): Promise<void> {
+  const id = randomPick(prng, [...cluster.map.osds.keys()]);
+  const fault = randomInt(prng, 8);
+  if (fault < 3 && !stopped.has(id)) {
+    stopped.add(id);
+    cluster.kill(id);
+    await cluster.advance(randomPick(prng, [0, 1, 3_000]));
+    cluster.markDown(id);
+  } else if (fault < 6 && stopped.size > 0) {
+    const back = randomPick(prng, [...stopped]);
+    stopped.delete(back);
+    await cluster.restart(back);
+  } else if (fault === 6) cluster.setWeight(id, randomChance(prng, 0.4) ? 0 : WEIGHT_ONE);
   else {
     const share = randomChance(prng, 0.5) ? 0 : 0.05;
-    world.loses = () => randomChance(prng, share);
+    cluster.shouldDrop = () => randomChance(prng, share);
   }
-  await world.pass(randomPick(prng, [1, 5, 20, 50, 300, 2_500]));
+  await cluster.advance(randomPick(prng, [1, 5, 20, 50, 300, 2_500]));
 }
 
-test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))("with seed %i", async (seed) => {
-  const prng = createPrng(seed);
-  const size = randomBetween(prng, 2, 3);
-  const world = await PgWorld.start({
-    osds: randomBetween(prng, size, 5),
-    size,
-    minSize: randomBetween(prng, 1, size),
-    pgNum: randomBetween(prng, 1, 2),
-    logEntries: randomPick(prng, [5, 70, 1_000]),
-  });
-  const clients = ["x", "y"].map((name) => new Client(world, prng, name));
-  const running = Promise.all(clients.map((client) => client.run()));
-  running.catch((error: unknown) => world.fail(error));
-  const gone = new Set<OsdId>();
-  for (let left = randomBetween(prng, 5, 15); left > 0; left--) await disturb(world, prng, gone);
-  world.loses = () => false;
-  for (const id of gone) await world.restart(id);
-  for (const id of world.map.osds.keys()) world.setWeight(id, WEIGHT_ONE);
-  for (const client of clients) client.isStopped = true;
-  await world.result(running);
-  await world.untilClean();
-  for (const object of OBJECTS) {
-    const parts = partsOf(await world.get(object));
-    expect(parts.filter((part) => !clients.some((client) => client.tried.has(part)))).toEqual([]);
-    expect(new Set(parts).size).toBe(parts.length);
-    for (const { acknowledged } of clients) {
-      expect(missingIn(parts, acknowledged.get(object) ?? [])).toEqual([]);
+test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))(
+  "acknowledged appends survive random faults (seed %i)",
+  async (seed) => {
+    const prng = createPrng(seed);
+    const size = randomBetween(prng, 2, 3);
+    const cluster = await PgCluster.start({
+      osds: randomBetween(prng, size, 5),
+      size,
+      minSize: randomBetween(prng, 1, size),
+      pgNum: randomBetween(prng, 1, 2),
+      logEntries: randomPick(prng, [5, 70, 1_000]),
+    });
+    const clients = ["x", "y"].map((name) => new Client(cluster, prng, name));
+    const running = Promise.all(clients.map((client) => client.run()));
+    running.catch((error: unknown) => cluster.fail(error));
+    const stopped = new Set<OsdId>();
+    for (let left = randomBetween(prng, 5, 15); left > 0; left--)
+      await injectFault(cluster, prng, stopped);
+    cluster.shouldDrop = () => false;
+    for (const id of stopped) await cluster.restart(id);
+    for (const id of cluster.map.osds.keys()) cluster.setWeight(id, WEIGHT_ONE);
+    for (const client of clients) client.isStopped = true;
+    await cluster.waitFor(running);
+    await cluster.untilClean();
+    for (const object of OBJECTS) {
+      const parts = partsOf(await cluster.get(object));
+      expect(parts.filter((part) => !clients.some((client) => client.tried.has(part)))).toEqual([]);
+      expect(new Set(parts).size).toBe(parts.length);
+      for (const { acknowledged } of clients) {
+        expect(missingIn(parts, acknowledged.get(object) ?? [])).toEqual([]);
+      }
+      const { osds } = placementOf(cluster.map).pgToActing(cluster.pgOf(object));
+      const copies = await Promise.all(osds.map((osd) => cluster.dataOn(osd as OsdId, object)));
+      expect(new Set(copies).size).toBe(1);
     }
-    const { osds } = placementOf(world.map).pgToActing(world.pgOf(object));
-    const copies = await Promise.all(osds.map((osd) => world.dataOn(osd as OsdId, object)));
-    expect(new Set(copies).size).toBe(1);
-  }
-});
+  },
+);

@@ -1,66 +1,195 @@
 import { describe, expect, test } from "vitest";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { PgWorld, type Two } from "./pg-world.ts";
+import { ALL_PG_KEYS } from "../../../osd/pg/state/pg-keys.ts";
+import { PgCluster, type TwoOsds } from "./pg-cluster.ts";
 
-describe("an OSD for which epochs are missing (C7)", () => {
-  /** It was away while the PG lived on other OSDs, and what happened then is not to be had any more. */
-  async function outdated() {
-    const world = await PgWorld.start({ osds: 3, size: 2, minSize: 1 });
-    await world.put("a", "old");
-    const [away, second] = world.acting as Two;
-    world.stop(away);
-    world.setWeight(away, 0);
-    await world.untilClean();
-    const third = world.acting.find((osd) => osd !== second) as OsdId;
-    world.trimMaps();
-    return { world, away, second, third };
+describe("an OSD with a gap in its map history (C7)", () => {
+  /** The PG moves while one OSD is down, and the maps of that period are then trimmed. */
+  async function withMapGap() {
+    const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1 });
+    await cluster.put("a", "old");
+    const [stale, second] = cluster.acting as TwoOsds;
+    cluster.stop(stale);
+    cluster.setWeight(stale, 0);
+    await cluster.untilClean();
+    const third = cluster.acting.find((osd) => osd !== second) as OsdId;
+    cluster.trimMaps();
+    return { cluster, stale, second, third };
   }
 
-  test("leads the PG only by what others know of it", async () => {
-    const { world, away, second, third } = await outdated();
-    world.stop(third);
-    await world.put("a", "new");
-    world.stop(second);
-    world.loses = ({ type }) => type === "notify";
-    await world.restart(third);
-    await world.restart(away);
-    world.setWeight(away, WEIGHT_ONE);
-    await world.pass(50);
-    expect(world.acting[0]).toBe(away);
-    // Another interval, and it has still heard nothing.
-    world.markDown(third);
-    await world.restart(third);
-    await world.pass(50);
-    world.loses = () => false;
-    await world.until(
-      "a PG that waits for who has the last write",
-      () => world.leader?.trouble !== undefined,
+  test("peers as primary only with a history learned from other OSDs", async () => {
+    const { cluster, stale, second, third } = await withMapGap();
+    cluster.stop(third);
+    await cluster.put("a", "new");
+    cluster.stop(second);
+    cluster.shouldDrop = ({ type }) => type === "notify";
+    await cluster.restart(third);
+    await cluster.restart(stale);
+    cluster.setWeight(stale, WEIGHT_ONE);
+    await cluster.advance(50);
+    expect(cluster.acting[0]).toBe(stale);
+    // Start another interval before any notify has reached it.
+    cluster.markDown(third);
+    await cluster.restart(third);
+    await cluster.advance(50);
+    cluster.shouldDrop = () => false;
+    await cluster.until(
+      "a PG blocked on the OSD with the last write",
+      () => cluster.primary?.blocker !== undefined,
     );
-    expect(world.leader?.trouble).toEqual({ type: "down", awaited: new Set([second]) });
-    await world.restart(second);
-    expect(await world.get("a")).toBe("new");
-    await world.untilClean();
+    expect(cluster.primary?.blocker).toEqual({ type: "down", blockedBy: new Set([second]) });
+    await cluster.restart(second);
+    expect(await cluster.get("a")).toBe("new");
+    await cluster.untilClean();
   });
 
-  test("gives back the room where nobody needs it", async () => {
-    const { world, away } = await outdated();
-    await world.restart(away);
-    await world.until(
-      "a PG that is gone",
-      () => world.osds.get(away)?.pgs.get(world.pg) === undefined,
+  test("removes a PG that no longer maps to it", async () => {
+    const { cluster, stale } = await withMapGap();
+    await cluster.restart(stale);
+    await cluster.until(
+      "the PG's removal",
+      () => cluster.osds.get(stale)?.pgs.get(cluster.pg) === undefined,
     );
-    expect(await world.dataOn(away, "a")).toBeUndefined();
+    expect(await cluster.dataOn(stale, "a")).toBeUndefined();
   });
 });
 
-test("an interval begins once: whoever takes part in it goes on", async () => {
-  const world = await PgWorld.start({ osds: 3 });
-  for (const osd of world.osds.values()) {
-    const pg = osd.pgs.get(world.pg);
-    const before = [pg?.leader, pg?.follower];
-    pg?.begin();
-    expect([pg?.leader, pg?.follower]).toEqual(before);
+test("startInterval is idempotent", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  for (const osd of cluster.osds.values()) {
+    const pg = osd.pgs.get(cluster.pg);
+    const before = [pg?.primary, pg?.replica];
+    pg?.startInterval();
+    expect([pg?.primary, pg?.replica]).toEqual(before);
   }
-  await world.put("a", "one");
+  await cluster.put("a", "one");
+});
+
+const NAMES = Array.from({ length: 100 }, (_, index) => `o${index}`);
+
+async function countRemaining(cluster: PgCluster, id: OsdId): Promise<number> {
+  const store = cluster.osds.get(id)?.store;
+  if (store === undefined) throw new Error("the OSD is not running");
+  const objects = await store.list({ pool: cluster.pg.pool, limit: 1_000 });
+  let count = objects.length;
+  for await (const _ of store.scanRows(ALL_PG_KEYS)) count += 1;
+  return count;
+}
+
+test("deleting a pool removes all its data, even on an OSD that restarts midway", async () => {
+  const cluster = await PgCluster.start({ osds: 3, pgNum: 4 });
+  await cluster.waitFor(
+    Promise.all(
+      NAMES.map((name) => cluster.operate(name, [{ type: "create", isExclusive: true }])),
+    ),
+  );
+  const [first] = [...cluster.osds.keys()] as [OsdId];
+  const { pool } = cluster.pg;
+  cluster.publish((map) => {
+    const [pools, poolSettings] = [new Map(map.pools), new Map(map.poolSettings)];
+    pools.delete(pool);
+    poolSettings.delete(pool);
+    return { ...map, pools, poolSettings };
+  });
+  await cluster.advance(6);
+  expect(await cluster.waitFor(countRemaining(cluster, first))).toBeGreaterThan(0);
+  cluster.stop(first);
+  await cluster.restart(first);
+  await cluster.until("the removal of all PGs", () =>
+    [...cluster.osds.values()].every(({ pgs }) => [...pgs].length === 0),
+  );
+  for (const id of cluster.osds.keys()) {
+    expect([id, await cluster.waitFor(countRemaining(cluster, id))]).toEqual([id, 0]);
+  }
+});
+
+test.each([1, 2, 3, 4, 5])(
+  "a stray leaves nothing behind if its interval ends %i ms into the removal",
+  async (afterMs) => {
+    const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
+    const [stray] = cluster.acting as TwoOsds;
+    await cluster.put("a", "one");
+    let isRemoving = false;
+    cluster.shouldDrop = (message) => {
+      isRemoving ||= message.type === "notifyAck" && message.shouldRemove;
+      return false;
+    };
+    cluster.setWeight(stray, 0);
+    await cluster.until("the stray's removal to start", () => isRemoving);
+    await cluster.advance(afterMs);
+    const [, second] = cluster.acting as TwoOsds;
+    cluster.markDown(second);
+    await cluster.advance(50);
+    cluster.markUp(second);
+    await cluster.untilClean();
+    const isPgRemoved = () => cluster.osds.get(stray)?.pgs.get(cluster.pg) === undefined;
+    await cluster.until("the stray's removal to finish", isPgRemoved);
+    expect(await cluster.waitFor(countRemaining(cluster, stray))).toBe(0);
+  },
+);
+
+test("a PG with an undersized up set keeps its acting members and stops changing the map", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  await cluster.put("a", "one");
+  const [, , last] = cluster.acting as [OsdId, OsdId, OsdId];
+  cluster.setWeight(last, 0);
+  await cluster.advance(100);
+  await cluster.untilClean();
+  expect(cluster.acting).toContain(last);
+  const { epoch } = cluster.map;
+  await cluster.advance(10_000);
+  expect(cluster.map.epoch).toBe(epoch);
+  cluster.setWeight(last, WEIGHT_ONE);
+  await cluster.untilClean();
+  expect(await cluster.get("a")).toBe("one");
+});
+
+test("a PG below min_size blocks writes until enough OSDs return", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  const [first, second, third] = cluster.acting as [OsdId, OsdId, OsdId];
+  cluster.stop(second);
+  cluster.stop(third);
+  await cluster.until("a peered PG", () => cluster.primary?.phase === "peered");
+  const writing = cluster.operate("a", [{ type: "create", isExclusive: false }]);
+  await cluster.advance(3_000);
+  // The interval must not count as started, because its only OSD may never return.
+  expect(
+    cluster.osds.get(first)?.pgs.get(cluster.pg)?.local.info.history.lastIntervalStarted,
+  ).toBeLessThan(cluster.map.epoch - 1);
+  cluster.stop(first);
+  await cluster.restart(second);
+  await cluster.restart(third);
+  expect((await cluster.waitFor(writing)).type).toBe("operated");
+});
+
+test("a PG becomes clean on other OSDs after one is marked out", async () => {
+  const cluster = await PgCluster.start({ osds: 4, pgNum: 4 });
+  for (const object of ["a", "b", "c", "d"]) await cluster.put(object, object);
+  const [first] = cluster.acting as [OsdId];
+  cluster.stop(first);
+  cluster.setWeight(first, 0);
+  await cluster.untilClean();
+  const rest = [...cluster.osds.keys()];
+  for (const object of ["a", "b", "c", "d"]) {
+    expect(await Promise.all(rest.map((osd) => cluster.dataOn(osd, object)))).toEqual(
+      rest.map(() => object),
+    );
+  }
+});
+
+test("norebalance pauses backfill unless the PG is degraded", async () => {
+  const cluster = await PgCluster.start({ osds: 4 });
+  await cluster.put("a", "one");
+  const acting = cluster.acting as [OsdId, OsdId, OsdId];
+  const [, , last] = acting;
+  const spare = [...cluster.osds.keys()].find((osd) => !acting.includes(osd)) as OsdId;
+  cluster.publish((map) => ({ ...map, flags: new Set(map.flags).add("norebalance") }));
+  cluster.setWeight(last, 0);
+  await cluster.advance(10_000);
+  expect(cluster.acting).toContain(last);
+  expect(await cluster.dataOn(spare, "a")).toBeUndefined();
+  cluster.stop(last);
+  await cluster.untilClean();
+  expect(await cluster.dataOn(spare, "a")).toBe("one");
 });

@@ -1,102 +1,102 @@
 import { describe, expect, test, vi } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
-import { PgWorld, type Three } from "./pg-world.ts";
+import { PgCluster, type ThreeOsds } from "./pg-cluster.ts";
 
 const APPEND = [{ type: "append", length: 1 }] as const;
 
-/** Delivers the last message of that kind once more: its way was lost, and it arrives by another one. */
-async function repeat(world: PgWorld, type: OsdMessage["type"]): Promise<void> {
-  const { calls } = vi.mocked(world.request).mock;
+/** Delivers the last request of the given type again, as a delayed duplicate. */
+async function redeliver(cluster: PgCluster, type: OsdMessage["type"]): Promise<void> {
+  const { calls } = vi.mocked(cluster.request).mock;
   const call = calls.findLast(([, , { message }]) => message.type === type);
-  await world.result(world.request(...present(call, "such a message")));
+  await cluster.waitFor(cluster.request(...assertDefined(call, "a request of that type")));
 }
 
-describe("what comes late from the primary", () => {
+describe("a delayed duplicate", () => {
   test.each<readonly [ObjectStep["type"], ObjectStep, string | undefined]>([
     ["append", { type: "append", length: 1 }, "two!"],
     ["remove", { type: "remove" }, undefined],
-  ])("undoes no %s", async (_, step, expected) => {
-    const world = await PgWorld.start({ osds: 3 });
-    const [, , third] = world.acting as Three;
-    await world.put("a", "one");
-    world.stop(third);
-    await world.put("a", "two");
-    vi.spyOn(world, "request");
-    await world.restart(third);
-    await world.untilClean();
+  ])("of a push does not undo a later %s", async (_, step, expected) => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, , third] = cluster.acting as ThreeOsds;
+    await cluster.put("a", "one");
+    cluster.stop(third);
+    await cluster.put("a", "two");
+    vi.spyOn(cluster, "request");
+    await cluster.restart(third);
+    await cluster.untilClean();
     const data = step.type === "append" ? "!" : "";
-    await world.result(world.operate("a", [step], { data }));
-    await repeat(world, "push");
-    expect(await world.dataOn(third, "a")).toBe(expected);
+    await cluster.waitFor(cluster.operate("a", [step], { data }));
+    await redeliver(cluster, "push");
+    expect(await cluster.dataOn(third, "a")).toBe(expected);
   });
 
-  test("removes nothing that is there again", async () => {
-    const world = await PgWorld.start({ osds: 3, logEntries: 50 });
-    const [, , third] = world.acting as Three;
-    await world.put("a", "one");
-    world.stop(third);
-    await world.result(world.operate("a", [{ type: "remove" }]));
-    await world.outgrowLog();
-    vi.spyOn(world, "request");
-    // The interval in which it is filled goes on.
-    const askPgTemp = world.askPgTemp.bind(world);
-    world.askPgTemp = (pg, osds) => osds.length > 0 && askPgTemp(pg, osds);
-    await world.restart(third);
-    const target = () => world.leader?.members.find(({ osd }) => osd === third);
-    await world.until("a target that is filled", () => target()?.isWhole === true);
-    await world.put("a", "two");
-    await repeat(world, "filled");
-    expect(await world.dataOn(third, "a")).toBe("two");
-    expect(world.osds.get(third)?.pgs.get(world.pg)?.copy.info.backfilledTo).toBeUndefined();
+  test("of a backfill update does not remove an object that was created again", async () => {
+    const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
+    const [, , third] = cluster.acting as ThreeOsds;
+    await cluster.put("a", "one");
+    cluster.stop(third);
+    await cluster.waitFor(cluster.operate("a", [{ type: "remove" }]));
+    await cluster.overflowLog();
+    vi.spyOn(cluster, "request");
+    // Keep pg_temp in place, so that the backfill interval continues.
+    const requestPgTemp = cluster.requestPgTemp.bind(cluster);
+    cluster.requestPgTemp = (pg, osds) => osds.length > 0 && requestPgTemp(pg, osds);
+    await cluster.restart(third);
+    const target = () => cluster.primary?.peers.find(({ osd }) => osd === third);
+    await cluster.until("backfill to finish", () => target()?.isComplete === true);
+    await cluster.put("a", "two");
+    await redeliver(cluster, "backfillProgress");
+    expect(await cluster.dataOn(third, "a")).toBe("two");
+    expect(cluster.osds.get(third)?.pgs.get(cluster.pg)?.local.info.lastBackfill).toBeUndefined();
   });
 });
 
-describe("a member", () => {
-  test("has every write in order, though many messages are lost", async () => {
-    const world = await PgWorld.start({ osds: 3 });
+describe("a replica", () => {
+  test("applies every write in order despite lost messages", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
     let count = 0;
-    world.loses = ({ type }) =>
+    cluster.shouldDrop = ({ type }) =>
       (type === "replicate" || type === "replicated") && ++count % 3 === 0;
     const letters = "abcdefghijkl";
     const writes = Array.from(letters, (data, index) =>
-      world.operate("a", APPEND, { data, number: index + 1 }),
+      cluster.operate("a", APPEND, { data, number: index + 1 }),
     );
-    await world.result(Promise.all(writes));
-    world.loses = () => false;
-    for (const osd of world.acting) expect(await world.dataOn(osd, "a")).toBe(letters);
+    await cluster.waitFor(Promise.all(writes));
+    cluster.shouldDrop = () => false;
+    for (const osd of cluster.acting) expect(await cluster.dataOn(osd, "a")).toBe(letters);
   });
 
-  test("gives up taking part when the interval ends meanwhile, and takes part in the next", async () => {
-    const world = await PgWorld.start({ osds: 3 });
-    const [, second, third] = world.acting as Three;
-    world.stop(third);
-    await world.put("a", "one");
-    let isAsking = false;
-    world.loses = ({ type }) => {
-      isAsking ||= type === "log";
+  test("abandons activation when the interval ends, and activates in the next", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, second, third] = cluster.acting as ThreeOsds;
+    cluster.stop(third);
+    await cluster.put("a", "one");
+    let isLogRequested = false;
+    cluster.shouldDrop = ({ type }) => {
+      isLogRequested ||= type === "log";
       return type === "log";
     };
-    await world.restart(third);
-    await world.until("a log that is asked for", () => isAsking);
-    world.stop(second);
-    world.loses = () => false;
-    await world.restart(second);
-    await world.untilClean();
-    expect(await world.dataOn(third, "a")).toBe("one");
+    await cluster.restart(third);
+    await cluster.until("a log request", () => isLogRequested);
+    cluster.stop(second);
+    cluster.shouldDrop = () => false;
+    await cluster.restart(second);
+    await cluster.untilClean();
+    expect(await cluster.dataOn(third, "a")).toBe("one");
   });
 
-  test("that was filled from nothing knows what was answered before (O4)", async () => {
-    const world = await PgWorld.start({ osds: 4, size: 2, minSize: 1 });
-    const asked = { data: "x", client: "client.b", number: 5 };
-    const [first, second] = world.acting as Three;
-    // The client does not hear of it, and asks again when others serve.
-    await world.result(world.operate("a", APPEND, asked));
-    for (const osd of [first, second]) world.setWeight(osd, 0);
-    await world.untilClean();
-    expect(world.acting).not.toEqual(expect.arrayContaining([first]));
-    expect((await world.result(world.operate("a", APPEND, asked))).type).toBe("operated");
-    expect(await world.get("a")).toBe("x");
+  test("detects retried requests after being backfilled from scratch (O4)", async () => {
+    const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
+    const options = { data: "x", client: "client.b", number: 5 };
+    const [first, second] = cluster.acting as ThreeOsds;
+    // The client misses the response and retries after the PG has moved.
+    await cluster.waitFor(cluster.operate("a", APPEND, options));
+    for (const osd of [first, second]) cluster.setWeight(osd, 0);
+    await cluster.untilClean();
+    expect(cluster.acting).not.toEqual(expect.arrayContaining([first]));
+    expect((await cluster.waitFor(cluster.operate("a", APPEND, options))).type).toBe("operated");
+    expect(await cluster.get("a")).toBe("x");
   });
 });

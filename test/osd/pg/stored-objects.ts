@@ -1,14 +1,14 @@
-/** Objects in a store in memory, for tests of what moves them from one OSD to another. */
+/** Helpers that write and read objects in an in-memory store, for recovery and scrub tests. */
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { xxh64 } from "../../../cluster/wire/checksum.ts";
-import type { ObjectChange } from "../../../osd/message/object-change.ts";
 import type { ObjectKey, ObjectStore } from "../../../osd/store/object-store.ts";
+import type { ObjectChange } from "../../../osd/types/object-change.ts";
 import { hashOf, v } from "./entries.ts";
 
-export interface ToyObject {
+export interface ObjectSpec {
   readonly data?: Uint8Array;
   readonly attributes?: Readonly<Record<string, string>>;
   readonly rows?: Readonly<Record<string, string>>;
@@ -21,14 +21,14 @@ export function keyOf(name: string): ObjectKey {
   return { pool: POOL, hash: hashOf(name), name };
 }
 
-/** What makes the object anew. */
-export function changeOf({ data, attributes, rows, version = v("1'1") }: ToyObject): ObjectChange {
+/** Returns the change that creates the object. */
+export function changeOf({ data, attributes, rows, version = v("1'1") }: ObjectSpec): ObjectChange {
   const size = data?.byteLength ?? 0;
   return {
     version,
     exists: true,
     isFresh: true,
-    keeps: 0,
+    keepBytes: 0,
     size,
     writes: size === 0 ? [] : [{ offset: 0, length: size }],
     attributes: Object.entries(attributes ?? {}).map(([name, value]) => ({
@@ -43,14 +43,17 @@ export function changeOf({ data, attributes, rows, version = v("1'1") }: ToyObje
   };
 }
 
-export async function putObject(store: ObjectStore, name: string, toy: ToyObject): Promise<void> {
+export async function putObject(store: ObjectStore, name: string, spec: ObjectSpec): Promise<void> {
   const object = await store.open(keyOf(name));
-  const payload = toy.data ?? new Uint8Array(0);
-  await store.commit({ lane: "toys", changes: [{ object, change: changeOf(toy), payload }] });
+  const payload = spec.data ?? new Uint8Array(0);
+  await store.commit({ sequencer: "test", changes: [{ object, change: changeOf(spec), payload }] });
   object.close();
 }
 
-/** All of it, with the checksum of its data; undefined if it is not there. */
+/**
+ * Returns the object's contents, with a checksum in place of its data, or undefined if it is
+ * absent.
+ */
 export async function getObject(store: ObjectStore, name: string): Promise<object | undefined> {
   const object = await store.open(keyOf(name));
   const { head } = object;
@@ -59,7 +62,7 @@ export async function getObject(store: ObjectStore, name: string): Promise<objec
   const data = await store.read(object, 0, head.size);
   const rows = await store.getRange(object, { from: new Uint8Array(0), limit: 1_000_000 });
   object.close();
-  if (data === "damaged") throw new Error("its data is damaged");
+  if (data === "corrupt") throw new Error("the object's data is corrupt");
   return {
     size: data.byteLength,
     data: xxh64(data),
@@ -71,14 +74,14 @@ export async function getObject(store: ObjectStore, name: string): Promise<objec
   };
 }
 
-/** A store of which nothing can be read. */
-export function damagedStore(): ObjectStore {
-  const damaged = (): Promise<never> =>
-    Promise.reject(new ClusterError("STORE_CORRUPT", "a row is not what was written"));
+/** A store whose reads all fail with STORE_CORRUPT. */
+export function corruptStore(): ObjectStore {
+  const rejectCorrupt = (): Promise<never> =>
+    Promise.reject(new ClusterError("STORE_CORRUPT", "checksum mismatch"));
   return {
     openNow: () => undefined,
-    open: damaged,
-    getRows: damaged,
-    getRange: damaged,
+    open: rejectCorrupt,
+    getRows: rejectCorrupt,
+    getRange: rejectCorrupt,
   } as Partial<ObjectStore> as ObjectStore;
 }

@@ -1,55 +1,44 @@
 /**
- * Whether a cluster still has what it acknowledged: as a client sees it, on the disk of each member, and by a deep scrub. What
- * a scrub finds it also repairs, so whoever wants to know whether there was anything to repair looks at the disks first.
+ * Verifies that a cluster kept every acknowledged write: through a client, on each replica's disk,
+ * and by deep scrub. A scrub repairs what it finds, so check the disks first.
  */
+
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
-import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import { locate } from "../../../cluster/client/locate.ts";
+import { locate } from "../../../cluster/client/routing.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
 import type { ObjectKey, ObjectStore } from "../../../osd/store/object-store.ts";
+import type { OsdProcess, TestCluster } from "../../support/cluster/test-cluster.ts";
 import { expectPossible, type ObjectLoad, readContent } from "./object-load.ts";
-import { type Content, isSame, summary } from "./object-record.ts";
+import { type Content, describeContent, isSame } from "./object-record.ts";
 
 export type Contents = ReadonlyMap<string, Content>;
 
-const CLEAN_MS_MAX = 180_000;
-const LOOKS_MAX = 1_200;
+const CLEAN_TIMEOUT_MS = 180_000;
+const MAX_POLLS = 1_200;
 const POLL_MS = 100;
 
-/** OSDs in processes, on one host or several. */
-export interface AuditedCluster {
-  readonly map: OsdMap;
-  readonly osds: ReadonlyMap<OsdId, AuditedOsd>;
-  activeAndClean(limitMs?: number): Promise<void>;
-}
-
-export interface AuditedOsd {
-  readonly id: OsdId;
-  readonly directory: string;
-  kill(signal: NodeJS.Signals): Promise<void>;
-}
-
-/** What `describePg` says, as far as it is needed here. */
-interface Described {
+/** The fields of a `describePg` response that this module uses. */
+interface PgQueryResult {
   readonly intervalSince: number;
   readonly lastScrub: { readonly deepMs: number };
   readonly inconsistent: readonly unknown[];
 }
 
-/** The load has ended. Afterwards the OSDs are stopped. */
+/** Call after the load has stopped. Stops the OSDs. */
 export async function expectNothingLost(
-  cluster: AuditedCluster,
+  cluster: TestCluster,
   client: ClusterClient,
   load: ObjectLoad,
 ): Promise<void> {
-  await cluster.activeAndClean(CLEAN_MS_MAX);
+  await cluster.activeAndClean(CLEAN_TIMEOUT_MS);
   const contents = await expectAcknowledged(client, load);
   const { map } = cluster;
   const osds = [...cluster.osds.values()];
@@ -57,7 +46,7 @@ export async function expectNothingLost(
   for (const osd of osds) await expectOnDisk(osd, { map, pool: load.pool, contents });
 }
 
-/** Every object is in its newest acknowledged state, or in one that was in doubt after it. */
+/** Checks that each object is in its last acknowledged state or a later indeterminate one. */
 export async function expectAcknowledged(
   client: ClusterClient,
   { records, pool }: Pick<ObjectLoad, "records" | "pool">,
@@ -68,14 +57,14 @@ export async function expectAcknowledged(
     expectPossible(name, record, content);
     contents.set(name, content);
   }
-  const there = [...contents].filter(([, content]) => content !== undefined);
-  expect(await listed(client, pool)).toEqual(there.map(([name]) => name).toSorted());
+  const existing = [...contents].filter(([, content]) => content !== undefined);
+  expect(await listNames(client, pool)).toEqual(existing.map(([name]) => name).toSorted());
   return contents;
 }
 
-/** All that an OSD is a member for, read from its disk while it does not run. */
+/** Checks a stopped OSD's copy of every object that maps to it. */
 export async function expectOnDisk(
-  { id, directory }: Omit<AuditedOsd, "kill">,
+  { id, directory }: Pick<OsdProcess, "id" | "directory">,
   {
     map,
     pool,
@@ -85,46 +74,48 @@ export async function expectOnDisk(
   const store = await openLevelObjectStore({ directory: storeDirectory(directory) });
   try {
     for (const [name, content] of contents) {
-      const { hash, acting } = present(locate(map, pool, name), "the place of an object");
+      const { hash, acting } = assertDefined(locate(map, pool, name), "the object's location");
       if (!membersOf(acting).includes(id)) continue;
-      const stored = await storedContent(store, { pool, hash, name });
-      if (stored !== "damaged" && isSame(stored, content)) continue;
-      const what = stored === "damaged" ? stored : summary(stored);
-      throw new Error(`on osd.${id} ${name} is ${what}, and clients see ${summary(content)}`);
+      const stored = await readStoredContent(store, { pool, hash, name });
+      if (stored !== "corrupt" && isSame(stored, content)) continue;
+      const what = stored === "corrupt" ? stored : describeContent(stored);
+      throw new Error(
+        `on osd.${id} ${name} is ${what}, and clients see ${describeContent(content)}`,
+      );
     }
   } finally {
     await store.close();
   }
 }
 
-/** Compares all copies, with their data; afterwards they are alike. */
+/** Deep-scrubs every PG of the pool and checks that no inconsistency remains. */
 export async function deepScrub(client: ClusterClient, pool: PoolId): Promise<void> {
   const { pools } = await client.ready();
-  const { pgNum } = present(pools.get(pool), "the pool");
+  const { pgNum } = assertDefined(pools.get(pool), "the pool");
   const seeds = Array.from({ length: pgNum }, (_, seed) => seed);
   await Promise.all(seeds.map((seed) => deepScrubPg(client, { pool, seed })));
 }
 
 async function deepScrubPg(client: ClusterClient, pg: PgId): Promise<void> {
-  const look = async () => JSON.parse(await client.describePg(pg)) as Described;
-  const before = await look();
-  let orderedIn: number | undefined;
-  for (let looks = 0; looks < LOOKS_MAX; looks++) {
-    const { lastScrub, inconsistent, intervalSince } = await look();
+  const queryPg = async () => JSON.parse(await client.describePg(pg)) as PgQueryResult;
+  const before = await queryPg();
+  let requestedIn: number | undefined;
+  for (let polls = 0; polls < MAX_POLLS; polls++) {
+    const { lastScrub, inconsistent, intervalSince } = await queryPg();
     if (lastScrub.deepMs > before.lastScrub.deepMs) {
       expect(inconsistent).toEqual([]);
       return;
     }
-    // Whoever leads the PG next knows nothing of the order.
-    if (orderedIn !== intervalSince) await client.orderPg(pg, "deep-scrub");
-    orderedIn = intervalSince;
+    // A new primary does not know about the request, so repeat it in each interval.
+    if (requestedIn !== intervalSince) await client.commandPg(pg, "deep-scrub");
+    requestedIn = intervalSince;
     await delay(POLL_MS);
   }
   const state = await client.describePg(pg);
-  throw new Error(`PG ${formatPgId(pg)} is not scrubbed: ${state}`);
+  throw new Error(`PG ${formatPgId(pg)} was not scrubbed in time: ${state}`);
 }
 
-async function storedContent(store: ObjectStore, key: ObjectKey): Promise<Content | "damaged"> {
+async function readStoredContent(store: ObjectStore, key: ObjectKey): Promise<Content | "corrupt"> {
   const object = await store.open(key);
   try {
     if (object.head === undefined) return undefined;
@@ -134,7 +125,7 @@ async function storedContent(store: ObjectStore, key: ObjectKey): Promise<Conten
   }
 }
 
-async function listed(client: ClusterClient, pool: PoolId): Promise<readonly string[]> {
+async function listNames(client: ClusterClient, pool: PoolId): Promise<readonly string[]> {
   const names: string[] = [];
   let page = await client.list(pool);
   names.push(...page.objects.map(({ name }) => name));

@@ -1,12 +1,12 @@
 /**
- * Clients that change objects at random and look at them, through whatever happens to the cluster, with a record of what they
- * were told. Each object has one writer, so a read that shows anything but the newest acknowledged state is caught at once.
+ * A random read/write workload that records the outcome of every operation. Each object has a
+ * single writer, so a stale read is detected immediately.
  *
- * Some operations are given up early, so that nobody knows what became of them. All others must succeed: a client of a
- * cluster that can serve notices failures by the time that they take, and by nothing else.
+ * Some operations use a short timeout, which leaves their outcome indeterminate. All others must
+ * succeed: faults may add latency but must not cause errors.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import {
@@ -18,24 +18,23 @@ import {
   randomInt,
 } from "../../../cluster/base/prng.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import { OBJECT_SIZE_MAX, OPERATION_BYTES_MAX } from "../../../cluster/message/osd-op.ts";
+import { MAX_OBJECT_SIZE, MAX_OPERATION_BYTES } from "../../../cluster/message/osd-op.ts";
 import { type Mutation, randomMutation } from "./object-mutation.ts";
-import { type Content, ObjectRecord, summary } from "./object-record.ts";
+import { type Content, describeContent, ObjectRecord } from "./object-record.ts";
 
 const WRITERS = 8;
-/** Of each writer. */
-const OBJECTS = 12;
-const READ_SHARE = 0.2;
-const IMPATIENT_SHARE = 0.05;
-const PATIENCE_MS_MAX = 200;
-/** Generous: it only decides how long a failure takes on a machine with much else to do. */
-const LOOKS_MAX = 6_000;
+const OBJECTS_PER_WRITER = 12;
+const READ_RATIO = 0.2;
+const SHORT_TIMEOUT_RATIO = 0.05;
+const MAX_SHORT_TIMEOUT_MS = 200;
+/** The limit is generous, because it only determines how long a failing test takes. */
+const MAX_POLLS = 6_000;
 const POLL_MS = 20;
 
 export interface ObjectLoadOptions {
   readonly client: ClusterClient;
   readonly pool: PoolId;
-  /** An OSD may say that it has no room; the object then stays as it was. */
+  /** Accept FULL errors, which must leave the object unchanged. */
   readonly mayBeFull?: boolean;
 }
 
@@ -45,8 +44,8 @@ export class ObjectLoad {
   readonly #options: ObjectLoadOptions;
   readonly #running: readonly Promise<void>[];
   #acknowledgedCount = 0;
-  #refusedCount = 0;
-  #isEnding = false;
+  #rejectedCount = 0;
+  #isStopping = false;
   #failure: unknown;
 
   constructor(options: ObjectLoadOptions) {
@@ -60,67 +59,73 @@ export class ObjectLoad {
     );
   }
 
-  /** Changes that were refused because an OSD was full. */
-  get refusedCount(): number {
-    return this.#refusedCount;
+  /** Writes rejected with FULL. */
+  get rejectedCount(): number {
+    return this.#rejectedCount;
   }
 
-  /** So many changes more than there are now. */
+  /** Waits for `more` further writes to be acknowledged. */
   async untilAcknowledged(more: number): Promise<void> {
     const count = this.#acknowledgedCount + more;
-    await this.until(`${more} more changes`, () => this.#acknowledgedCount >= count);
+    await this.until(`${more} more writes`, () => this.#acknowledgedCount >= count);
   }
 
-  /** Throws as soon as anything is wrong with the load. */
-  async until(what: string, isSo: () => boolean): Promise<void> {
-    // Looks are counted, not time: that also passes while everything here stands still.
-    for (let looks = 0; looks < LOOKS_MAX; looks++) {
+  /** Waits for a condition. Throws as soon as the workload fails. */
+  async until(what: string, condition: () => boolean): Promise<void> {
+    // Count polls rather than elapsed time, so that a stall of this process causes no timeout.
+    for (let polls = 0; polls < MAX_POLLS; polls++) {
       if (this.#failure !== undefined) throw this.#failure;
-      if (isSo()) return;
+      if (condition()) return;
       await delay(POLL_MS);
     }
-    throw new Error(`no ${what}, but ${this.#acknowledgedCount} acknowledged changes in all`);
+    throw new Error(
+      `timed out waiting for ${what} after ${this.#acknowledgedCount} acknowledged writes`,
+    );
   }
 
-  /** Finishes what was begun. */
+  /** Stops the workload and waits for operations in flight. */
   async end(): Promise<void> {
-    this.#isEnding = true;
+    this.#isStopping = true;
     await Promise.all(this.#running);
     if (this.#failure !== undefined) throw this.#failure;
   }
 
   async #run(writer: number, prng: Prng): Promise<void> {
-    const names = Array.from({ length: OBJECTS }, (_, index) => `${writer}-${index}`);
+    const names = Array.from({ length: OBJECTS_PER_WRITER }, (_, index) => `${writer}-${index}`);
     for (const name of names) this.records.set(name, new ObjectRecord());
-    while (!this.#isEnding && this.#failure === undefined) {
-      const name = present(names[randomInt(prng, OBJECTS)], "one of the names");
-      const record = present(this.records.get(name), "its record");
-      if (randomChance(prng, READ_SHARE)) await this.#look(name, record);
-      else await this.#change(name, record, prng);
+    while (!this.#isStopping && this.#failure === undefined) {
+      const name = assertDefined(names[randomInt(prng, OBJECTS_PER_WRITER)], "one of the names");
+      const record = assertDefined(this.records.get(name), "its record");
+      if (randomChance(prng, READ_RATIO)) await this.#read(name, record);
+      else await this.#write(name, record, prng);
     }
   }
 
-  async #look(name: string, record: ObjectRecord): Promise<void> {
+  async #read(name: string, record: ObjectRecord): Promise<void> {
     expectPossible(name, record, await readContent(this.#options.client, this.pool, name));
   }
 
-  async #change(name: string, record: ObjectRecord, prng: Prng): Promise<void> {
+  async #write(name: string, record: ObjectRecord, prng: Prng): Promise<void> {
     const mutation = randomMutation(prng, record.possible);
-    const isPatient = !randomChance(prng, IMPATIENT_SHARE);
-    const patienceMs = randomBetween(prng, 1, PATIENCE_MS_MAX);
+    const usesDefaultTimeout = !randomChance(prng, SHORT_TIMEOUT_RATIO);
+    const shortTimeoutMs = randomBetween(prng, 1, MAX_SHORT_TIMEOUT_MS);
     try {
-      const isDone = await this.#operate(name, mutation, isPatient ? undefined : patienceMs);
+      const isDone = await this.#operate(
+        name,
+        mutation,
+        usesDefaultTimeout ? undefined : shortTimeoutMs,
+      );
       if (!isDone) return;
     } catch (error) {
-      if (isPatient || !isClusterError(error, "TIMEOUT")) throw error;
-      record.inDoubt(mutation.effect);
+      if (usesDefaultTimeout || !isClusterError(error, "TIMEOUT")) throw error;
+      record.recordIndeterminate(mutation.effect);
       return;
     }
-    record.acknowledged(mutation.effect);
+    record.recordAcknowledged(mutation.effect);
     this.#acknowledgedCount += 1;
   }
 
-  /** False if there was no room. */
+  /** Returns false if the write was rejected with FULL. */
   async #operate(
     object: string,
     { steps, data }: Mutation,
@@ -134,7 +139,7 @@ export class ObjectLoad {
     if (code !== "FULL" || !mayBeFull) {
       throw new Error(`${steps[0]?.type} of ${object} failed: ${code}, ${detail}`);
     }
-    this.#refusedCount += 1;
+    this.#rejectedCount += 1;
     return false;
   }
 }
@@ -144,7 +149,7 @@ export async function readContent(
   pool: PoolId,
   object: string,
 ): Promise<Content> {
-  const length = Math.min(OBJECT_SIZE_MAX, OPERATION_BYTES_MAX);
+  const length = Math.min(MAX_OBJECT_SIZE, MAX_OPERATION_BYTES);
   const result = await client.operate({ pool, object }, [{ type: "read", offset: 0, length }]);
   if (result.type === "done") return result.data;
   if (result.failure.code === "NOT_FOUND") return undefined;
@@ -152,7 +157,7 @@ export async function readContent(
 }
 
 export function expectPossible(name: string, record: ObjectRecord, content: Content): void {
-  if (record.mayBe(content)) return;
-  const expected = record.possible.map(summary).join(" or ");
-  throw new Error(`${name} is ${summary(content)}, and should be ${expected}`);
+  if (record.isPossible(content)) return;
+  const expected = record.possible.map(describeContent).join(" or ");
+  throw new Error(`${name} is ${describeContent(content)}, and should be ${expected}`);
 }

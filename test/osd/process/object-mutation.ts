@@ -1,4 +1,4 @@
-/** Random changes of an object: what is asked of the cluster, and what that makes of the object. */
+/** Random object mutations, each with its steps and its expected effect. */
 import { type Prng, randomBetween, randomBytes, randomPick } from "../../../cluster/base/prng.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { Content, Effect } from "./object-record.ts";
@@ -9,7 +9,7 @@ export interface Mutation {
   readonly effect: Effect;
 }
 
-/** Small ones live in the object's row; large ones take several extents, of 256 KiB at most. */
+/** Covers inline objects and objects of several 256 KiB extents. */
 const SIZES = [
   [1, 200],
   [1, 200],
@@ -17,21 +17,21 @@ const SIZES = [
   [1_000, 30_000],
   [200_000, 600_000],
 ] as const;
-/** Appends make an object no larger than about this. */
-const OBJECT_BYTES_MAX = 1 << 20;
+/** Approximate size above which an object is rewritten instead of extended. */
+const MAX_OBJECT_BYTES = 1 << 20;
 const NO_BYTES = new Uint8Array();
 
 export function randomMutation(prng: Prng, possible: readonly Content[]): Mutation {
   const sizes = possible.map((content) => content?.byteLength ?? 0);
   const kinds = [writeFull, append, overwrite];
-  if (Math.max(...sizes) > OBJECT_BYTES_MAX) return writeFull(prng);
-  // What is not there cannot be removed.
+  if (Math.max(...sizes) > MAX_OBJECT_BYTES) return writeFull(prng);
+  // Remove an object only if it is known to exist.
   if (!possible.includes(undefined)) kinds.push(remove);
   return randomPick(prng, kinds)(prng, Math.min(...sizes));
 }
 
 function writeFull(prng: Prng): Mutation {
-  const data = someBytes(prng);
+  const data = randomData(prng);
   return {
     steps: [{ type: "writeFull", length: data.byteLength }],
     data,
@@ -40,22 +40,22 @@ function writeFull(prng: Prng): Mutation {
 }
 
 function append(prng: Prng): Mutation {
-  const data = someBytes(prng);
+  const data = randomData(prng);
   return {
     steps: [{ type: "append", length: data.byteLength }],
     data,
-    effect: (content = NO_BYTES) => written(content, content.byteLength, data),
+    effect: (content = NO_BYTES) => applyWrite(content, content.byteLength, data),
   };
 }
 
-/** Also behind the end: what lies between is zero. */
+/** May write past the end, leaving a zero-filled gap. */
 function overwrite(prng: Prng, size: number): Mutation {
-  const data = someBytes(prng);
+  const data = randomData(prng);
   const offset = randomBetween(prng, 0, size + 100);
   return {
     steps: [{ type: "write", offset, length: data.byteLength }],
     data,
-    effect: (content = NO_BYTES) => written(content, offset, data),
+    effect: (content = NO_BYTES) => applyWrite(content, offset, data),
   };
 }
 
@@ -63,14 +63,14 @@ function remove(): Mutation {
   return { steps: [{ type: "remove" }], data: NO_BYTES, effect: () => undefined };
 }
 
-function written(content: Uint8Array, offset: number, data: Uint8Array): Uint8Array {
+function applyWrite(content: Uint8Array, offset: number, data: Uint8Array): Uint8Array {
   const result = new Uint8Array(Math.max(content.byteLength, offset + data.byteLength));
   result.set(content);
   result.set(data, offset);
   return result;
 }
 
-function someBytes(prng: Prng): Uint8Array {
+function randomData(prng: Prng): Uint8Array {
   const [min, max] = randomPick(prng, SIZES);
   return randomBytes(prng, randomBetween(prng, min, max));
 }

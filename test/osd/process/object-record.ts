@@ -1,10 +1,10 @@
 /**
- * What an object may be like, by what its one writer was told. An operation that was acknowledged has happened; one whose answer
- * never came has happened or has not, and does so no more once a later one was acknowledged.
+ * The possible contents of a single-writer object. An acknowledged operation has been applied. One
+ * that timed out may or may not have been, but cannot be applied after a later one is acknowledged.
  */
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 
-/** Undefined: there is no such object. */
+/** Undefined means that the object does not exist. */
 export type Content = Uint8Array | undefined;
 export type Effect = (content: Content) => Content;
 
@@ -15,15 +15,15 @@ export class ObjectRecord {
     return this.#possible;
   }
 
-  acknowledged(effect: Effect): void {
+  recordAcknowledged(effect: Effect): void {
     this.#possible = distinct(this.#possible.map(effect));
   }
 
-  inDoubt(effect: Effect): void {
+  recordIndeterminate(effect: Effect): void {
     this.#possible = distinct([...this.#possible, ...this.#possible.map(effect)]);
   }
 
-  mayBe(content: Content): boolean {
+  isPossible(content: Content): boolean {
     return this.#possible.some((possible) => isSame(possible, content));
   }
 }
@@ -33,8 +33,8 @@ export function isSame(left: Content, right: Content): boolean {
   return equalBytes(left, right);
 }
 
-/** For people: contents are long. */
-export function summary(content: Content): string {
+/** Abbreviates content for error messages. */
+export function describeContent(content: Content): string {
   if (content === undefined) return "absent";
   return `${content.byteLength} bytes ${Buffer.from(content.subarray(0, 12)).toString("hex")}...`;
 }

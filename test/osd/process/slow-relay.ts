@@ -1,4 +1,4 @@
-/** Passes TCP connections on, and all that they carry some time later, in both directions and in order. */
+/** A TCP relay that delays data in both directions and preserves its order. */
 import { connect, createServer, type Server, type Socket } from "node:net";
 
 export interface SlowRelayOptions {
@@ -13,10 +13,10 @@ export class SlowRelay {
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
 
-  /** Listens from now on. */
+  /** Starts listening immediately. */
   constructor(options: SlowRelayOptions) {
     this.#options = options;
-    this.#server = createServer((near) => this.#accept(near));
+    this.#server = createServer((downstream) => this.#accept(downstream));
     this.#server.listen(options.port, options.from);
   }
 
@@ -25,16 +25,16 @@ export class SlowRelay {
     await new Promise((resolve) => this.#server.close(resolve));
   }
 
-  #accept(near: Socket): void {
+  #accept(downstream: Socket): void {
     const { to, port } = this.#options;
-    const far = connect(port, to);
-    this.#pass(near, far);
-    this.#pass(far, near);
+    const upstream = connect(port, to);
+    this.#forward(downstream, upstream);
+    this.#forward(upstream, downstream);
   }
 
-  #pass(source: Socket, target: Socket): void {
-    const later = (act: () => void): void => {
-      setTimeout(act, this.#options.delayMs);
+  #forward(source: Socket, target: Socket): void {
+    const later = (callback: () => void): void => {
+      setTimeout(callback, this.#options.delayMs);
     };
     this.#sockets.add(source);
     source.setNoDelay(true);

@@ -1,166 +1,169 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
-  askForPiece,
+  admitNext,
   BACKGROUND_KINDS,
   type BackgroundKind,
   type BackgroundState,
-  clientServed,
+  cancelItem,
+  chargeCost,
   createBackground,
-  limit,
-  nextPiece,
-  OPERATION_WORK_BYTES,
-  spend,
-  withdrawPiece,
+  enqueueItem,
+  OPERATION_COST_BYTES,
+  recordClientOperation,
+  setLimits,
 } from "../../../osd/scheduler/background.ts";
 
 const MIB = 2 ** 20;
-const LIMITS = { shareMin: 0.2, bytesPerSecondMin: 4 * MIB, scrubBytesPerSecondMax: 0 };
-/** So that a piece is a whole MiB of work. */
-const PIECE_BYTES = MIB - OPERATION_WORK_BYTES;
+const LIMITS = { minShare: 0.2, minBytesPerSecond: 4 * MIB, maxScrubBytesPerSecond: 0 };
+/** Makes the cost of one item exactly 1 MiB. */
+const ITEM_BYTES = MIB - OPERATION_COST_BYTES;
 
 type State = BackgroundState<string>;
 
-function ask(state: State, kind: BackgroundKind, piece: string): void {
-  askForPiece(state, { kind, bytes: PIECE_BYTES, piece });
+function enqueue(state: State, kind: BackgroundKind, item: string): void {
+  enqueueItem(state, { kind, bytes: ITEM_BYTES, item });
 }
 
-/** All that may go at that time. */
-function gone(state: State, nowMs: number): string[] {
-  const pieces: string[] = [];
-  for (let next = nextPiece(state, nowMs); next?.type === "go"; next = nextPiece(state, nowMs)) {
-    pieces.push(next.piece);
+/** Dequeues all items that can be admitted at `nowMs`. */
+function admitAll(state: State, nowMs: number): string[] {
+  const items: string[] = [];
+  for (let next = admitNext(state, nowMs); next?.type === "admit"; next = admitNext(state, nowMs)) {
+    items.push(next.item);
   }
-  return pieces;
+  return items;
 }
 
-/** So many operations in flight all the time, for a second. */
+/** Simulates one second with `inFlight` client operations in flight. */
 function keepBusy(state: State, inFlight: number, fromMs: number): void {
   for (let atMs = fromMs; atMs < fromMs + 1_000; atMs += 10) {
-    clientServed(state, { bytes: 0, latencyMs: 10 * inFlight }, atMs);
+    recordClientOperation(state, { bytes: 0, latencyMs: 10 * inFlight }, atMs);
   }
 }
 
-test("while clients are idle everything goes at once", () => {
+test("admits everything immediately while clients are idle", () => {
   const state = createBackground<string>(LIMITS, 0);
-  for (let count = 0; count < 100; count++) ask(state, "recovery", `${count}`);
-  expect(gone(state, 0)).toHaveLength(100);
-  expect(nextPiece(state, 0)).toBeUndefined();
+  for (let count = 0; count < 100; count++) enqueue(state, "recovery", `${count}`);
+  expect(admitAll(state, 0)).toHaveLength(100);
+  expect(admitNext(state, 0)).toBeUndefined();
 });
 
-test("kinds share by weight, and none waits for ever", () => {
+test("shares bandwidth between kinds of work by weight without starving any", () => {
   const state = createBackground<string>(LIMITS, 0);
   for (const kind of BACKGROUND_KINDS) {
-    for (let count = 0; count < 100; count++) ask(state, kind, kind);
+    for (let count = 0; count < 100; count++) enqueue(state, kind, kind);
   }
-  const first = gone(state, 0).slice(0, 28);
-  const counts = BACKGROUND_KINDS.map((kind) => first.filter((piece) => piece === kind).length);
+  const first = admitAll(state, 0).slice(0, 28);
+  const counts = BACKGROUND_KINDS.map((kind) => first.filter((item) => item === kind).length);
   expect(counts).toEqual([16, 8, 2, 2]);
 });
 
-test("a kind that waited for nothing saves nothing up", () => {
+test("a kind of work accumulates no credit while it is idle", () => {
   const state = createBackground<string>(LIMITS, 0);
-  for (let count = 0; count < 100; count++) ask(state, "backfill", "backfill");
-  gone(state, 0);
+  for (let count = 0; count < 100; count++) enqueue(state, "backfill", "backfill");
+  admitAll(state, 0);
   for (let count = 0; count < 9; count++) {
-    ask(state, "recovery", "recovery");
-    ask(state, "backfill", "backfill");
+    enqueue(state, "recovery", "recovery");
+    enqueue(state, "backfill", "backfill");
   }
-  expect(gone(state, 0).slice(0, 6)).toContain("backfill");
+  expect(admitAll(state, 0).slice(0, 6)).toContain("backfill");
 });
 
-test("while clients are busy it goes on at the least bandwidth", () => {
+test("guarantees the minimum bandwidth while clients are busy", () => {
   const state = createBackground<string>(LIMITS, 0);
   keepBusy(state, 4, 0);
   state.credit = 0;
-  for (let count = 0; count < 100; count++) ask(state, "recovery", "recovery");
-  let count = gone(state, 1_000).length;
+  for (let count = 0; count < 100; count++) enqueue(state, "recovery", "recovery");
+  let count = admitAll(state, 1_000).length;
   for (let nowMs = 1_001; nowMs < 3_000; nowMs++) {
-    // Busy, and served nothing: credit comes only with what they get.
+    // Clients are busy but complete nothing, so no credit is earned.
     Object.assign(state, { load: 1, loadMs: nowMs });
-    count += gone(state, nowMs).length;
+    count += admitAll(state, nowMs).length;
   }
-  // 4 MiB a second for two seconds, and one that was due.
+  // 4 MiB/s for two seconds, plus one item that was already due.
   expect(count).toBe(9);
 });
 
 test.each([
-  // In flight on average, and the share of the OSD that is left for background work.
+  // Mean operations in flight, and the expected background share.
   [16, 0.2],
   [1, 0.2],
   [0.5, 0.5],
   [0.25, 0.75],
-])("clients with %d operations in flight leave %d of the OSD", (inFlight, share) => {
-  const state = createBackground<string>({ ...LIMITS, bytesPerSecondMin: 1 }, 0);
+])("with %d client operations in flight, background work gets a share of %d", (inFlight, share) => {
+  const state = createBackground<string>({ ...LIMITS, minBytesPerSecond: 1 }, 0);
   keepBusy(state, inFlight, 0);
   keepBusy(state, inFlight, 1_000);
-  for (let count = 0; count < 1_000; count++) ask(state, "recovery", "recovery");
-  gone(state, 2_000);
+  for (let count = 0; count < 1_000; count++) enqueue(state, "recovery", "recovery");
+  admitAll(state, 2_000);
   let [clients, background] = [0, 0];
   for (let nowMs = 2_000; nowMs < 12_000; nowMs += 10) {
-    clientServed(state, { bytes: PIECE_BYTES / 4, latencyMs: 10 * inFlight }, nowMs);
-    clients += PIECE_BYTES / 4 + OPERATION_WORK_BYTES;
-    const pieces = gone(state, nowMs);
-    background += pieces.length * MIB;
-    for (const piece of pieces) ask(state, "recovery", piece);
+    recordClientOperation(state, { bytes: ITEM_BYTES / 4, latencyMs: 10 * inFlight }, nowMs);
+    clients += ITEM_BYTES / 4 + OPERATION_COST_BYTES;
+    const items = admitAll(state, nowMs);
+    background += items.length * MIB;
+    for (const item of items) enqueue(state, "recovery", item);
   }
   expect(background / (background + clients)).toBeCloseTo(share, 1);
 });
 
-test("clients that stop are idle after about a second", () => {
-  const state = createBackground<string>({ ...LIMITS, bytesPerSecondMin: 1 }, 0);
+test("clients count as idle about a second after they stop", () => {
+  const state = createBackground<string>({ ...LIMITS, minBytesPerSecond: 1 }, 0);
   keepBusy(state, 16, 0);
-  for (let count = 0; count < 100; count++) ask(state, "recovery", "recovery");
-  gone(state, 1_000);
-  const next = nextPiece(state, 1_000);
-  if (next?.type !== "wait") throw new Error("it does not wait");
+  for (let count = 0; count < 100; count++) enqueue(state, "recovery", "recovery");
+  admitAll(state, 1_000);
+  const next = admitNext(state, 1_000);
+  if (next?.type !== "wait") throw new Error("expected a wait");
   expect(next.untilMs).toBeGreaterThan(1_500);
   expect(next.untilMs).toBeLessThan(2_500);
-  expect(gone(state, next.untilMs + 1).length).toBeGreaterThan(90);
+  expect(admitAll(state, next.untilMs + 1).length).toBeGreaterThan(90);
 });
 
-test("scrubs keep to their limit while nobody else does anything, and hold up nobody", () => {
-  const state = createBackground<string>({ ...LIMITS, scrubBytesPerSecondMax: 10 * MIB }, 0);
-  for (let count = 0; count < 100; count++) ask(state, "scrub", "scrub");
+test("the scrub bandwidth limit applies on an idle OSD and does not delay other work", () => {
+  const state = createBackground<string>({ ...LIMITS, maxScrubBytesPerSecond: 10 * MIB }, 0);
+  for (let count = 0; count < 100; count++) enqueue(state, "scrub", "scrub");
   let count = 0;
-  for (let nowMs = 0; nowMs <= 1_000; nowMs++) count += gone(state, nowMs).length;
+  for (let nowMs = 0; nowMs <= 1_000; nowMs++) count += admitAll(state, nowMs).length;
   expect(count).toBeGreaterThanOrEqual(10);
   expect(count).toBeLessThan(15);
-  ask(state, "trim", "trim");
-  expect(gone(state, 1_000)).toContain("trim");
+  enqueue(state, "trim", "trim");
+  expect(admitAll(state, 1_000)).toContain("trim");
 });
 
-test("other limits count at once", () => {
-  const state = createBackground<string>({ ...LIMITS, scrubBytesPerSecondMax: 1 }, 0);
-  ask(state, "scrub", "first");
-  ask(state, "scrub", "second");
-  expect(gone(state, 0)).toEqual(["first"]);
-  limit(state, LIMITS, 1);
-  expect(gone(state, 1)).toEqual(["second"]);
+test("new limits take effect immediately", () => {
+  const state = createBackground<string>({ ...LIMITS, maxScrubBytesPerSecond: 1 }, 0);
+  enqueue(state, "scrub", "first");
+  enqueue(state, "scrub", "second");
+  expect(admitAll(state, 0)).toEqual(["first"]);
+  setLimits(state, LIMITS, 1);
+  expect(admitAll(state, 1)).toEqual(["second"]);
 });
 
-test("pieces that went without asking are made up for, up to a second or so", () => {
+test("work charged without admission delays later items by at most about a second", () => {
   const state = createBackground<string>(LIMITS, 0);
   keepBusy(state, 4, 0);
   for (let count = 0; count < 100; count++) {
-    spend(state, { kind: "recovery", bytes: PIECE_BYTES }, 1_000);
+    chargeCost(state, { kind: "recovery", bytes: ITEM_BYTES }, 1_000);
   }
-  ask(state, "recovery", "next");
-  expect(nextPiece(state, 1_000)).toEqual({ type: "wait", untilMs: 2_000 });
-  expect(gone(state, 2_000)).toEqual(["next"]);
+  enqueue(state, "recovery", "next");
+  expect(admitNext(state, 1_000)).toEqual({ type: "wait", untilMs: 2_000 });
+  expect(admitAll(state, 2_000)).toEqual(["next"]);
 });
 
-test("what is withdrawn does not go", () => {
+test("a cancelled item is not admitted", () => {
   const state = createBackground<string>(LIMITS, 0);
-  for (const piece of ["a", "b", "c"]) ask(state, "trim", piece);
-  withdrawPiece(state, { kind: "trim", piece: "b" });
-  withdrawPiece(state, { kind: "trim", piece: "never asked" });
-  expect(gone(state, 0)).toEqual(["a", "c"]);
+  for (const item of ["a", "b", "c"]) enqueue(state, "trim", item);
+  cancelItem(state, { kind: "trim", item: "b" });
+  cancelItem(state, { kind: "trim", item: "never queued" });
+  expect(admitAll(state, 0)).toEqual(["a", "c"]);
 });
 
-test("whatever clients do, all that asks goes once, and in order within its kind", () => {
+test("under any client load, every item is admitted once and in order within its kind", () => {
   const event = fc.oneof(
-    fc.record({ type: fc.constant("ask" as const), kind: fc.constantFrom(...BACKGROUND_KINDS) }),
+    fc.record({
+      type: fc.constant("enqueue" as const),
+      kind: fc.constantFrom(...BACKGROUND_KINDS),
+    }),
     fc.record({
       type: fc.constant("served" as const),
       bytes: fc.nat(4 * MIB),
@@ -169,29 +172,31 @@ test("whatever clients do, all that asks goes once, and in order within its kind
   );
   fc.assert(
     fc.property(fc.array(fc.tuple(event, fc.nat(300)), { maxLength: 100 }), (events) => {
-      const state = createBackground<string>({ ...LIMITS, scrubBytesPerSecondMax: MIB }, 0);
-      const asked: string[] = [];
-      const went: string[] = [];
+      const state = createBackground<string>({ ...LIMITS, maxScrubBytesPerSecond: MIB }, 0);
+      const queued: string[] = [];
+      const admitted: string[] = [];
       let nowMs = 0;
       for (const [one, pauseMs] of events) {
         nowMs += pauseMs;
-        if (one.type === "served") clientServed(state, one, nowMs);
+        if (one.type === "served") recordClientOperation(state, one, nowMs);
         else {
-          asked.push(`${one.kind} ${asked.length}`);
-          ask(state, one.kind, asked.at(-1) ?? "");
+          queued.push(`${one.kind} ${queued.length}`);
+          enqueue(state, one.kind, queued.at(-1) ?? "");
         }
-        went.push(...gone(state, nowMs));
+        admitted.push(...admitAll(state, nowMs));
       }
-      // Each wait ends: what is told to wait for is a time at which something goes.
-      for (let next = nextPiece(state, nowMs); next !== undefined; next = nextPiece(state, nowMs)) {
-        if (next.type === "go") went.push(next.piece);
+      // Every wait is finite: an item can be admitted at the returned time.
+      for (let next = admitNext(state, nowMs); next !== undefined; next = admitNext(state, nowMs)) {
+        if (next.type === "admit") admitted.push(next.item);
         else {
           expect(next.untilMs).toBeGreaterThan(nowMs);
           nowMs = next.untilMs + 1e-6;
         }
       }
-      const of = (pieces: string[], kind: string) => pieces.filter((each) => each.startsWith(kind));
-      for (const kind of BACKGROUND_KINDS) expect(of(went, kind)).toEqual(of(asked, kind));
+      const ofKind = (items: string[], kind: string) =>
+        items.filter((each) => each.startsWith(kind));
+      for (const kind of BACKGROUND_KINDS)
+        expect(ofKind(admitted, kind)).toEqual(ofKind(queued, kind));
     }),
   );
 });

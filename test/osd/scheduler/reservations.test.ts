@@ -1,79 +1,220 @@
 import { expect, test } from "vitest";
-import { Reservations } from "../../../osd/scheduler/reservations.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
+import { epoch, type OsdId, osdId, poolId } from "../../../cluster/base/ids.ts";
+import type { PeerClient } from "../../../osd/daemon/peer-client.ts";
+import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
+import { Interval, IntervalEnded } from "../../../osd/pg/backend/interval.ts";
+import { acquireReservations, Reservations } from "../../../osd/scheduler/reservations.ts";
+import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
 
 const needed = (): boolean => true;
 
-/** Who asks for a place, and what came of it after some time. */
+/** `acquire` requests a reservation; `after` advances time and returns the outcomes so far. */
 function start(max: () => number) {
   const scheduler = new Scheduler();
-  const places = new Reservations(max, virtualClock(scheduler));
+  const reservations = new Reservations(max, virtualClock(scheduler));
   const events: string[] = [];
-  const take = (holder: string, isNeeded = needed, isUrgent = false): void => {
-    void places.take(holder, isNeeded, isUrgent).then((isGranted) => {
-      events.push(`${holder} ${isGranted ? "has one" : "is refused"}`);
+  const acquire = (holder: string, isNeeded = needed, isUrgent = false): void => {
+    void reservations.acquire(holder, isNeeded, isUrgent).then((isGranted) => {
+      events.push(`${holder} ${isGranted ? "granted" : "denied"}`);
     });
   };
   const after = async (ms: number): Promise<readonly string[]> => {
     await scheduler.run(() => false, scheduler.nowMs + ms);
     return events.splice(0);
   };
-  return { places, take, after };
+  return { reservations, acquire, after };
 }
 
-test("only so many hold a place, by the setting as it is now", async () => {
+test("grants up to the current limit", async () => {
   let max = 1;
-  const { take, after } = start(() => max);
-  take("a");
-  take("b");
-  // Who holds one may ask again: its answer was lost.
-  take("a");
-  expect(await after(1)).toEqual(["a has one", "a has one"]);
+  const { acquire, after } = start(() => max);
+  acquire("a");
+  acquire("b");
+  // A holder may repeat its request if the response was lost.
+  acquire("a");
+  expect(await after(1)).toEqual(["a granted", "a granted"]);
   max = 2;
-  take("c");
-  expect(await after(1)).toEqual(["b has one"]);
+  acquire("c");
+  expect(await after(1)).toEqual(["b granted"]);
 });
 
-test("who waits gets the place that is given back at once, in turn, and is refused after a while", async () => {
-  const { places, take, after } = start(() => 1);
-  take("a");
-  take("b");
-  take("c");
+test("grants a released slot to the first waiter and denies the others on timeout", async () => {
+  const { reservations, acquire, after } = start(() => 1);
+  acquire("a");
+  acquire("b");
+  acquire("c");
   await after(100);
-  places.release("a");
-  expect(await after(399)).toEqual(["b has one"]);
-  expect(await after(1)).toEqual(["c is refused"]);
+  reservations.release("a");
+  expect(await after(399)).toEqual(["b granted"]);
+  expect(await after(1)).toEqual(["c denied"]);
 });
 
-test("what is urgent comes first", async () => {
-  const { places, take, after } = start(() => 1);
-  take("a");
-  take("b");
-  take("c", needed, true);
+test("grants urgent requests first", async () => {
+  const { reservations, acquire, after } = start(() => 1);
+  acquire("a");
+  acquire("b");
+  acquire("c", needed, true);
   await after(100);
-  places.release("a");
-  expect(await after(1)).toEqual(["c has one"]);
+  reservations.release("a");
+  expect(await after(1)).toEqual(["c granted"]);
 });
 
-test("who gives a place back and asks again at once comes behind those who wait", async () => {
-  const { places, take, after } = start(() => 1);
-  take("a");
-  take("b");
+test("a holder that releases and requests again queues behind earlier waiters", async () => {
+  const { reservations, acquire, after } = start(() => 1);
+  acquire("a");
+  acquire("b");
   await after(100);
-  places.release("a");
-  take("a");
-  expect(await after(1)).toEqual(["b has one"]);
-  places.release("b");
-  expect(await after(1)).toEqual(["a has one"]);
+  reservations.release("a");
+  acquire("a");
+  expect(await after(1)).toEqual(["b granted"]);
+  reservations.release("b");
+  expect(await after(1)).toEqual(["a granted"]);
 });
 
-test("a place that nobody needs any more is free, though nobody gave it back", async () => {
-  const { take, after } = start(() => 1);
+test("evicts a holder that no longer needs its reservation", async () => {
+  const { acquire, after } = start(() => 1);
   let isNeeded = true;
-  take("a", () => isNeeded);
-  take("b");
+  acquire("a", () => isNeeded);
+  acquire("b");
   await after(100);
   isNeeded = false;
-  expect(await after(400)).toEqual(["b has one"]);
+  expect(await after(400)).toEqual(["b granted"]);
+});
+
+const NO_OSDS = { osds: [], primary: undefined };
+const MAPPING = { up: NO_OSDS, acting: NO_OSDS, size: 3, minSize: 2, pgNum: 8, upFrom: [] };
+const LATENCY_MS = 1;
+/** How long a PG holds its reservations. */
+const WORK_MS = 10;
+
+interface Work {
+  readonly seed: number;
+  readonly primary: number;
+  readonly osds: readonly number[];
+  readonly isUrgent?: boolean;
+}
+
+/** OSDs with one local and one remote reservation slot each. */
+class Osds {
+  readonly scheduler = new Scheduler();
+  readonly clock = virtualClock(this.scheduler);
+  readonly interval = new Interval(epoch(5), MAPPING, this.clock);
+  readonly done: string[] = [];
+  readonly #local = new Map<number, Reservations>();
+  readonly #remote = new Map<number, Reservations>();
+
+  /** Acquires the reservations, holds them for WORK_MS, and releases them. */
+  async work({ seed, primary, osds, isUrgent = false }: Work) {
+    const release = await acquireReservations(
+      {
+        local: reservationsOf(this.#local, primary, this.clock),
+        peers: this.#peersOf(primary),
+        fail: (error) => {
+          throw error;
+        },
+      },
+      this.interval,
+      { pg: { pool: poolId(1), seed }, kind: "backfill", osds: osds.map(osdId), isUrgent },
+    );
+    await this.interval.sleep(WORK_MS);
+    this.done.push(`1.${seed}`);
+    release();
+  }
+
+  /** Holds the OSD's remote slot indefinitely. */
+  async occupy(osd: number): Promise<void> {
+    expect(
+      await reservationsOf(this.#remote, osd, this.clock).acquire("other PG", () => true),
+    ).toBe(true);
+  }
+
+  async advance(ms: number): Promise<void> {
+    await this.scheduler.run(() => false, this.scheduler.nowMs + ms);
+  }
+
+  #peersOf(primary: number): Pick<PeerClient, "call" | "sender"> {
+    const respond = async (osd: OsdId, message: OsdMessage): Promise<OsdMessage> => {
+      const holder = `${primary} ${"pg" in message ? message.pg.seed : ""}`;
+      const reservations = reservationsOf(this.#remote, osd, this.clock);
+      if (message.type === "reserve") {
+        return {
+          type: "reserved",
+          isGranted: await reservations.acquire(holder, () => true, message.isUrgent),
+        };
+      }
+      reservations.release(holder);
+      return { type: "done" };
+    };
+    const call = async (interval: Interval, osd: OsdId, message: OsdMessage) => {
+      await interval.sleep(LATENCY_MS);
+      const response = await respond(osd, message);
+      await interval.sleep(LATENCY_MS);
+      return { message: response, payload: new Uint8Array() };
+    };
+    return { call: call as PeerClient["call"], sender: { nonce: 1, epoch: epoch(5) } };
+  }
+}
+
+function reservationsOf(
+  all: Map<number, Reservations>,
+  osd: number,
+  clock: ReturnType<typeof virtualClock>,
+): Reservations {
+  const reservations = all.get(osd) ?? new Reservations(() => 1, clock);
+  all.set(osd, reservations);
+  return reservations;
+}
+
+test("PGs that list the same OSDs in different orders do not deadlock", async () => {
+  const osds = new Osds();
+  void osds.work({ seed: 0, primary: 1, osds: [0, 2] });
+  void osds.work({ seed: 3, primary: 4, osds: [2, 0] });
+  await osds.advance(100);
+  expect(osds.done).toEqual(["1.0", "1.3"]);
+});
+
+test("a PG that waits for a remote reservation does not block other PGs", async () => {
+  const osds = new Osds();
+  await osds.occupy(9);
+  osds.work({ seed: 0, primary: 1, osds: [0, 9] }).catch(() => {});
+  await osds.advance(10);
+  void osds.work({ seed: 1, primary: 1, osds: [3] });
+  void osds.work({ seed: 2, primary: 2, osds: [0] });
+  await osds.advance(1_000);
+  expect(osds.done.toSorted()).toEqual(["1.1", "1.2"]);
+});
+
+test("urgent PGs get both local and remote reservations first", async () => {
+  const osds = new Osds();
+  void osds.work({ seed: 0, primary: 1, osds: [0] });
+  await osds.advance(5);
+  void osds.work({ seed: 1, primary: 1, osds: [2] });
+  void osds.work({ seed: 2, primary: 1, osds: [2], isUrgent: true });
+  void osds.work({ seed: 3, primary: 3, osds: [0] });
+  void osds.work({ seed: 4, primary: 4, osds: [0], isUrgent: true });
+  await osds.advance(1_000);
+  expect(osds.done).toEqual(["1.0", "1.4", "1.2", "1.3", "1.1"]);
+});
+
+test("urgent PGs that wait for a remote reservation do not starve other PGs", async () => {
+  const osds = new Osds();
+  await osds.occupy(9);
+  for (const seed of [0, 1, 2]) {
+    osds.work({ seed, primary: 1, osds: [9], isUrgent: true }).catch(() => {});
+  }
+  void osds.work({ seed: 3, primary: 1, osds: [3] });
+  await osds.advance(10_000);
+  expect(osds.done).toEqual(["1.3"]);
+});
+
+test("acquisition fails when the interval ends", async () => {
+  const osds = new Osds();
+  await osds.occupy(0);
+  const working = osds.work({ seed: 0, primary: 1, osds: [0] });
+  await osds.advance(10);
+  osds.interval.end();
+  const rejected = expect(working).rejects.toBeInstanceOf(IntervalEnded);
+  await osds.advance(1_000);
+  await rejected;
 });

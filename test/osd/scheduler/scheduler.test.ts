@@ -1,19 +1,22 @@
-/** The scheduler at work on a toy disk: one queue, first come first served, that takes so long for an operation and its bytes. */
+/**
+ * Runs the scheduler against a model disk: one FIFO queue with a fixed cost per operation and per
+ * byte.
+ */
 import { expect, test } from "vitest";
 import { loadConfig } from "../../../cluster/config/config.ts";
-import { osdConfig } from "../../../osd/daemon/osd-config.ts";
+import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { BACKGROUND_KINDS, type BackgroundKind } from "../../../osd/scheduler/background.ts";
-import { Scheduler, WAITING_MAX } from "../../../osd/scheduler/scheduler.ts";
-import { Scheduler as VirtualTime } from "../../sim/scheduler.ts";
+import { MAX_QUEUED_ITEMS, Scheduler } from "../../../osd/scheduler/scheduler.ts";
+import { Scheduler as VirtualTime } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
 
 const MIB = 2 ** 20;
 const SETTINGS = loadConfig(osdConfig, {}).values;
-const PIECE_BYTES = MIB / 4;
+const ITEM_BYTES = MIB / 4;
 const OPERATION_MS = 0.25;
 const DISK_BYTES_PER_MS = (256 * MIB) / 1_000;
 
-class World {
+class Fixture {
   readonly time = new VirtualTime();
   readonly clock = virtualClock(this.time);
   readonly scheduler: Scheduler;
@@ -37,28 +40,31 @@ class World {
     });
   }
 
-  /** One operation after the other. */
+  /** A client that issues one operation at a time. */
   async client({ bytes, pauseMs = 0 }: { bytes: number; pauseMs?: number }): Promise<never> {
     for (;;) {
       const startMs = this.time.nowMs;
       await this.#disk(bytes);
       const latencyMs = this.time.nowMs - startMs;
       this.latencies.push(latencyMs);
-      this.scheduler.served(bytes, latencyMs);
+      this.scheduler.recordClientOperation(bytes, latencyMs);
       if (pauseMs > 0) await this.#pause(pauseMs);
     }
   }
 
-  /** One piece after the other. */
+  /** A background worker that processes one item at a time. */
   async work(kind: BackgroundKind): Promise<never> {
     for (;;) {
-      await this.scheduler.admit(kind, PIECE_BYTES);
-      await this.#disk(PIECE_BYTES);
-      this.movedBytes[kind] += PIECE_BYTES;
+      await this.scheduler.admit(kind, ITEM_BYTES);
+      await this.#disk(ITEM_BYTES);
+      this.movedBytes[kind] += ITEM_BYTES;
     }
   }
 
-  /** What clients got a second, their p99, and the MiB a second that were moved, once things have settled. */
+  /**
+   * After a warm-up, measures client operations per second, their p99 latency, and background
+   * MiB/s.
+   */
   async measure(): Promise<{ operations: number; p99Ms: number; movedMib: number }> {
     await this.time.run(() => false, 2_000);
     this.latencies.length = 0;
@@ -74,82 +80,85 @@ class World {
   }
 }
 
-function started(load: { clients: number; workers: number; bytes?: number; pauseMs?: number }) {
-  const world = new World();
+function measureLoad(load: { clients: number; workers: number; bytes?: number; pauseMs?: number }) {
+  const fixture = new Fixture();
   for (let index = 0; index < load.clients; index++) {
-    void world.client({ bytes: load.bytes ?? 4_096, pauseMs: load.pauseMs ?? 0 });
+    void fixture.client({ bytes: load.bytes ?? 4_096, pauseMs: load.pauseMs ?? 0 });
   }
-  for (let index = 0; index < load.workers; index++) void world.work("recovery");
-  return world.measure();
+  for (let index = 0; index < load.workers; index++) void fixture.work("recovery");
+  return fixture.measure();
 }
 
-test("background work alone has the whole disk", async () => {
-  const { movedMib } = await started({ clients: 0, workers: 4 });
+test("background work gets the entire disk when there are no clients", async () => {
+  const { movedMib } = await measureLoad({ clients: 0, workers: 4 });
   expect(movedMib).toBeGreaterThan(195);
 });
 
 test.each([
   ["small", 4_096],
   ["large", MIB],
-])("busy clients with %s operations keep nine tenths of what they had", async (_, bytes) => {
-  const healthy = await started({ clients: 16, workers: 0, bytes });
-  const shared = await started({ clients: 16, workers: 16, bytes });
-  expect(shared.operations / healthy.operations).toBeGreaterThan(0.88);
-  expect(shared.p99Ms / healthy.p99Ms).toBeLessThan(2);
-  // A tenth of the disk.
-  expect(shared.movedMib).toBeGreaterThan(17);
-});
+])(
+  "busy clients with %s operations keep about 90 percent of their throughput",
+  async (_, bytes) => {
+    const baseline = await measureLoad({ clients: 16, workers: 0, bytes });
+    const shared = await measureLoad({ clients: 16, workers: 16, bytes });
+    expect(shared.operations / baseline.operations).toBeGreaterThan(0.88);
+    expect(shared.p99Ms / baseline.p99Ms).toBeLessThan(2);
+    // Background work gets a tenth of the disk bandwidth.
+    expect(shared.movedMib).toBeGreaterThan(17);
+  },
+);
 
-test("what clients leave free is used, and they hardly notice", async () => {
+test("background work uses idle capacity with little effect on clients", async () => {
   const load = { clients: 4, pauseMs: 50 };
-  const healthy = await started({ ...load, workers: 0 });
-  const shared = await started({ ...load, workers: 4 });
-  expect(shared.operations / healthy.operations).toBeGreaterThan(0.95);
+  const baseline = await measureLoad({ ...load, workers: 0 });
+  const shared = await measureLoad({ ...load, workers: 4 });
+  expect(shared.operations / baseline.operations).toBeGreaterThan(0.95);
   expect(shared.movedMib).toBeGreaterThan(50);
 });
 
-test("every kind of work goes on however busy clients are", async () => {
-  const world = new World({ backgroundShare: 0.01, recoveryBandwidthMin: 4 * MIB });
-  for (let index = 0; index < 64; index++) void world.client({ bytes: 4_096 });
-  for (const kind of BACKGROUND_KINDS) void world.work(kind);
-  const { movedMib } = await world.measure();
-  // Of each piece a fifth is the work that it makes beside its bytes.
+test("every kind of work makes progress under heavy client load", async () => {
+  const fixture = new Fixture({ backgroundShare: 0.01, recoveryBandwidthMin: 4 * MIB });
+  for (let index = 0; index < 64; index++) void fixture.client({ bytes: 4_096 });
+  for (const kind of BACKGROUND_KINDS) void fixture.work(kind);
+  const { movedMib } = await fixture.measure();
+  // A fifth of each item's cost is fixed overhead.
   expect(movedMib).toBeGreaterThan(4 * 0.75);
-  for (const kind of BACKGROUND_KINDS) expect(world.movedBytes[kind]).toBeGreaterThan(0);
+  for (const kind of BACKGROUND_KINDS) expect(fixture.movedBytes[kind]).toBeGreaterThan(0);
 });
 
-test("a larger share counts at once for who waits", async () => {
-  const world = new World({ recoveryBandwidthMin: 64 << 10 });
-  for (let index = 0; index < 16; index++) void world.client({ bytes: 4_096 });
-  for (let index = 0; index < 8; index++) void world.work("recovery");
-  await world.time.run(() => false, 1_000);
-  world.scheduler.setSettings({ ...SETTINGS, backgroundShare: 0.5 });
-  const { operations } = await world.measure();
+test("raising the background share applies immediately to queued work", async () => {
+  const fixture = new Fixture({ recoveryBandwidthMin: 64 << 10 });
+  for (let index = 0; index < 16; index++) void fixture.client({ bytes: 4_096 });
+  for (let index = 0; index < 8; index++) void fixture.work("recovery");
+  await fixture.time.run(() => false, 1_000);
+  fixture.scheduler.setSettings({ ...SETTINGS, backgroundShare: 0.5 });
+  const { operations } = await fixture.measure();
   expect(operations).toBeLessThan(2_600);
 });
 
-/** Clients keep the OSD busy, and background work has had what there was for it. */
-async function busy(): Promise<World> {
-  const world = new World({ recoveryBandwidthMin: 64 << 10 });
-  world.scheduler.served(0, 10_000);
-  await world.scheduler.admit("trim", 4 * MIB);
-  return world;
+/** Returns a fixture in which clients are busy and the background budget is used up. */
+async function startBusyFixture(): Promise<Fixture> {
+  const fixture = new Fixture({ recoveryBandwidthMin: 64 << 10 });
+  fixture.scheduler.recordClientOperation(0, 10_000);
+  await fixture.scheduler.admit("trim", 4 * MIB);
+  return fixture;
 }
 
-test("who gives up waits no longer, and takes nobody's turn", async () => {
-  const { scheduler } = await busy();
-  const giveUp = new AbortController();
-  const waiting = scheduler.admit("scrub", 1, giveUp.signal);
+test("an aborted request leaves the queue", async () => {
+  const { scheduler } = await startBusyFixture();
+  const abort = new AbortController();
+  const waiting = scheduler.admit("scrub", 1, abort.signal);
   expect(scheduler.waitingCount("scrub")).toBe(1);
-  giveUp.abort(new Error("enough"));
+  abort.abort(new Error("enough"));
   await expect(waiting).rejects.toThrow("enough");
   expect(scheduler.waitingCount("scrub")).toBe(0);
-  await expect(scheduler.admit("scrub", 1, giveUp.signal)).rejects.toThrow("enough");
+  await expect(scheduler.admit("scrub", 1, abort.signal)).rejects.toThrow("enough");
 });
 
-test("who asks when too many wait is refused", async () => {
-  const { scheduler } = await busy();
-  for (let count = 0; count < WAITING_MAX; count++) void scheduler.admit("trim", 1);
+test("rejects requests when the queue is full", async () => {
+  const { scheduler } = await startBusyFixture();
+  for (let count = 0; count < MAX_QUEUED_ITEMS; count++) void scheduler.admit("trim", 1);
   await expect(scheduler.admit("trim", 1)).rejects.toMatchObject({ code: "OVERLOADED" });
   scheduler.close();
   expect(scheduler.waitingCount("trim")).toBe(0);

@@ -1,121 +1,147 @@
 import { expect, test } from "vitest";
 import { KEPT_BATCHES } from "../../../cluster/kv/batch-rows.ts";
-import { SealedStore } from "../../../cluster/kv/checksummed-store.ts";
+import { ChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
-import { Leftovers, leftoverRow } from "../../../osd/store/deferred-deletes.ts";
-import { extentKey, numberedKey, numberOfExtent, omapKey } from "../../../osd/store/meta-keys.ts";
-import { ReadGate } from "../../../osd/store/read-gate.ts";
-import { storedValue } from "../../../osd/store/row-values.ts";
+import { blobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import {
+  DeferredDeletes,
+  putDeleteList,
+  ReadTracker,
+} from "../../../osd/store/deferred-deletes.ts";
+import { numberedKey, omapKey } from "../../../osd/store/meta-keys.ts";
+import { encodeOmapValue } from "../../../osd/store/omap-values.ts";
 
 function put(key: Uint8Array): Write {
   return { type: "put", key, value: Buffer.of(0) };
 }
 
-async function countOf(store: KvStore): Promise<number> {
+async function countRows(store: KvStore): Promise<number> {
   let count = 0;
   for await (const _ of store.iterate({})) count += 1;
   return count;
 }
 
-class Stage {
+class Fixture {
   readonly metaDisk = new MemoryStore();
-  readonly meta = new SealedStore(this.metaDisk, { name: "a store", remedy: "none" }, KEPT_BATCHES);
+  readonly meta = new ChecksummedStore(
+    this.metaDisk,
+    { name: "a store", remedy: "none" },
+    KEPT_BATCHES,
+  );
   readonly extents = new MemoryStore();
-  readonly gate = new ReadGate();
-  readonly leftovers = this.open();
+  readonly gate = new ReadTracker();
+  readonly deferredDeletes = this.open();
 
-  open(): Leftovers {
+  open(): DeferredDeletes {
     const { meta, extents, gate } = this;
     const fail = (error: unknown): void => {
       throw error;
     };
-    return new Leftovers({ meta, extents, gate, fail });
+    return new DeferredDeletes({ meta, blobs: new KvBlobStore(extents), gate, fail });
   }
 
-  /** So many extents and an omap, listed as what a transaction left. */
-  async leave(number: number, extentCount: number, rowCount = 0): Promise<void> {
+  /** Stores extents and omap entries, and queues a delete list for them. */
+  async addDeleteList(number: number, extentCount: number, rowCount = 0): Promise<void> {
     const extents = Array.from({ length: extentCount }, (_, index) => number * 1000 + index);
-    await this.extents.batch(extents.map((extent) => put(extentKey(extent))));
+    await this.extents.batch(extents.map((extent) => put(blobKey(extent))));
     const rows = Array.from({ length: rowCount }, (_, index) =>
       omapKey(number, Buffer.of(index, index >> 8)),
     );
-    const left = { extents, omaps: rowCount > 0 ? [number] : [] };
+    const list = { extents, omaps: rowCount > 0 ? [number] : [] };
     const key = numberedKey("l", number);
-    await this.meta.batch([...rows.map(put), leftoverRow(key, left)], { durable: true });
-    this.leftovers.add(key, left);
+    await this.meta.batch([...rows.map(put), putDeleteList(key, list)], { durable: true });
+    this.deferredDeletes.add(key, list);
   }
 }
 
-test("what is left goes, with the rows that list it, and nothing besides", async () => {
-  const stage = new Stage();
+test("a sweep deletes the data in the delete lists and the lists themselves, and nothing else", async () => {
+  const fixture = new Fixture();
   const others = [omapKey(1, Buffer.of(1)), omapKey(3, Buffer.of(1))];
-  await stage.meta.batch(others.map(put), { durable: true });
-  await stage.extents.batch([put(extentKey(7))]);
-  await stage.leave(2, 3, 2500);
-  await stage.leftovers.sweep();
-  expect([await countOf(stage.meta), await countOf(stage.extents)]).toEqual([2, 1]);
+  await fixture.meta.batch(others.map(put), { durable: true });
+  await fixture.extents.batch([put(blobKey(7))]);
+  await fixture.addDeleteList(2, 3, 2500);
+  await fixture.deferredDeletes.sweep();
+  expect([await countRows(fixture.meta), await countRows(fixture.extents)]).toEqual([2, 1]);
 });
 
-test("a damaged row goes like all others", async () => {
-  const stage = new Stage();
-  await stage.leave(1, 0, 3);
-  await stage.metaDisk.batch([put(omapKey(1, Buffer.of(1, 0)))]);
-  await stage.leftovers.sweep();
-  expect(await countOf(stage.meta)).toBe(0);
+test("a sweep deletes corrupt omap entries too", async () => {
+  const fixture = new Fixture();
+  await fixture.addDeleteList(1, 0, 3);
+  await fixture.metaDisk.batch([put(omapKey(1, Buffer.of(1, 0)))]);
+  await fixture.deferredDeletes.sweep();
+  expect(await countRows(fixture.meta)).toBe(0);
 });
 
-test("a bit that flips on its way here leaves no extent behind", async () => {
-  const stage = new Stage();
-  const value = storedValue(new Uint8Array(2000), () => 5).stored;
+test("a transient bit flip during a sweep does not leak an extent", async () => {
+  const fixture = new Fixture();
+  const value = encodeOmapValue(new Uint8Array(2000), () => 5).stored;
   const row = { type: "put", key: omapKey(2, Buffer.of(1)), value } as const;
-  await stage.meta.batch([row], { durable: true });
-  await stage.extents.batch([put(extentKey(5))]);
-  await stage.leave(2, 0, 1);
-  const { iterate } = stage.metaDisk;
-  stage.metaDisk.iterate = async function* (options) {
+  await fixture.meta.batch([row], { durable: true });
+  await fixture.extents.batch([put(blobKey(5))]);
+  await fixture.addDeleteList(2, 0, 1);
+  const { iterate } = fixture.metaDisk;
+  fixture.metaDisk.iterate = async function* (options) {
     for await (const [key, value] of iterate.call(this, options)) {
       yield [key, value.map((byte, index) => (index === 0 ? byte ^ 1 : byte))];
     }
   };
-  await stage.leftovers.sweep();
-  expect(await countOf(stage.extents)).toBe(0);
+  await fixture.deferredDeletes.sweep();
+  expect(await countRows(fixture.extents)).toBe(0);
 });
 
-test("it goes by itself once enough has gathered", async () => {
-  const stage = new Stage();
-  for (let number = 1; number <= 10; number++) await stage.leave(number, 100);
-  await stage.leftovers.sweep();
-  expect(await countOf(stage.extents)).toBe(0);
-  let most = 0;
+test("a sweep starts by itself once enough deletes are pending", async () => {
+  const fixture = new Fixture();
+  for (let number = 1; number <= 10; number++) await fixture.addDeleteList(number, 100);
+  await fixture.deferredDeletes.sweep();
+  expect(await countRows(fixture.extents)).toBe(0);
+  let peak = 0;
   for (let number = 11; number <= 60; number++) {
-    await stage.leave(number, 100);
-    most = Math.max(most, await countOf(stage.extents));
+    await fixture.addDeleteList(number, 100);
+    peak = Math.max(peak, await countRows(fixture.extents));
   }
-  expect(most).toBeLessThan(1500);
+  expect(peak).toBeLessThan(1500);
 });
 
-test("it stays while somebody reads who began before", async () => {
-  const stage = new Stage();
-  const read = stage.gate.begin();
-  await stage.leave(1, 1);
-  const swept = stage.leftovers.sweep();
+test("a sweep waits for earlier reads", async () => {
+  const fixture = new Fixture();
+  const read = fixture.gate.begin();
+  await fixture.addDeleteList(1, 1);
+  const swept = fixture.deferredDeletes.sweep();
   for (let turn = 0; turn < 20; turn++) await Promise.resolve();
-  expect(await countOf(stage.extents)).toBe(1);
-  stage.gate.end(read);
+  expect(await countRows(fixture.extents)).toBe(1);
+  fixture.gate.end(read);
   await swept;
-  expect(await countOf(stage.extents)).toBe(0);
+  expect(await countRows(fixture.extents)).toBe(0);
 });
 
-test("the next process removes what this one has not come to remove", async () => {
-  const stage = new Stage();
-  await stage.leave(1, 2, 3);
-  await stage.leftovers.close();
-  await stage.leftovers.sweep();
-  expect(await countOf(stage.extents)).toBe(2);
-  const next = stage.open();
+test("pending deletes resume after a restart", async () => {
+  const fixture = new Fixture();
+  await fixture.addDeleteList(1, 2, 3);
+  await fixture.deferredDeletes.close();
+  await fixture.deferredDeletes.sweep();
+  expect(await countRows(fixture.extents)).toBe(2);
+  const next = fixture.open();
   await next.load();
   await next.sweep();
-  expect([await countOf(stage.meta), await countOf(stage.extents)]).toEqual([0, 0]);
-  expect(numberOfExtent(extentKey(1))).toBe(1);
+  expect([await countRows(fixture.meta), await countRows(fixture.extents)]).toEqual([0, 0]);
+});
+
+test("a wait for reads in flight ignores reads that start later", async () => {
+  const gate = new ReadTracker();
+  await gate.waitForEarlierReads();
+  const earlier = [gate.begin(), gate.begin()];
+  let isOver = false;
+  const over = gate.waitForEarlierReads().then(() => {
+    isOver = true;
+  });
+  const later = gate.begin();
+  for (const read of earlier) {
+    await Promise.resolve();
+    expect(isOver).toBe(false);
+    gate.end(read);
+  }
+  await over;
+  gate.end(later);
+  await gate.waitForEarlierReads();
 });

@@ -1,15 +1,17 @@
+import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
-import { openSealedStore } from "../../../cluster/kv/checksummed-store.ts";
+import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
-import { type FsckProgress, fsck } from "../../../osd/store/fsck.ts";
+import { blobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { type FsckProgress, fsck, NumberRuns } from "../../../osd/store/fsck.ts";
 import type { JournalFile } from "../../../osd/store/journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
-import { extentKey, kindRange, objectKey, omapKey } from "../../../osd/store/meta-keys.ts";
+import { kindRange, objectKey, omapKey } from "../../../osd/store/meta-keys.ts";
 import { positionOf } from "../../../osd/store/position.ts";
-import { expectBytes, keyOf, patternOf, writeWhole } from "../../conformance/object-store-suite.ts";
+import { expectBytes, keyOf, patternOf, writeFull } from "../../conformance/object-store-suite.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 
 const DURABLE = { durable: true };
@@ -24,7 +26,7 @@ beforeEach(async () => {
   extents = new MemoryStore();
   journal = storedJournalFile(new MemoryStore());
   const space = async () => ({ totalBytes: 1, usedBytes: 0 });
-  store = await openObjectStore({ meta, extents, journal, space });
+  store = await openObjectStore({ meta, blobs: new KvBlobStore(extents), journal, space });
   const rows = [{ key: utf8("row"), value: utf8("1") }];
   for (const [name, size] of [
     ["small", 100],
@@ -32,28 +34,33 @@ beforeEach(async () => {
     ["gone", 600_000],
   ] as const) {
     const object = await store.open(keyOf(name));
-    await writeWhole(store, object, patternOf(size, 1), { rows });
+    await writeFull(store, object, patternOf(size, 1), { rows });
     object.close();
   }
-  await store.commit({ lane: "1", rows: [{ type: "put", key: utf8("log"), value: utf8("1") }] });
-  const gone = await store.open(keyOf("gone"));
   await store.commit({
-    lane: "1",
-    changes: [{ object: gone, change: { ...NOTHING, exists: false }, payload: EMPTY_BYTES }],
+    sequencer: "1",
+    rows: [{ type: "put", key: utf8("log"), value: utf8("1") }],
   });
-  await allStored();
+  const removedObject = await store.open(keyOf("gone"));
+  await store.commit({
+    sequencer: "1",
+    changes: [
+      { object: removedObject, change: { ...EMPTY_CHANGE, exists: false }, payload: EMPTY_BYTES },
+    ],
+  });
+  await flushJournal();
 });
 
-/** Before that, rows may be in the journal alone. */
-async function allStored(): Promise<void> {
+/** Flushes the journal to the databases. Listing objects forces that flush. */
+async function flushJournal(): Promise<void> {
   await store.list({ pool: poolId(1), limit: 1 });
 }
 
-const NOTHING = {
+const EMPTY_CHANGE = {
   version: { epoch: 1 as never, number: 2 },
   exists: true,
   isFresh: false,
-  keeps: 0,
+  keepBytes: 0,
   size: 0,
   writes: [],
   attributes: [],
@@ -61,19 +68,20 @@ const NOTHING = {
   rows: [],
 };
 
-async function findings(
+async function runFsck(
   onProgress: (progress: FsckProgress) => void = () => {},
   repairs = false,
 ): Promise<string[]> {
   const found: string[] = [];
-  const options = { meta, extents, journal, repairs, onProgress };
+  const options = { meta, blobs: new KvBlobStore(extents), journal, repairs, onProgress };
   for await (const { kind, text } of fsck(options)) found.push(`${kind}: ${text}`);
   return found;
 }
 
-async function flip(inner: KvStore, key: Uint8Array | undefined): Promise<void> {
+async function flipBit(inner: KvStore, key: Uint8Array | undefined): Promise<void> {
   const value = key && (await inner.get(key));
-  if (key === undefined || value === undefined) throw new Error("there is nothing to damage");
+  if (key === undefined || value === undefined)
+    throw new Error("the key to corrupt does not exist");
   value[0] = (value[0] ?? 0) ^ 1;
   await inner.batch([{ type: "put", key, value }], DURABLE);
 }
@@ -83,136 +91,174 @@ async function firstKey(kind: "c" | "l" | "r"): Promise<Uint8Array | undefined> 
   return undefined;
 }
 
-test("a store in which all is well gives no findings, before a sweep and after it", async () => {
+test("a healthy store has no findings before or after deferred deletes run", async () => {
   const seen: FsckProgress[] = [];
-  expect(await findings((progress) => seen.push(progress))).toEqual([]);
+  expect(await runFsck((progress) => seen.push(progress))).toEqual([]);
   expect(seen.at(-1)).toMatchObject({ objects: 2 });
   expect(seen.at(-1)?.bytes).toBeGreaterThan(600_000);
   await store.sweep();
-  expect(await findings()).toEqual([]);
+  expect(await runFsck()).toEqual([]);
 });
 
-test("temporary objects that a start had begun to remove when it was stopped are no finding", async () => {
+test("a partly deleted temporary object is not reported", async () => {
   const temporary = store.openTemporary(keyOf("large"));
   const rows = [{ key: utf8("row"), value: patternOf(2000, 1) }];
-  await writeWhole(store, temporary, patternOf(600_000, 1), { rows });
-  await allStored();
-  expect(await findings()).toEqual([]);
-  await extents.batch([{ type: "delete", key: extentKey(7) }]);
-  expect(await findings()).toEqual([]);
+  await writeFull(store, temporary, patternOf(600_000, 1), { rows });
+  await flushJournal();
+  expect(await runFsck()).toEqual([]);
+  await extents.batch([{ type: "delete", key: blobKey(7) }]);
+  expect(await runFsck()).toEqual([]);
 });
 
-describe("it finds", () => {
-  test("an object whose head is damaged, and what belongs to nobody then", async () => {
-    await flip(meta, LARGE_KEY);
-    expect(await findings()).toEqual([
-      'object: object "large" of pool 1: its head is damaged',
-      "unnamed: 3 extents belong to no object",
-      "unnamed: 1 omap rows belong to no object",
+describe("fsck reports", () => {
+  test("corrupt object metadata and the data that it orphans", async () => {
+    await flipBit(meta, LARGE_KEY);
+    expect(await runFsck()).toEqual([
+      'object: object "large" in pool 1: head is corrupt',
+      "unnamed: 3 orphaned extents",
+      "unnamed: 1 orphaned omap entries",
     ]);
   });
 
-  test("extents that are damaged or missing", async () => {
-    await flip(extents, extentKey(1));
-    await extents.batch([{ type: "delete", key: extentKey(3) }]);
-    expect(await findings()).toEqual([
-      'object: object "large" of pool 1: 262144 bytes from 0 on are missing or damaged; ' +
-        "75712 bytes from 524288 on are missing or damaged",
+  test("corrupt and missing extents", async () => {
+    await flipBit(extents, blobKey(1));
+    await extents.batch([{ type: "delete", key: blobKey(3) }]);
+    expect(await runFsck()).toEqual([
+      'object: object "large" in pool 1: 262144 bytes at offset 0 are missing or corrupt; ' +
+        "75712 bytes at offset 524288 are missing or corrupt",
     ]);
   });
 
-  test("extents that belong to no object", async () => {
-    await extents.batch([{ type: "put", key: extentKey(0), value: utf8("1") }]);
-    expect(await findings()).toEqual(["unnamed: 1 extents belong to no object"]);
+  test("orphaned extents", async () => {
+    await extents.batch([{ type: "put", key: blobKey(0), value: utf8("1") }]);
+    expect(await runFsck()).toEqual(["unnamed: 1 orphaned extents"]);
   });
 
-  test("rows that are damaged", async () => {
-    for (const kind of ["r", "c", "l"] as const) await flip(meta, await firstKey(kind));
-    expect((await findings()).map((text) => text.replace(/"[cl].*"/, "X"))).toEqual([
-      "row: a list of what removed objects left is damaged: X",
-      'object: object "small" of pool 1: its row "row" is damaged',
-      "row: a row of a PG is damaged: X",
-      "unnamed: 3 extents belong to no object",
-      "unnamed: 1 omap rows belong to no object",
+  test("corrupt database records of each kind", async () => {
+    for (const kind of ["r", "c", "l"] as const) await flipBit(meta, await firstKey(kind));
+    expect((await runFsck()).map((text) => text.replace(/"[cl].*"/, "X"))).toEqual([
+      "row: deferred-delete list X is corrupt",
+      'object: object "small" in pool 1: omap entry "row" is corrupt',
+      "row: PG metadata row X is corrupt",
+      "unnamed: 3 orphaned extents",
+      "unnamed: 1 orphaned omap entries",
     ]);
   });
 
-  test("omap rows that belong to no object", async () => {
+  test("orphaned omap entries", async () => {
     const writes = [0, 10, 10_000].map(
       (number) => ({ type: "put", key: omapKey(number, utf8("x")), value: utf8("x") }) as const,
     );
     await meta.batch(writes);
-    expect(await findings()).toEqual(["unnamed: 3 omap rows belong to no object"]);
+    expect(await runFsck()).toEqual(["unnamed: 3 orphaned omap entries"]);
   });
 
-  test("an extent that belongs to two objects", async () => {
+  test("an extent that two objects reference", async () => {
     const copy = objectKey(poolId(1), positionOf(keyOf("copy")));
-    const sealed = await openSealedStore(meta, { name: "x", remedy: "y" });
-    const value = await sealed.get(LARGE_KEY);
-    if (value === undefined) throw new Error("there is nothing to copy");
-    await sealed.batch([{ type: "put", key: copy, value }], DURABLE);
-    expect(await findings()).toContain("store: extent 1 belongs to two objects");
+    const checksummed = await openChecksummedStore(meta, { name: "x", remedy: "y" });
+    const value = await checksummed.get(LARGE_KEY);
+    if (value === undefined) throw new Error("the head to copy does not exist");
+    await checksummed.batch([{ type: "put", key: copy, value }], DURABLE);
+    expect(await runFsck()).toContain("store: extent 1 is referenced by two objects");
   });
 
-  test("a synced batch that is gone", async () => {
+  test("a missing synced batch", async () => {
     for (const value of [1, 2]) {
       const row = { type: "put", key: utf8("log"), value: Buffer.of(value) } as const;
-      await store.commit({ lane: "1", rows: [row] });
-      await allStored();
+      await store.commit({ sequencer: "1", rows: [row] });
+      await flushJournal();
     }
     await meta.batch([{ type: "delete", key: Buffer.of(0, 0, 0, 0, 0, 0, 0, 0, 0, 66) }]);
-    expect((await findings())[0]).toMatch(/^store: between batches 65 and 67/);
+    expect((await runFsck())[0]).toMatch(
+      /^store: a synced batch is missing between batches 65 and 67/,
+    );
   });
 });
 
-describe("what an object had whose damaged head was replaced", () => {
+describe("data orphaned by corrupt object metadata", () => {
   const space = async () => ({ totalBytes: 1, usedBytes: 0 });
-  const repaired = () => findings(undefined, true);
-  const LEFT = [
-    "unnamed: 3 extents belong to no object",
-    "unnamed: 1 omap rows belong to no object",
-  ];
+  const repair = () => runFsck(undefined, true);
+  const ORPHANS = ["unnamed: 3 orphaned extents", "unnamed: 1 orphaned omap entries"];
 
   beforeEach(async () => {
-    await flip(meta, LARGE_KEY);
-    // As after a restart: the head is known no more.
-    store = await openObjectStore({ meta, extents, journal, space });
+    await flipBit(meta, LARGE_KEY);
+    // Reopen the store, so that the object's metadata is no longer cached.
+    store = await openObjectStore({ meta, blobs: new KvBlobStore(extents), journal, space });
   });
 
-  test("is removed by a repair, and nothing else is", async () => {
-    const anew = store.openAnew(keyOf("large"));
+  test("is deleted by a repair, which leaves live data intact", async () => {
+    const replacement = store.openForReplace(keyOf("large"));
     const bytes = patternOf(600_000, 2);
-    await writeWhole(store, anew, bytes);
+    await writeFull(store, replacement, bytes);
     await store.sweep();
-    expect(await findings()).toEqual(LEFT);
-    expect(await repaired()).toEqual(LEFT.map((text) => `${text}, and are removed`));
-    expect(await findings()).toEqual([]);
-    const after = await openObjectStore({ meta, extents, journal, space });
+    expect(await runFsck()).toEqual(ORPHANS);
+    expect(await repair()).toEqual(ORPHANS.map((text) => `${text} (deleted)`));
+    expect(await runFsck()).toEqual([]);
+    const after = await openObjectStore({ meta, blobs: new KvBlobStore(extents), journal, space });
     expectBytes(await after.read(await after.open(keyOf("large")), 0, 600_000), bytes);
   });
 
-  test("stays as long as there is a damaged row, which may name an extent of it", async () => {
-    await writeWhole(store, store.openAnew(keyOf("large")), patternOf(600_000, 2));
+  test("is kept while a corrupt omap entry might reference it", async () => {
+    await writeFull(store, store.openForReplace(keyOf("large")), patternOf(600_000, 2));
     await store.sweep();
-    await flip(meta, await firstKey("r"));
-    expect(await repaired()).toEqual([
-      'object: object "small" of pool 1: its row "row" is damaged',
-      ...LEFT,
+    await flipBit(meta, await firstKey("r"));
+    expect(await repair()).toEqual([
+      'object: object "small" in pool 1: omap entry "row" is corrupt',
+      ...ORPHANS,
     ]);
   });
 
-  test("stays where the journal is missing, which may name it", async () => {
-    await writeWhole(store, store.openAnew(keyOf("large")), patternOf(600_000, 2));
+  test("is kept if the journal is missing", async () => {
+    await writeFull(store, store.openForReplace(keyOf("large")), patternOf(600_000, 2));
     await store.sweep();
     journal = { ...storedJournalFile(new MemoryStore()), id: 2n };
-    expect((await repaired()).slice(1)).toEqual(LEFT);
+    expect((await repair()).slice(1)).toEqual(ORPHANS);
   });
 
-  test("stays as long as there is a damaged head, which may be that of its object", async () => {
-    expect(await repaired()).toEqual([
-      'object: object "large" of pool 1: its head is damaged',
-      ...LEFT,
+  test("is kept until the corrupt object is replaced", async () => {
+    expect(await repair()).toEqual([
+      'object: object "large" in pool 1: head is corrupt',
+      ...ORPHANS,
     ]);
-    expect(await findings()).toContain(LEFT[0]);
+    expect(await runFsck()).toContain(ORPHANS[0]);
   });
+});
+
+function numbersOf(runs: NumberRuns): number[] {
+  return [...runs.entries()].flatMap(({ first, end }) =>
+    Array.from({ length: end - first }, (_, index) => first + index),
+  );
+}
+
+test("NumberRuns returns all numbers in order, including duplicates", () => {
+  fc.assert(
+    fc.property(fc.array(fc.nat({ max: 100 }), { maxLength: 300 }), (numbers) => {
+      const runs = new NumberRuns();
+      for (const number of numbers) runs.add(number);
+      const sorted = numbers.toSorted((left, right) => left - right);
+      expect(numbersOf(runs).sort((left, right) => left - right)).toEqual(sorted);
+      const firsts = Array.from(runs.entries(), ({ first }) => first);
+      expect(firsts).toEqual(firsts.toSorted((left, right) => left - right));
+    }),
+  );
+});
+
+test("NumberRuns stores consecutive numbers as one run", () => {
+  const runs = new NumberRuns();
+  for (let run = 5000; run > 0; run--) {
+    for (let index = 0; index < 10; index++) runs.add(run * 2 ** 30 + index);
+  }
+  const found = [...runs.entries()];
+  expect(found).toHaveLength(5000);
+  expect(found[0]).toEqual({ first: 2 ** 30, end: 2 ** 30 + 10 });
+  expect(found.at(-1)).toEqual({ first: 5000 * 2 ** 30, end: 5000 * 2 ** 30 + 10 });
+});
+
+test("NumberRuns splits a run that exceeds the maximum length", () => {
+  const runs = new NumberRuns();
+  for (let number = 1; number <= 70_000; number++) runs.add(number);
+  expect([...runs.entries()]).toEqual([
+    { first: 1, end: 65_536 },
+    { first: 65_536, end: 70_001 },
+  ]);
 });

@@ -3,13 +3,9 @@ import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import { encode, record, u53 } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
-import { gaps, markOf, Numbering } from "../../../osd/store/id-allocator.ts";
-import {
-  extentKey,
-  kindRange,
-  NUMBERING_KEY,
-  numberOfExtent,
-} from "../../../osd/store/meta-keys.ts";
+import { blobKey, decodeBlobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { findGaps, IdAllocator, readLowWaterMark } from "../../../osd/store/id-allocator.ts";
+import { ALLOCATOR_KEY, kindRange } from "../../../osd/store/meta-keys.ts";
 
 async function keysOf(store: KvStore, range = {}): Promise<Uint8Array[]> {
   const keys: Uint8Array[] = [];
@@ -17,93 +13,93 @@ async function keysOf(store: KvStore, range = {}): Promise<Uint8Array[]> {
   return keys;
 }
 
-/** One after the other, as processes open them. */
-class Lives {
+/** A metadata database and a blob store that survive restarts of the allocator. */
+class Fixture {
   readonly meta = new MemoryStore();
   readonly extents = new MemoryStore();
-  numbering: Numbering | undefined;
+  allocator: IdAllocator | undefined;
 
-  async begin(): Promise<Numbering> {
-    this.numbering = await Numbering.open(this.meta, this.extents);
-    return this.numbering;
+  async restart(): Promise<IdAllocator> {
+    this.allocator = await IdAllocator.open(this.meta, new KvBlobStore(this.extents));
+    return this.allocator;
   }
 
-  /** Extents on the disk that nobody names yet. */
-  async write(numbering: Numbering, count: number): Promise<{ first: number; end: number }> {
-    const first = numbering.nextExtent;
-    numbering.begin(first);
-    const numbers = Array.from({ length: count }, () => numbering.takeExtent());
+  /** Writes extents that no applied transaction references yet. */
+  async write(allocator: IdAllocator, count: number): Promise<{ first: number; end: number }> {
+    const first = allocator.nextExtent;
+    allocator.holdMark(first);
+    const numbers = Array.from({ length: count }, () => allocator.allocateExtent());
     await this.extents.batch(
-      numbers.map((number) => ({ type: "put", key: extentKey(number), value: Buffer.of(1) })),
+      numbers.map((number) => ({ type: "put", key: blobKey(number), value: Buffer.of(1) })),
     );
     return { first, end: first + count };
   }
 
-  async name(numbering: Numbering, range?: { first: number; end: number }): Promise<void> {
-    await this.meta.batch(numbering.rowsFor(range === undefined ? [] : [range], 0));
+  async apply(allocator: IdAllocator, range?: { first: number; end: number }): Promise<void> {
+    await this.meta.batch(allocator.advanceMark(range === undefined ? [] : [range], 0));
   }
 
   async extentNumbers(): Promise<number[]> {
-    return (await keysOf(this.extents)).map(numberOfExtent);
+    return (await keysOf(this.extents)).map(decodeBlobKey);
   }
 }
 
-test("no number is given twice, however soon a process ends", async () => {
-  const lives = new Lives();
-  const given = new Set<number>();
+test("IDs are not reused across restarts", async () => {
+  const fixture = new Fixture();
+  const allocated = new Set<number>();
   let count = 0;
-  for (let life = 0; life < 5; life++) {
-    const numbering = await lives.begin();
+  for (let restart = 0; restart < 5; restart++) {
+    const allocator = await fixture.restart();
     for (let index = 0; index < 10; index++) {
-      given.add(numbering.takeNumber());
+      allocated.add(allocator.allocateId());
       count += 1;
-      // What was not written in time does not count.
-      await lives.name(numbering);
+      // Only IDs of committed transactions are guaranteed to be unique.
+      await fixture.apply(allocator);
     }
   }
-  expect(given.size).toBe(count);
+  expect(allocated.size).toBe(count);
 });
 
-test("a store of a build from before there were journals is refused", async () => {
-  const lives = new Lives();
+test("rejects a store in the version 1 format", async () => {
+  const fixture = new Fixture();
   const row = encode(versioned(1, record({ used: u53, mark: u53 })), { used: 7, mark: 9 });
-  await lives.meta.batch([{ type: "put", key: NUMBERING_KEY, value: row }]);
-  await expect(lives.begin()).rejects.toMatchObject({ code: "UNKNOWN_VERSION" });
+  await fixture.meta.batch([{ type: "put", key: ALLOCATOR_KEY, value: row }]);
+  await expect(fixture.restart()).rejects.toMatchObject({ code: "UNKNOWN_VERSION" });
 });
 
-test("a start removes extents that nobody names, and no others", async () => {
-  const lives = new Lives();
-  const before = await lives.begin();
+test("startup deletes exactly the orphaned extents", async () => {
+  const fixture = new Fixture();
+  const before = await fixture.restart();
   const ranges = [];
-  for (let index = 0; index < 6; index++) ranges.push(await lives.write(before, 3));
-  for (const index of [4, 0, 2]) await lives.name(before, ranges[index]);
-  const numbering = await lives.begin();
-  expect(await lives.extentNumbers()).toEqual([1, 2, 3, 7, 8, 9, 13, 14, 15]);
-  expect(numbering.nextExtent).toBeGreaterThanOrEqual(16);
-  expect(await markOf(lives.meta)).toBe(numbering.nextExtent);
-  await lives.begin();
-  expect(await lives.extentNumbers()).toHaveLength(9);
+  for (let index = 0; index < 6; index++) ranges.push(await fixture.write(before, 3));
+  for (const index of [4, 0, 2]) await fixture.apply(before, ranges[index]);
+  const allocator = await fixture.restart();
+  expect(await fixture.extentNumbers()).toEqual([1, 2, 3, 7, 8, 9, 13, 14, 15]);
+  expect(allocator.nextExtent).toBeGreaterThanOrEqual(16);
+  expect(await readLowWaterMark(fixture.meta)).toBe(allocator.nextExtent);
+  await fixture.restart();
+  expect(await fixture.extentNumbers()).toHaveLength(9);
 });
 
-test("rows that name extents do not gather, but for those behind one that is not named yet", async () => {
-  const lives = new Lives();
-  const numbering = await lives.begin();
-  const rowCount = async () => (await keysOf(lives.meta, kindRange("n"))).length;
+test("records of used extent ID ranges accumulate only while an earlier transaction is unapplied", async () => {
+  const fixture = new Fixture();
+  const allocator = await fixture.restart();
+  const rowCount = async () => (await keysOf(fixture.meta, kindRange("n"))).length;
   for (let index = 0; index < 1000; index++) {
-    await lives.name(numbering, await lives.write(numbering, 1));
+    await fixture.apply(allocator, await fixture.write(allocator, 1));
     expect(await rowCount()).toBeLessThan(64);
   }
-  const slow = await lives.write(numbering, 1);
+  const slow = await fixture.write(allocator, 1);
   for (let index = 0; index < 200; index++) {
-    await lives.name(numbering, await lives.write(numbering, 1));
+    await fixture.apply(allocator, await fixture.write(allocator, 1));
   }
-  expect(await markOf(lives.meta)).toBe(slow.first);
+  expect(await readLowWaterMark(fixture.meta)).toBe(slow.first);
   expect(await rowCount()).toBe(200);
-  await lives.name(numbering, slow);
+  await fixture.apply(allocator, slow);
   expect(await rowCount()).toBe(0);
 });
 
-describe("gaps", () => {
+describe("findGaps", () => {
   test.each([
     [[], [3, 6], [[3, 6]]],
     [[], [3, 3], []],
@@ -128,9 +124,9 @@ describe("gaps", () => {
       [[4, 6]],
     ],
     [[[9, 12]], [3, 8], [[3, 8]]],
-  ])("%j leaves of %j: %j", (named, [first = 0, end = 0], expected) => {
-    const ranges = named.map(([from = 0, until = 0]) => ({ first: from, end: until }));
-    const found = gaps(ranges, { first, end });
+  ])("%j within %j leaves %j", (covered, [first = 0, end = 0], expected) => {
+    const ranges = covered.map(([from = 0, until = 0]) => ({ first: from, end: until }));
+    const found = findGaps(ranges, { first, end });
     expect(found.map((gap) => [gap.first, gap.end])).toEqual(expected);
   });
 });

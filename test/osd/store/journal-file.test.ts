@@ -1,36 +1,26 @@
 import { constants } from "node:fs";
-import {
-  appendFile,
-  mkdtemp,
-  readdir,
-  readFile,
-  readlink,
-  realpath,
-  rm,
-  truncate,
-} from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { appendFile, readdir, readFile, readlink, realpath, truncate } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { BLOCK_BYTES, openJournalFile } from "../../../osd/store/journal-file.ts";
 import { inodeOf, syncsOnPlatform } from "../../cluster/kv/recorded-syncs.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 let directory: string;
 let path: string;
-beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), "kelp-journal-"));
+beforeEach(() => {
+  directory = temporaryDirectory();
   path = join(directory, "journal");
 });
-afterEach(() => rm(directory, { recursive: true }));
 
-test("a file keeps its id, its size and what was written", async () => {
-  const made = await openJournalFile(path);
+test("the ID, size and contents survive reopening", async () => {
+  const created = await openJournalFile(path);
   const bytes = new Uint8Array(3 * BLOCK_BYTES + 5).fill(7);
-  await made.write(0, bytes);
-  await made.write(made.size - BLOCK_BYTES, bytes.subarray(0, BLOCK_BYTES));
-  await made.close();
+  await created.write(0, bytes);
+  await created.write(created.size - BLOCK_BYTES, bytes.subarray(0, BLOCK_BYTES));
+  await created.close();
   const again = await openJournalFile(path);
-  expect([again.id, again.size]).toEqual([made.id, made.size]);
+  expect([again.id, again.size]).toEqual([created.id, created.size]);
   const found = await again.read();
   await again.close();
   expect(found.subarray(0, bytes.byteLength)).toEqual(bytes);
@@ -75,27 +65,27 @@ test("flushes the drive cache after each write on macOS only", async () => {
   });
 });
 
-test("two files have two ids", async () => {
+test("each file gets its own ID", async () => {
   const files = [await openJournalFile(path), await openJournalFile(`${path}-2`)];
   expect(files[0]?.id).not.toBe(files[1]?.id);
   await Promise.all(files.map((file) => file.close()));
 });
 
-test("what a crash left of one that was being made counts for nothing", async () => {
+test("ignores a partial file left by a crash during creation", async () => {
   await appendFile(`${path}.new`, "half");
   const file = await openJournalFile(path);
   expect(file.size % BLOCK_BYTES).toBe(0);
   await file.close();
 });
 
-test("a file of which the end is missing is refused, as a copy can be that found no room", async () => {
-  const made = await openJournalFile(path);
-  await made.close();
-  await truncate(path, made.size / 2);
-  await expect(openJournalFile(path)).rejects.toThrow("not have the size that it was made with");
+test("rejects a truncated file", async () => {
+  const created = await openJournalFile(path);
+  await created.close();
+  await truncate(path, created.size / 2);
+  await expect(openJournalFile(path)).rejects.toThrow("file size does not match its header");
 });
 
-test("errors say which file it is", async () => {
+test("errors include the file's path", async () => {
   await expect(openJournalFile(join(path, "journal"))).rejects.toMatchObject({
     code: "STORE_FAILED",
     message: expect.stringContaining(`cannot open the journal ${join(path, "journal")}`),
@@ -105,5 +95,5 @@ test("errors say which file it is", async () => {
   await expect(file.read()).rejects.toMatchObject({ code: "STORE_FAILED" });
   await file.close();
   await truncate(path, 0);
-  await expect(openJournalFile(path)).rejects.toThrow("not have the size that it was made with");
+  await expect(openJournalFile(path)).rejects.toThrow("file size does not match its header");
 });

@@ -2,13 +2,13 @@ import { expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { createPrng, type Prng, randomBytes, randomInt } from "../../../cluster/base/prng.ts";
 import { bytes, decode } from "../../../cluster/wire/codec.ts";
-import { entriesIn, type Journal, openJournal } from "../../../osd/store/journal.ts";
+import { findEntries, type Journal, openJournal } from "../../../osd/store/journal.ts";
 import { BLOCK_BYTES, type JournalFile } from "../../../osd/store/journal-file.ts";
 
 const ID = 7n;
 const BLOCKS = 16;
 
-/** A disk that can lose power while it writes: any of the blocks under way may have come there by then. */
+/** A file that can lose power during a write, which then persists a random subset of its blocks. */
 class TornFile implements JournalFile {
   readonly id = ID;
   readonly size = BLOCKS * BLOCK_BYTES;
@@ -29,33 +29,33 @@ class TornFile implements JournalFile {
       if (this.losesPower && randomInt(this.#prng, 2) === 0) continue;
       this.contents.set(written.subarray(from, from + BLOCK_BYTES), at + from);
     }
-    if (this.losesPower) throw new Error("no power");
+    if (this.losesPower) throw new Error("power lost");
   }
 
   async close(): Promise<void> {}
 }
 
-async function reopened(file: JournalFile, released: number) {
-  const { journal, entries, flaw } = await openJournal(file, released);
+async function reopen(file: JournalFile, released: number) {
+  const { journal, entries, problem } = await openJournal(file, released);
   const found = entries.map(({ sequence, body }) => [sequence, decode(bytes, body)] as const);
-  return { journal, flaw, found };
+  return { journal, problem, found };
 }
 
 function randomBody(prng: Prng, journal: Journal): Uint8Array {
-  return randomBytes(prng, randomInt(prng, journal.bodyBytesMax - 4));
+  return randomBytes(prng, randomInt(prng, journal.maxBodyBytes - 4));
 }
 
-/** Appends, releases and loses power at random; what a start finds is what was appended and not released. */
-async function lives(seed: number): Promise<void> {
+/** Appends, releases and loses power at random, and checks the entries found after each restart. */
+async function crashRepeatedly(seed: number): Promise<void> {
   const prng = createPrng(seed);
   const file = new TornFile(prng);
   const appended: Uint8Array[] = [];
   let released = 0;
-  for (let life = 0; life < 20; life++) {
-    const { journal, flaw, found } = await reopened(file, released);
-    expect(flaw).toBeUndefined();
+  for (let restart = 0; restart < 20; restart++) {
+    const { journal, problem, found } = await reopen(file, released);
+    expect(problem).toBeUndefined();
     const missing = appended.length - released;
-    // The last one may have been written whole, although nobody was told.
+    // The interrupted append may have been persisted in full.
     expect([missing, missing + 1]).toContain(found.length);
     appended.splice(released, missing, ...found.map(([, body]) => body));
     expect(found.map(([sequence]) => sequence)).toEqual(
@@ -63,7 +63,7 @@ async function lives(seed: number): Promise<void> {
     );
     for (let step = randomInt(prng, 20); step > 0; step--) {
       const body = randomBody(prng, journal);
-      if (!journal.hasRoom(body.byteLength + 4)) {
+      if (!journal.hasSpace(body.byteLength + 4)) {
         released += 1 + randomInt(prng, appended.length - released);
         journal.release(released);
         continue;
@@ -73,46 +73,46 @@ async function lives(seed: number): Promise<void> {
     }
     file.losesPower = true;
     const last = randomBody(prng, journal);
-    if (journal.hasRoom(last.byteLength + 4)) {
-      await expect(journal.append(bytes, last)).rejects.toThrow("no power");
+    if (journal.hasSpace(last.byteLength + 4)) {
+      await expect(journal.append(bytes, last)).rejects.toThrow("power lost");
     }
     file.losesPower = false;
   }
 }
 
-test.each([1, 2, 3, 4, 5])("a start finds what was appended and not released: seed %i", lives);
+test.each([1, 2, 3, 4, 5])("reopening finds all unreleased entries: seed %i", crashRepeatedly);
 
-async function filled(): Promise<TornFile> {
+async function createFilledFile(): Promise<TornFile> {
   const file = new TornFile(createPrng(1));
   const { journal } = await openJournal(file, 0);
   for (const byte of [1, 2, 3, 4]) await journal.append(bytes, Buffer.of(byte));
   return file;
 }
 
-test("an entry that is damaged between others is noticed, and a newest one that is counts as torn", async () => {
-  const file = await filled();
+test("a bad entry is corruption in the middle and a torn write at the end", async () => {
+  const file = await createFilledFile();
   file.contents[2 * BLOCK_BYTES] = 99;
-  expect((await reopened(file, 0)).flaw).toBe("an entry of its journal is damaged");
-  expect((await reopened(file, 3)).flaw).toBeUndefined();
-  const torn = await filled();
+  expect((await reopen(file, 0)).problem).toBe("a journal entry is corrupt");
+  expect((await reopen(file, 3)).problem).toBeUndefined();
+  const torn = await createFilledFile();
   torn.contents[3 * BLOCK_BYTES] = 99;
-  expect(await reopened(torn, 2)).toMatchObject({
-    flaw: undefined,
+  expect(await reopen(torn, 2)).toMatchObject({
+    problem: undefined,
     found: [[3, Uint8Array.of(3)]],
   });
 });
 
-test("a journal that is older than its store, or another one, is noticed", async () => {
-  const file = await filled();
-  expect((await reopened(file, 4)).flaw).toBeUndefined();
-  expect((await reopened(file, 5)).flaw).toContain("not the one that belongs to it");
-  expect(entriesIn(file.contents, 8n)).toEqual([]);
+test("detects a journal that is older than its store or has another ID", async () => {
+  const file = await createFilledFile();
+  expect((await reopen(file, 4)).problem).toBeUndefined();
+  expect((await reopen(file, 5)).problem).toContain("older than the store");
+  expect(findEntries(file.contents, 8n)).toEqual([]);
 });
 
-test("an entry for which there is no room is an error of the program", async () => {
+test("appending to a full journal is an assertion failure", async () => {
   const { journal } = await openJournal(new TornFile(createPrng(1)), 0);
-  const body = new Uint8Array(journal.bodyBytesMax - 4);
+  const body = new Uint8Array(journal.maxBodyBytes - 4);
   for (let count = 0; count < 4; count++) await journal.append(bytes, body);
-  expect(journal.hasRoom(1)).toBe(false);
+  expect(journal.hasSpace(1)).toBe(false);
   await expect(journal.append(bytes, body)).rejects.toThrow(AssertionError);
 });

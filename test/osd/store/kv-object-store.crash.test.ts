@@ -1,9 +1,10 @@
 /**
- * Crashes at any moment, amid random transactions in several lanes and while a start makes good what the crash before left: each
- * lane then has a whole prefix of its transactions, with all that were answered, and nothing is left over.
+ * Crashes the store at random moments, during random transactions on several sequencers and during
+ * recovery. Each sequencer must keep a prefix of its transactions that includes all acknowledged
+ * ones, and fsck must find no leaks.
  */
 import { expect, test } from "vitest";
-import { textOf, utf8 } from "../../../cluster/base/bytes.ts";
+import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import {
   createPrng,
   forkPrng,
@@ -13,42 +14,42 @@ import {
 } from "../../../cluster/base/prng.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
-import { difference, RandomLane } from "../../conformance/object-twin.ts";
-import { StoreMachine } from "./sim-object-store.ts";
+import { findDifference, RandomWorkload } from "../../conformance/object-store-model.ts";
+import { SimStoreHost } from "./sim-object-store.ts";
 
 const { KELP_LONG } = process.env;
 const SEEDS = KELP_LONG ? 1000 : 30;
 const TIMEOUT_MS = KELP_LONG ? 1_200_000 : 60_000;
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
-const LIVES = 4;
-const STEPS_MAX = 60;
-/** In some, a journal has no room for what others gather. */
+const RESTARTS = 4;
+const MAX_STEPS = 60;
+/** With the smaller sizes, some batches bypass the journal. */
 const JOURNAL_BLOCKS = [4, 16, 64];
-/** No object stays in memory that nobody uses, or all do. */
+/** Either no idle object is cached, or all are. */
 const CACHE_BYTES = [0, 1 << 20];
 
-class Life {
-  readonly #machine: StoreMachine;
+class CrashRound {
+  readonly #machine: SimStoreHost;
   readonly #prng: Prng;
-  readonly #lanes: readonly RandomLane[];
-  /** Of each lane, how many of its transactions were answered. */
-  readonly #answered = new Map<RandomLane, number>();
+  readonly #workloads: readonly RandomWorkload[];
+  /** Number of acknowledged transactions per sequencer. */
+  readonly #acknowledged = new Map<RandomWorkload, number>();
 
-  constructor(machine: StoreMachine, prng: Prng, lanes: readonly RandomLane[]) {
-    this.#machine = machine;
+  constructor(host: SimStoreHost, prng: Prng, workloads: readonly RandomWorkload[]) {
+    this.#machine = host;
     this.#prng = prng;
-    this.#lanes = lanes;
+    this.#workloads = workloads;
   }
 
-  async spend(store: KvObjectStore): Promise<void> {
-    for (let step = randomInt(this.#prng, STEPS_MAX); step > 0; step--) {
-      const lane = randomPick(this.#prng, this.#lanes);
-      const count = lane.twins.length;
-      const { durable } = await this.#machine.settle(lane.step(store));
-      const answered = durable.then(() => {
-        this.#answered.set(lane, Math.max(count, this.#answered.get(lane) ?? 0));
+  async runAndCrash(store: KvObjectStore): Promise<void> {
+    for (let step = randomInt(this.#prng, MAX_STEPS); step > 0; step--) {
+      const workload = randomPick(this.#prng, this.#workloads);
+      const count = workload.models.length;
+      const { durable } = await this.#machine.waitFor(workload.step(store));
+      const acknowledged = durable.then(() => {
+        this.#acknowledged.set(workload, Math.max(count, this.#acknowledged.get(workload) ?? 0));
       });
-      if (randomInt(this.#prng, 10) === 0) await this.#machine.settle(answered);
+      if (randomInt(this.#prng, 10) === 0) await this.#machine.waitFor(acknowledged);
       if (randomInt(this.#prng, 20) === 0) void store.sweep();
     }
     const { scheduler } = this.#machine;
@@ -56,71 +57,72 @@ class Life {
     this.#machine.disk.crash();
   }
 
-  /** What is wrong with what the next life finds; undefined if nothing is. */
-  async flaw(store: KvObjectStore): Promise<string | undefined> {
-    for (const lane of this.#lanes) {
-      const count = await this.#machine.settle(countOf(store, lane));
-      const answered = this.#answered.get(lane) ?? 0;
-      if (count < answered) return `${lane.name}: ${count} are there, ${answered} were answered`;
-      lane.rewind(count);
-      const found = await this.#machine.settle(difference(store, lane, lane.twin));
+  /** Checks the store after a restart. Returns a description of the first problem. */
+  async verify(store: KvObjectStore): Promise<string | undefined> {
+    for (const workload of this.#workloads) {
+      const count = await this.#machine.waitFor(countCommitted(store, workload));
+      const acknowledged = this.#acknowledged.get(workload) ?? 0;
+      if (count < acknowledged)
+        return `${workload.name}: ${count} transactions survived but ${acknowledged} were acknowledged`;
+      workload.rewind(count);
+      const found = await this.#machine.waitFor(findDifference(store, workload, workload.model));
       if (found !== undefined) return found;
     }
     return undefined;
   }
 }
 
-async function countOf(store: KvObjectStore, lane: RandomLane): Promise<number> {
-  const key = utf8(lane.name);
+async function countCommitted(store: KvObjectStore, workload: RandomWorkload): Promise<number> {
+  const key = utf8(workload.name);
   for await (const [, value] of store.scanRows({ gte: key, lte: key }))
-    return Number(textOf(value));
+    return Number(decodeUtf8(value));
   return 0;
 }
 
-async function interruptedStart(machine: StoreMachine, prng: Prng): Promise<void> {
-  const { scheduler, disk } = machine;
-  void machine.begin();
+async function crashDuringRecovery(host: SimStoreHost, prng: Prng): Promise<void> {
+  const { scheduler, disk } = host;
+  void host.startOpen();
   await scheduler.run(() => false, scheduler.nowMs + randomInt(prng, 10));
   disk.crash();
 }
 
-async function firstFlaw(seed: number): Promise<string | undefined> {
+async function runSeed(seed: number): Promise<string | undefined> {
   const prng = createPrng(seed);
   const journalBytes = randomPick(prng, JOURNAL_BLOCKS) * BLOCK_BYTES;
   const cacheBytes = randomPick(prng, CACHE_BYTES);
-  const machine = new StoreMachine(seed, {}, { journalBytes, cacheBytes });
-  const lanes = ["1", "2", "3"].map((name) => new RandomLane(name, forkPrng(prng)));
-  let store = await machine.open();
-  for (let count = 0; count < LIVES; count++) {
-    const life = new Life(machine, prng, lanes);
-    await life.spend(store);
-    while (randomInt(prng, 2) === 0) await interruptedStart(machine, prng);
-    const [finding] = randomInt(prng, 4) === 0 ? await machine.findings() : [];
-    if (finding !== undefined) return `life ${count}: ${finding}`;
-    store = await machine.open();
-    const flaw = await life.flaw(store).catch((error: unknown) => String(error));
-    if (flaw !== undefined) return `life ${count}: ${flaw}`;
+  const host = new SimStoreHost(seed, {}, { journalBytes, cacheBytes });
+  const workloads = ["1", "2", "3"].map((name) => new RandomWorkload(name, forkPrng(prng)));
+  let store = await host.open();
+  for (let count = 0; count < RESTARTS; count++) {
+    const round = new CrashRound(host, prng, workloads);
+    await round.runAndCrash(store);
+    while (randomInt(prng, 2) === 0) await crashDuringRecovery(host, prng);
+    const [finding] = randomInt(prng, 4) === 0 ? await host.runFsck() : [];
+    if (finding !== undefined) return `restart ${count}: ${finding}`;
+    store = await host.open();
+    const problem = await round.verify(store).catch((error: unknown) => String(error));
+    if (problem !== undefined) return `restart ${count}: ${problem}`;
   }
-  await machine.settle(store.sweep());
-  await machine.settle(store.close());
-  return (await machine.findings())[0];
+  await host.waitFor(store.sweep());
+  await host.waitFor(store.close());
+  return (await host.runFsck())[0];
 }
 
-async function flaws(from: number, count: number): Promise<string[]> {
+async function runSeeds(from: number, count: number): Promise<string[]> {
   const found: string[] = [];
   for (let seed = from; seed < from + count; seed++) {
-    const flaw = await firstFlaw(seed);
-    if (flaw !== undefined) found.push(`seed ${seed}: ${flaw}`);
+    const problem = await runSeed(seed);
+    if (problem !== undefined) found.push(`seed ${seed}: ${problem}`);
   }
   return found;
 }
 
-test(`a crash leaves whole prefixes and nothing besides: seeds 1 to ${SEEDS}`, {
+test(`a crash leaves a prefix of each sequencer and no leaks: seeds 1 to ${SEEDS}`, {
   timeout: TIMEOUT_MS,
 }, async () => {
-  expect(await flaws(1, SEEDS)).toEqual([]);
+  expect(await runSeeds(1, SEEDS)).toEqual([]);
 });
 
-test(`and so from the random seed ${RANDOM_SEED}`, async () => {
-  expect(await flaws(RANDOM_SEED, 5)).toEqual([]);
+test(`a crash leaves a prefix of each sequencer and no leaks: random seed ${RANDOM_SEED}`, async () => {
+  expect(await runSeeds(RANDOM_SEED, 5)).toEqual([]);
 });

@@ -1,14 +1,16 @@
-/** An object store that forgets everything: for tests that need one and do not care what is below it. */
+/** An in-memory object store for tests. */
+
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
+import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 
 export function createMemoryObjectStore(): Promise<KvObjectStore> {
   return openObjectStore({
     meta: new MemoryStore(),
-    extents: new MemoryStore(),
+    blobs: new KvBlobStore(new MemoryStore()),
     journal: storedJournalFile(new MemoryStore()),
-    name: "a store in memory",
+    name: "the in-memory store",
     space: async () => ({ totalBytes: 1 << 30, usedBytes: 0 }),
   });
 }

@@ -4,19 +4,19 @@ import { AssertionError } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { xxh64 } from "../../../cluster/wire/checksum.ts";
 import {
+  applyPartialWrite,
   changeData,
   EXTENT_BYTES,
-  INLINE_BYTES_MAX,
+  listExtents,
+  MAX_INLINE_BYTES,
   NO_DATA,
-  numbersOf,
   type ObjectData,
-  patched,
 } from "../../../osd/store/object-data.ts";
 
-/** What is on the disk. */
+/** Extent contents by number. */
 type Disk = Map<number, Uint8Array>;
 
-/** The bytes of an object, without looking at what is still in memory. */
+/** Reads an object from `disk`, ignoring the bytes that extents hold in memory. */
 function bytesOf(data: ObjectData, size: number, disk: Disk): Uint8Array {
   if ("inline" in data) return data.inline;
   const bytes = new Uint8Array(size);
@@ -29,24 +29,24 @@ function bytesOf(data: ObjectData, size: number, disk: Disk): Uint8Array {
 
 const size = fc.oneof(
   fc.nat({ max: 100 }),
-  fc.nat({ max: 2 * INLINE_BYTES_MAX }),
+  fc.nat({ max: 2 * MAX_INLINE_BYTES }),
   fc.nat({ max: 3 * EXTENT_BYTES }),
-  fc.constantFrom(INLINE_BYTES_MAX, INLINE_BYTES_MAX + 1, EXTENT_BYTES, 2 * EXTENT_BYTES),
+  fc.constantFrom(MAX_INLINE_BYTES, MAX_INLINE_BYTES + 1, EXTENT_BYTES, 2 * EXTENT_BYTES),
 );
 const anyChange = fc.record({
-  keeps: size,
+  keepBytes: size,
   grows: fc.oneof(fc.constant(0), size),
   writes: fc.array(fc.record({ gap: size, length: size }), { maxLength: 3 }),
-  /** Its extents are on the disk before the next change. */
+  /** Whether the extents are written and dropped from memory before the next change. */
   settles: fc.boolean(),
 });
 
 function changeOf({
-  keeps,
+  keepBytes,
   grows,
   writes,
 }: {
-  keeps: number;
+  keepBytes: number;
   grows: number;
   writes: readonly { gap: number; length: number }[];
 }) {
@@ -56,17 +56,17 @@ function changeOf({
     end = offset + length;
     return { offset, length };
   });
-  return { keeps, size: Math.max(end, keeps) + grows, writes: placed };
+  return { keepBytes, size: Math.max(end, keepBytes) + grows, writes: placed };
 }
 
-test("changes have the effect on extents that they have on plain bytes", () => {
+test("random changes have the same effect on extents as on a byte array", () => {
   fc.assert(
     fc.property(fc.array(anyChange, { maxLength: 5 }), (changes) => {
       const disk: Disk = new Map();
       let data = NO_DATA;
       let expected: Uint8Array = EMPTY_BYTES;
       let next = 1;
-      const named = new Set<number>();
+      const referenced = new Set<number>();
       for (const [index, each] of changes.entries()) {
         const change = changeOf(each);
         const payloadSize = change.writes.reduce((sum, { length }) => sum + length, 0);
@@ -74,17 +74,17 @@ test("changes have the effect on extents that they have on plain bytes", () => {
         const changed = changeData(data, change, payload, () => next++);
         for (const patch of changed.patches) {
           const old = disk.get(patch.old.extent.number);
-          patch.extent.bytes = patched(patch, old ?? EMPTY_BYTES);
+          patch.extent.bytes = applyPartialWrite(patch, old ?? EMPTY_BYTES);
         }
-        for (const { number, bytes } of changed.made) {
+        for (const { number, bytes } of changed.created) {
           expect(disk.has(number)).toBe(false);
           disk.set(number, new Uint8Array(bytes ?? EMPTY_BYTES));
-          named.add(number);
+          referenced.add(number);
         }
-        for (const number of changed.freed) expect(named.delete(number)).toBe(true);
-        if (each.settles) for (const extent of changed.made) extent.bytes = undefined;
+        for (const number of changed.freed) expect(referenced.delete(number)).toBe(true);
+        if (each.settles) for (const extent of changed.created) extent.bytes = undefined;
         const after = new Uint8Array(change.size);
-        after.set(expected.subarray(0, change.keeps));
+        after.set(expected.subarray(0, change.keepBytes));
         let at = 0;
         for (const { offset, length } of change.writes) {
           after.set(payload.subarray(at, at + length), offset);
@@ -93,7 +93,7 @@ test("changes have the effect on extents that they have on plain bytes", () => {
         ({ data } = changed);
         expected = after;
         expect(Buffer.compare(bytesOf(data, change.size, disk), expected)).toBe(0);
-        expect(numbersOf(data).toSorted()).toEqual([...named].toSorted());
+        expect(listExtents(data).toSorted()).toEqual([...referenced].toSorted());
       }
     }),
     { numRuns: 150 },
@@ -102,50 +102,50 @@ test("changes have the effect on extents that they have on plain bytes", () => {
 
 describe("an object", () => {
   let next = 1;
-  const write = (old: ObjectData, keeps: number, offset: number, length: number, end = 0) => {
+  const write = (old: ObjectData, keepBytes: number, offset: number, length: number, end = 0) => {
     const change = {
-      keeps,
-      size: Math.max(keeps, offset + length, end),
+      keepBytes,
+      size: Math.max(keepBytes, offset + length, end),
       writes: [{ offset, length }],
     };
     return changeData(old, change, new Uint8Array(length).fill(1), () => next++);
   };
 
-  test("of up to 16 KiB has its bytes with it", () => {
-    expect(write(NO_DATA, 0, 0, INLINE_BYTES_MAX).made).toEqual([]);
-    expect(write(NO_DATA, 0, 0, INLINE_BYTES_MAX + 1).made).toHaveLength(1);
+  test("is stored inline up to the limit", () => {
+    expect(write(NO_DATA, 0, 0, MAX_INLINE_BYTES).created).toEqual([]);
+    expect(write(NO_DATA, 0, 0, MAX_INLINE_BYTES + 1).created).toHaveLength(1);
   });
 
-  test("has an extent for each stretch in which something was written, and holes besides", () => {
-    const { data, made } = write(NO_DATA, 0, 10 * EXTENT_BYTES, 5, 20 * EXTENT_BYTES);
-    expect(made.map(({ bytes }) => bytes?.byteLength)).toEqual([5]);
+  test("has an extent for each written chunk and holes elsewhere", () => {
+    const { data, created } = write(NO_DATA, 0, 10 * EXTENT_BYTES, 5, 20 * EXTENT_BYTES);
+    expect(created.map(({ bytes }) => bytes?.byteLength)).toEqual([5]);
     expect("pieces" in data && data.pieces).toHaveLength(20);
   });
 
   test("keeps the extents that a change does not touch", () => {
     const whole = write(NO_DATA, 0, 0, 4 * EXTENT_BYTES);
-    const { made, freed } = write(whole.data, 4 * EXTENT_BYTES, EXTENT_BYTES + 7, 9);
-    expect(made).toHaveLength(1);
-    expect(freed).toEqual([whole.made[1]?.number]);
+    const { created, freed } = write(whole.data, 4 * EXTENT_BYTES, EXTENT_BYTES + 7, 9);
+    expect(created).toHaveLength(1);
+    expect(freed).toEqual([whole.created[1]?.number]);
   });
 
-  test("is cut without anything being written", () => {
+  test("is truncated without writing any extent", () => {
     const whole = write(NO_DATA, 0, 0, 4 * EXTENT_BYTES);
-    const change = { keeps: EXTENT_BYTES + 7, size: EXTENT_BYTES + 7, writes: [] };
-    const { made, freed } = changeData(whole.data, change, EMPTY_BYTES, () => next++);
-    expect(made).toEqual([]);
-    expect(freed).toEqual(whole.made.slice(2).map(({ number }) => number));
+    const change = { keepBytes: EXTENT_BYTES + 7, size: EXTENT_BYTES + 7, writes: [] };
+    const { created, freed } = changeData(whole.data, change, EMPTY_BYTES, () => next++);
+    expect(created).toEqual([]);
+    expect(freed).toEqual(whole.created.slice(2).map(({ number }) => number));
   });
 
-  test("needs the old bytes of an extent on the disk only if some of them stay", () => {
+  test("needs a read-modify-write only for a partial overwrite", () => {
     const whole = write(NO_DATA, 0, 0, EXTENT_BYTES);
-    for (const extent of whole.made) extent.bytes = undefined;
+    for (const extent of whole.created) extent.bytes = undefined;
     expect(write(whole.data, EXTENT_BYTES, 1, EXTENT_BYTES - 1).patches).toHaveLength(1);
     expect(write(whole.data, EXTENT_BYTES, 0, EXTENT_BYTES).patches).toEqual([]);
   });
 
-  test("has the checksums of its extents", () => {
-    const [extent] = write(NO_DATA, 0, 0, 20_000).made;
+  test("records the checksums of its extents", () => {
+    const [extent] = write(NO_DATA, 0, 0, 20_000).created;
     expect(extent?.checksum).toBe(xxh64(new Uint8Array(20_000).fill(1)));
   });
 
@@ -158,10 +158,10 @@ describe("an object", () => {
       ],
       3,
     ],
-    ["reach behind its end", [{ offset: 9, length: 2 }], 2],
+    ["extend past its end", [{ offset: 9, length: 2 }], 2],
     ["are shorter than the payload", [{ offset: 0, length: 2 }], 3],
-  ])("takes no writes that %s", (_, writes, payloadSize) => {
-    const change = { keeps: 0, size: 10, writes };
+  ])("rejects writes that %s", (_, writes, payloadSize) => {
+    const change = { keepBytes: 0, size: 10, writes };
     const payload = new Uint8Array(payloadSize);
     expect(() => changeData(NO_DATA, change, payload, () => 1)).toThrow(AssertionError);
   });

@@ -3,11 +3,11 @@ import { expect, test } from "vitest";
 import { compareBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { stableMod } from "../../../cluster/map/pool.ts";
 import {
-  objectAt,
+  decodePosition,
   type PositionRange,
   positionOf,
   positionsOfPg,
-  reversedBits,
+  reverseBits,
 } from "../../../osd/store/position.ts";
 
 const anyHash = fc.nat({ max: 2 ** 32 - 1 });
@@ -18,13 +18,13 @@ function isWithin({ from, until }: PositionRange, position: Uint8Array): boolean
   return compareBytes(position, from) >= 0 && isBefore;
 }
 
-test("bits are reversed", () => {
-  expect([0, 1, 2, 0x8000_0000, 0xffff_ffff, 0x1234_5678].map(reversedBits)).toEqual([
+test("reverseBits reverses 32 bits", () => {
+  expect([0, 1, 2, 0x8000_0000, 0xffff_ffff, 0x1234_5678].map(reverseBits)).toEqual([
     0, 0x8000_0000, 0x4000_0000, 1, 0xffff_ffff, 0x1e6a_2c48,
   ]);
 });
 
-test("a PG's range holds exactly the hashes that are its own", () => {
+test("a PG's range contains exactly the hashes that map to it", () => {
   fc.assert(
     fc.property(anyPgNum, anyHash, fc.string(), (pgNum, hash, name) => {
       const position = positionOf({ hash, name });
@@ -39,27 +39,30 @@ test("a PG's range holds exactly the hashes that are its own", () => {
   );
 });
 
-test.each([1, 2, 3, 4, 5, 7, 8, 12, 33, 64, 100])("%i PGs share all positions", (pgNum) => {
-  const ranges = Array.from({ length: pgNum }, (_, seed) => positionsOfPg({ seed }, pgNum));
-  ranges.sort((left, right) => compareBytes(left.from, right.from));
-  expect(ranges[0]?.from).toEqual(Buffer.alloc(4));
-  expect(ranges.map(({ until }) => until)).toEqual([
-    ...ranges.slice(1).map(({ from }) => from),
-    undefined,
-  ]);
-});
+test.each([1, 2, 3, 4, 5, 7, 8, 12, 33, 64, 100])(
+  "the ranges of %i PGs partition all positions",
+  (pgNum) => {
+    const ranges = Array.from({ length: pgNum }, (_, seed) => positionsOfPg({ seed }, pgNum));
+    ranges.sort((left, right) => compareBytes(left.from, right.from));
+    expect(ranges[0]?.from).toEqual(Buffer.alloc(4));
+    expect(ranges.map(({ until }) => until)).toEqual([
+      ...ranges.slice(1).map(({ from }) => from),
+      undefined,
+    ]);
+  },
+);
 
-test("a position is that of one hash and name, in the order of both", () => {
+test("positions round-trip and sort by reversed hash, then name", () => {
   const anyName = fc.string({
     unit: fc.constantFrom("a", "b", "\u0000", "é", "\uffee", "\u{1f600}"),
   });
   fc.assert(
     fc.property(anyHash, anyName, anyHash, anyName, (hash, name, otherHash, otherName) => {
       const position = positionOf({ hash, name });
-      expect(objectAt(position)).toEqual({ hash, name });
+      expect(decodePosition(position)).toEqual({ hash, name });
       const order = compareBytes(position, positionOf({ hash: otherHash, name: otherName }));
       const byName = compareBytes(utf8(name), utf8(otherName));
-      const byHash = reversedBits(hash) - reversedBits(otherHash);
+      const byHash = reverseBits(hash) - reverseBits(otherHash);
       expect(Math.sign(order)).toBe(Math.sign(byHash || byName));
     }),
   );

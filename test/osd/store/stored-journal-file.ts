@@ -1,14 +1,14 @@
 /**
  * A journal file stored in a KvStore, keyed by offset. Each block is written as two independent
- * rows: its first sector and the rest. A crash of a simulated disk keeps any subset of the rows in
- * flight, so a record can be lost, or torn between blocks or within one.
+ * KvStore records: its first sector and the remainder. A crash of a simulated disk keeps any subset
+ * of the writes in flight, so a journal entry can be lost, or torn between blocks or within one.
  */
 
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
 import { BLOCK_BYTES, type JournalFile } from "../../../osd/store/journal-file.ts";
 
 const ID = 0x6b65_6c70_6a6f_7572n;
-/** Small, so that tests get round it. */
+/** Small, so that tests wrap around it. */
 export const JOURNAL_BYTES = 64 * BLOCK_BYTES;
 const SECTOR_BYTES = 512;
 const DURABLE = { durable: true };

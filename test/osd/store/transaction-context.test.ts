@@ -3,23 +3,25 @@ import { AssertionError } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
-import { ExtentStore } from "../../../osd/blob/extent-store.ts";
-import type { Leftover } from "../../../osd/store/deferred-deletes.ts";
-import { Numbering } from "../../../osd/store/id-allocator.ts";
+import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import type { DeleteList } from "../../../osd/store/deferred-deletes.ts";
+import { ExtentStore } from "../../../osd/store/extent-store.ts";
+import { IdAllocator } from "../../../osd/store/id-allocator.ts";
 import { objectKey } from "../../../osd/store/meta-keys.ts";
-import type { PendingRows } from "../../../osd/store/pending-rows.ts";
-import { RowValues } from "../../../osd/store/row-values.ts";
-import { StoredObject } from "../../../osd/store/stored-object.ts";
-import { Undertaking } from "../../../osd/store/transaction-context.ts";
+import type { PendingOmap } from "../../../osd/store/omap-store.ts";
+import { OmapValues } from "../../../osd/store/omap-values.ts";
+import { StoredObject } from "../../../osd/store/open-objects.ts";
+import { TransactionContext } from "../../../osd/store/transaction-context.ts";
 import { changeOf } from "../../conformance/object-store-suite.ts";
 
-let numbering: Numbering;
-let pending: Map<number, PendingRows>;
-let values: RowValues;
+let allocator: IdAllocator;
+let pending: Map<number, PendingOmap>;
+let values: OmapValues;
 let count: number;
 beforeEach(async () => {
-  values = new RowValues(new ExtentStore(new MemoryStore()), 0);
-  numbering = await Numbering.open(new MemoryStore(), new MemoryStore());
+  const blobs = new KvBlobStore(new MemoryStore());
+  values = new OmapValues(new ExtentStore(blobs), 0);
+  allocator = await IdAllocator.open(new MemoryStore(), blobs);
   pending = new Map();
   count = 0;
 });
@@ -30,45 +32,51 @@ function objectOf(name: string): StoredObject {
     key: { pool: poolId(1), hash: 1, name },
     id: name,
     rowKey,
-    released: () => {},
+    onReleased: () => {},
   });
 }
 
-function begin(lane = "1"): Undertaking {
+function begin(sequencer = "1"): TransactionContext {
   count += 1;
-  return new Undertaking({ lane, number: count, numbering, pending, values });
+  return new TransactionContext({
+    sequencer,
+    number: count,
+    allocator,
+    pending,
+    values,
+  });
 }
 
-/** Through its life; what it left. */
-function finish(undertaking: Undertaking): Leftover[] {
-  const left: Leftover[] = [];
-  undertaking.begin();
-  undertaking.handOver([]);
-  undertaking.durable();
-  undertaking.settle({ add: (_, leftover) => left.push(leftover) });
-  return left;
+/** Takes a transaction through all its stages and returns its delete lists. */
+function finish(context: TransactionContext): DeleteList[] {
+  const lists: DeleteList[] = [];
+  context.begin();
+  context.buildWrites([]);
+  context.onDurable();
+  context.onApplied({ add: (_, list) => lists.push(list) });
+  return lists;
 }
 
-function write(undertaking: Undertaking, object: StoredObject, size: number): void {
+function write(context: TransactionContext, object: StoredObject, size: number): void {
   const change = changeOf(1, {
     size,
     writes: [{ offset: 0, length: size }],
     rows: [{ key: utf8("a"), value: utf8("1") }],
   });
-  undertaking.change(object, change, new Uint8Array(size));
+  context.change(object, change, new Uint8Array(size));
 }
 
-test("a transaction takes effect at once, and its rows are pending until it is durable", () => {
+test("a transaction takes effect immediately and stays pending until it is applied", () => {
   const object = objectOf("a");
-  const undertaking = begin();
-  write(undertaking, object, 10);
+  const context = begin();
+  write(context, object, 10);
   expect(object.head).toMatchObject({ size: 10 });
-  expect([object.isChanging, pending.size]).toEqual([true, 1]);
-  expect(finish(undertaking)).toEqual([]);
-  expect([object.isChanging, pending.size]).toEqual([false, 0]);
+  expect([object.hasUncommittedChanges, pending.size]).toEqual([true, 1]);
+  expect(finish(context)).toEqual([]);
+  expect([object.hasUncommittedChanges, pending.size]).toEqual([false, 0]);
 });
 
-test("what an object had is left over when it is removed, replaced, or its omap is cleared", () => {
+test("clearing an omap or removing an object produces a delete list", () => {
   const object = objectOf("a");
   const writing = begin();
   write(writing, object, 300_000);
@@ -76,16 +84,16 @@ test("what an object had is left over when it is removed, replaced, or its omap 
   const omap = object.stored?.omap;
   const clearing = begin();
   const removedRanges = [{ from: EMPTY_BYTES }];
-  const change = changeOf(2, { size: 300_000, keeps: 300_000, removedRanges });
+  const change = changeOf(2, { size: 300_000, keepBytes: 300_000, removedRanges });
   clearing.change(object, change, EMPTY_BYTES);
-  expect(clearing.scans).toEqual([]);
+  expect(clearing.pendingRangeDeletes).toEqual([]);
   expect(finish(clearing)).toEqual([{ extents: [], omaps: [omap] }]);
   const removing = begin();
   removing.remove(object);
   expect(finish(removing)).toEqual([{ extents: [1, 2], omaps: [] }]);
 });
 
-test("an object is not changed in two lanes at once", () => {
+test("an object cannot have uncommitted changes in two sequencers", () => {
   const object = objectOf("a");
   const first = begin("1");
   write(first, object, 1);
@@ -94,23 +102,23 @@ test("an object is not changed in two lanes at once", () => {
   write(begin("2"), object, 1);
 });
 
-test("an object whose change the stores have can be changed in any lane, as soon as it is released", () => {
+test("a released object has no uncommitted changes, even after a journal bypass", () => {
   const seen: boolean[] = [];
   const object: StoredObject = new StoredObject({
     key: { pool: poolId(1), hash: 1, name: "a" },
     id: "a",
-    released: ({ isChanging }) => seen.push(isChanging),
+    onReleased: ({ hasUncommittedChanges: isChanging }) => seen.push(isChanging),
   });
-  const undertaking = begin();
-  write(undertaking, object, 1);
-  undertaking.handOver([]);
-  // The journal had no room for it, so the stores have it before anybody hears that it is durable.
-  undertaking.settle({ add: () => {} });
-  undertaking.durable();
-  expect([...seen, object.isChanging]).toEqual([false, false]);
+  const context = begin();
+  write(context, object, 1);
+  context.buildWrites([]);
+  // A transaction that bypasses the journal is applied before it is reported durable.
+  context.onApplied({ add: () => {} });
+  context.onDurable();
+  expect([...seen, object.hasUncommittedChanges]).toEqual([false, false]);
 });
 
-test("nothing can become what is not there", () => {
+test("moving a missing object is an assertion failure", () => {
   const [from, to] = [objectOf("a"), objectOf("b")];
   expect(() => begin().move(from, to)).toThrow(AssertionError);
 });

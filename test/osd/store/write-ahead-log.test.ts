@@ -1,19 +1,22 @@
 import { beforeEach, expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { openSealedStore, type SealedStore } from "../../../cluster/kv/checksummed-store.ts";
+import {
+  type ChecksummedStore,
+  openChecksummedStore,
+} from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
-import { ExtentStore } from "../../../osd/blob/extent-store.ts";
-import { Numbering } from "../../../osd/store/id-allocator.ts";
+import { blobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { ExtentStore } from "../../../osd/store/extent-store.ts";
+import { IdAllocator } from "../../../osd/store/id-allocator.ts";
 import type { JournalFile } from "../../../osd/store/journal-file.ts";
-import { extentKey } from "../../../osd/store/meta-keys.ts";
 import type { Extent } from "../../../osd/store/object-data.ts";
-import { recoverJournal, WriteAhead } from "../../../osd/store/write-ahead-log.ts";
+import { recoverJournal, WriteAheadLog } from "../../../osd/store/write-ahead-log.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 
-/** Counts what it writes, and fails if it is told to. */
-class Rows extends MemoryStore {
+/** Counts batches, and fails them while `isBroken` is set. */
+class CountingStore extends MemoryStore {
   batches = 0;
   isBroken = false;
 
@@ -24,36 +27,36 @@ class Rows extends MemoryStore {
   }
 }
 
-let inner: Rows;
-let meta: SealedStore;
-let extents: Rows;
-let blocks: Rows;
+let inner: CountingStore;
+let meta: ChecksummedStore;
+let extents: CountingStore;
+let blocks: CountingStore;
 let file: JournalFile;
-let numbering: Numbering;
-let ahead: WriteAhead;
+let allocator: IdAllocator;
+let wal: WriteAheadLog;
 let failures: unknown[];
 beforeEach(async () => {
-  [inner, extents, blocks] = [new Rows(), new Rows(), new Rows()];
-  meta = await openSealedStore(inner, { name: "a store", remedy: "mend it" });
+  [inner, extents, blocks] = [new CountingStore(), new CountingStore(), new CountingStore()];
+  meta = await openChecksummedStore(inner, { name: "a store", remedy: "replace it" });
   file = storedJournalFile(blocks);
   failures = [];
-  await begin();
+  await restart();
 });
 
-/** As a process does that finds what is on the disks. */
-async function begin(): Promise<void> {
-  const journal = await recoverJournal(file, { meta, extents });
-  numbering = await Numbering.open(meta, extents);
+/** Recovers from the disks, as a new process would. */
+async function restart(): Promise<void> {
+  const blobs = new KvBlobStore(extents);
+  const journal = await recoverJournal(file, { meta, blobs });
+  allocator = await IdAllocator.open(meta, blobs);
   const fail = (error: unknown) => failures.push(error);
-  const leftovers = { add: () => {} };
-  const parts = { journal, meta, numbering, leftovers, fail };
-  ahead = new WriteAhead({ ...parts, extents: new ExtentStore(extents) });
+  const parts = { journal, meta, allocator, deferredDeletes: { add: () => {} }, fail };
+  wal = new WriteAheadLog({ ...parts, extents: new ExtentStore(blobs) });
 }
 
 function put(key: string, value: string | Uint8Array = key): Promise<void> {
   const bytes = typeof value === "string" ? utf8(value) : value;
   const writes = [{ type: "put", key: utf8(key), value: bytes }] as const;
-  return ahead.submit({ writes, extents: [], named: undefined, applied: () => {} });
+  return wal.submit({ writes, extents: [], allocated: undefined, onApplied: () => {} });
 }
 
 async function stored(key: string): Promise<string | undefined> {
@@ -61,39 +64,39 @@ async function stored(key: string): Promise<string | undefined> {
   return value && Buffer.from(value).toString();
 }
 
-test("transactions that come together share an entry, and the stores get them later", async () => {
+test("concurrent transactions share a journal entry and are applied later", async () => {
   const before = inner.batches;
   await Promise.all(["a", "b", "c"].map((key) => put(key)));
   expect([blocks.batches, inner.batches - before]).toEqual([1, 0]);
   expect(await stored("a")).toBeUndefined();
-  await ahead.applied();
+  await wal.flush();
   expect([await stored("a"), await stored("c")]).toEqual(["a", "c"]);
   expect(inner.batches - before).toBe(1);
 });
 
-test("the stores get what has gathered without being asked", async () => {
+test("the journal is applied automatically once enough has accumulated", async () => {
   for (let index = 0; index < 1_000; index++) await put(`${index}`);
   expect(await stored("500")).toBe("500");
 });
 
-test("a start gives the stores what they lack, extents too", async () => {
-  const first = numbering.takeExtent();
+test("startup replays unapplied rows and extents", async () => {
+  const first = allocator.allocateExtent();
   const extent: Extent = { number: first, checksum: 0n, bytes: utf8("x"), patching: undefined };
-  numbering.begin(first);
+  allocator.holdMark(first);
   await put("a", "old");
-  await ahead.submit({
+  await wal.submit({
     writes: [{ type: "put", key: utf8("a"), value: utf8("new") }],
     extents: [extent],
-    named: { first, end: first + 1 },
-    applied: () => {},
+    allocated: { first, end: first + 1 },
+    onApplied: () => {},
   });
-  await begin();
+  await restart();
   expect(await stored("a")).toBe("new");
-  expect(await extents.get(extentKey(first))).toEqual(utf8("x"));
-  expect(numbering.nextExtent).toBe(first + 1);
+  expect(await extents.get(blobKey(first))).toEqual(utf8("x"));
+  expect(allocator.nextExtent).toBe(first + 1);
 });
 
-test("what is too large for the journal goes to the stores, behind what came before it", async () => {
+test("an oversized transaction bypasses the journal without being reordered", async () => {
   const large = Buffer.alloc(file.size, "x");
   const order: string[] = [];
   await Promise.all([
@@ -103,41 +106,41 @@ test("what is too large for the journal goes to the stores, behind what came bef
   ]);
   expect(order).toEqual(["1", "large", "2"]);
   expect((await stored("a"))?.length).toBe(file.size);
-  await begin();
+  await restart();
   expect([(await stored("a"))?.length, await stored("b")]).toEqual([file.size, "2"]);
 });
 
-test("a start refuses stores that lack what went past the journal, if that goes on behind it", async () => {
+test("startup fails if a bypassing batch is lost but later journal entries survive", async () => {
   await put("a");
-  await ahead.applied();
-  const before = new Rows();
+  await wal.flush();
+  const before = new CountingStore();
   for await (const [key, value] of inner.iterate({})) {
     await before.batch([{ type: "put", key, value }]);
   }
   await put("large", Buffer.alloc(file.size));
   await put("b");
-  // LevelDB takes a damaged end of its log for what a crash left of it.
+  // LevelDB mistakes corruption at the end of its log for a torn write and drops the batch.
   inner = before;
-  meta = await openSealedStore(inner, { name: "a store", remedy: "mend it" });
-  await expect(begin()).rejects.toMatchObject({ code: "STORE_CORRUPT" });
+  meta = await openChecksummedStore(inner, { name: "a store", remedy: "replace it" });
+  await expect(restart()).rejects.toMatchObject({ code: "STORE_CORRUPT" });
 });
 
-test("a start refuses the journal of another store, and a new one in the place of its own", async () => {
+test("startup rejects the journal of another store and a recreated journal", async () => {
   for (const key of ["a", "b", "c"]) await put(key);
   file = { ...storedJournalFile(blocks), id: 2n };
-  await expect(begin()).rejects.toThrow("its journal is missing, or that of another store");
-  file = { ...storedJournalFile(new Rows()), id: 3n };
-  await expect(begin()).rejects.toMatchObject({ code: "STORE_CORRUPT" });
+  await expect(restart()).rejects.toThrow("the journal is missing or belongs to another store");
+  file = { ...storedJournalFile(new CountingStore()), id: 3n };
+  await expect(restart()).rejects.toMatchObject({ code: "STORE_CORRUPT" });
 });
 
-test("the journal goes round as often as it has to", async () => {
+test("the journal wraps around repeatedly", async () => {
   const value = Buffer.alloc(30_000, "x");
   for (let index = 0; index < 100; index++) await put(`${index}`, value);
-  await begin();
+  await restart();
   for (const key of ["0", "50", "99"]) expect((await stored(key))?.length).toBe(30_000);
 });
 
-test("after a write that failed nothing is answered, and it is said once", async () => {
+test("a failed journal write rejects all transactions and is reported once", async () => {
   blocks.isBroken = true;
   const both = await Promise.allSettled([put("a"), put("b")]);
   expect(both.map(({ status }) => status)).toEqual(["rejected", "rejected"]);
@@ -146,23 +149,23 @@ test("after a write that failed nothing is answered, and it is said once", async
   expect(failures).toHaveLength(1);
 });
 
-test("the journal is closed also if the stores do not get what it has", async () => {
+test("close closes the journal even if applying it fails", async () => {
   const closing = vi.spyOn(file, "close");
   await put("a");
   inner.isBroken = true;
-  await expect(ahead.close()).rejects.toThrow("a bad disk");
+  await expect(wal.close()).rejects.toThrow("a bad disk");
   expect(closing).toHaveBeenCalledOnce();
 });
 
-test("stores that fail end it, also when nobody waits for them, and nothing is lost", async () => {
+test("a failed apply stops the log without losing committed transactions", async () => {
   await put("a");
   inner.isBroken = true;
-  await expect(ahead.applied()).rejects.toThrow("a bad disk");
+  await expect(wal.flush()).rejects.toThrow("a bad disk");
   await expect(put("b")).rejects.toThrow("a bad disk");
   expect(failures).toHaveLength(1);
   inner.isBroken = false;
-  meta = await openSealedStore(inner, { name: "a store", remedy: "mend it" });
-  await begin();
+  meta = await openChecksummedStore(inner, { name: "a store", remedy: "replace it" });
+  await restart();
   expect(await stored("a")).toBe("a");
 });
 
@@ -174,7 +177,7 @@ test("records appended during a flush stay in the journal until the next flush e
     await batch(writes);
   });
   await put("flushed");
-  const firstFlush = ahead.applied();
+  const firstFlush = wal.flush();
   for (const key of ["a", "b"]) await put(key);
   await vi.waitUntil(() => flushes.length === 1);
   flushes[0]?.();
@@ -184,7 +187,7 @@ test("records appended during a flush stay in the journal until the next flush e
   const stalled = () => new Promise((resolve) => setImmediate(resolve, "stalled"));
   while ((await Promise.race([put("filler"), stalled()])) !== "stalled");
   slowDisk.mockRestore();
-  meta = await openSealedStore(inner, { name: "a store", remedy: "replace it" });
-  await begin();
+  meta = await openChecksummedStore(inner, { name: "a store", remedy: "replace it" });
+  await restart();
   expect([await stored("a"), await stored("b")]).toEqual(["a", "b"]);
 });

@@ -15,30 +15,33 @@ type RegisterHistory = History<RegisterOperation, RegisterOutcome>;
 
 const WRITTEN: RegisterOutcome = { type: "written" };
 
-function check(history: RegisterHistory, configurationsMax?: number): Verdict {
-  return checkLinearizable(history, registerModel, configurationsMax);
+function check(history: RegisterHistory, maxConfigurations?: number): Verdict {
+  return checkLinearizable(history, registerModel, maxConfigurations);
 }
 
 /**
- * A history from its drawing: one line per client, time to the right, [ a call and ] its return; >
- * in place of ] if nobody learnt the outcome. Values are single characters, - is absent:
- *   w1 writes 1    r1 reads 1    c12+ and c12- compare with 1 and set 2, swapped and refused
- * In one column calls come before returns, so that drawn contact is overlap.
+ * Builds a history from a diagram with one line per client and time running to the right. "[" is an
+ * invocation, "]" its completion, and ">" an unknown outcome. Values are single characters, and "-"
+ * means absent.
+ *
+ *   w1  write 1      r1  read 1      c12+ / c12-  compare with 1 and set 2, succeeded / failed
+ *
+ * Within a column, invocations precede completions, so operations that touch are concurrent.
  */
-function draw(...lanes: string[]): RegisterHistory {
+function draw(...clients: string[]): RegisterHistory {
   const history: RegisterHistory = new History();
   const events: { column: number; order: number; happen: () => void }[] = [];
-  for (const [lane, text] of lanes.entries()) {
+  for (const [client, text] of clients.entries()) {
     for (const match of text.matchAll(/\[([a-z])(.*?)([\]>])/g)) {
-      const [whole, type, rest, end] = match;
+      const [drawn, type, rest, end] = match;
       const { operation, outcome } = drawnOperation(type ?? "", (rest ?? "").trim());
       let id = 0;
       const call = () => {
-        id = history.invoke({ client: `c${lane}`, key: "x", operation });
+        id = history.invoke({ client: `c${client}`, key: "x", operation });
       };
       const finish = () => (end === ">" ? history.unknown(id) : history.complete(id, outcome));
       events.push({ column: match.index, order: 0, happen: call });
-      events.push({ column: match.index + whole.length - 1, order: 1, happen: finish });
+      events.push({ column: match.index + drawn.length - 1, order: 1, happen: finish });
     }
   }
   events.sort((left, right) => left.column - right.column || left.order - right.order);
@@ -63,23 +66,23 @@ describe("small histories", () => {
   const yes = true;
   const no = false;
 
-  // biome-ignore format: the drawings show what overlaps what only while they are aligned.
+  // biome-ignore format: the diagrams show concurrency only while they are aligned.
   test.each<[string, boolean, string[]]>([
-    ["nothing at all",                          yes, []],
+    ["an empty history",                        yes, []],
     ["a register begins absent",                yes, ["[r-]"]],
-    ["a read of what was written",              yes, ["[w1] [r1]"]],
-    ["a read of what nobody wrote",             no,  ["[w1] [r2]"]],
+    ["a read of the written value",             yes, ["[w1] [r1]"]],
+    ["a read of an unwritten value",            no,  ["[w1] [r2]"]],
     ["a stale read",                            no,  ["[w1] [w2]",
                                                       "          [r1]"]],
-    ["a read beside a write: before it",        yes, ["[w1] [w2   ]",
+    ["a concurrent read sees old value",        yes, ["[w1] [w2   ]",
                                                       "       [r1]"]],
-    ["a read beside a write: after it",         yes, ["[w1] [w2   ]",
+    ["a concurrent read sees new value",        yes, ["[w1] [w2   ]",
                                                       "       [r2]"]],
-    ["two reads beside a write, in order",      yes, ["[w1] [w2           ]",
+    ["reads during a write: old then new",      yes, ["[w1] [w2           ]",
                                                       "       [r1] [r2]"]],
-    ["two reads beside a write, going back",    no,  ["[w1] [w2           ]",
+    ["reads during a write: new then old",      no,  ["[w1] [w2           ]",
                                                       "       [r2] [r1]"]],
-    ["going back, seen by two clients",         no,  ["[w1] [w2           ]",
+    ["new then old across two clients",         no,  ["[w1] [w2           ]",
                                                       "       [r2]",
                                                       "            [r1]"]],
     ["overlapping readers may differ",          yes, ["[w1] [w2           ]",
@@ -91,15 +94,15 @@ describe("small histories", () => {
                                                       " [w2  ]         [r2]"]],
     ["a deleted key read as present",           no,  ["[w1] [w-] [r1]"]],
     ["deleted and created again",               yes, ["[w1] [w-] [c-2+] [r2]"]],
-    ["created although it is there",            no,  ["[w1] [c-2+]"]],
+    ["creation of an existing key",             no,  ["[w1] [c-2+]"]],
     ["a lost update",                           no,  ["[w1] [c12+]",
                                                       "           [c23+] [r2]"]],
     ["the same cas succeeds for two",           no,  ["[w1] [c12+]",
                                                       "      [c13+]"]],
     ["one of two cas succeeds",                 yes, ["[w1] [c12+]",
                                                       "      [c13-] [r2]"]],
-    ["a cas refused for no reason",             no,  ["[w1] [c12-]"]],
-    ["a cas refused beside the reason",         yes, ["[w1] [c12-]",
+    ["a cas that fails spuriously",             no,  ["[w1] [c12-]"]],
+    ["a cas that loses to a write",             yes, ["[w1] [c12-]",
                                                       "       [w3 ]"]],
     ["a cas chain drawn backwards",             yes, ["[w0] [c23+    ]",
                                                       "     [c12+    ]",
@@ -118,7 +121,7 @@ describe("small histories", () => {
                                                       "          [w2>"]],
     ["an unknown cas that happened",            yes, ["[w1]",
                                                       "     [c12> [r2]"]],
-    ["an unknown cas that could not",           no,  ["[w1]",
+    ["an unknown cas that cannot match",        no,  ["[w1]",
                                                       "     [c32> [r2]"]],
     ["two unknown writes, both seen",           yes, ["[w1>",
                                                       "[w2>  [r2] [r1]"]],
@@ -126,10 +129,10 @@ describe("small histories", () => {
                                                       "[w2>  [r2] [r1] [r2]"]],
     ["unknown cas that need each other",        yes, ["[w0] [c12>",
                                                       "     [c01> [r2]"]],
-    ["an unknown read says nothing",            yes, ["[w1] [r9>",
+    ["an unknown read is ignored",              yes, ["[w1] [r9>",
                                                       "          [r1]"]],
-  ])("%s", (_, expected, lanes) => {
-    expect(check(draw(...lanes)).ok).toBe(expected);
+  ])("%s", (_, expected, diagram) => {
+    expect(check(draw(...diagram)).ok).toBe(expected);
   });
 });
 
@@ -137,7 +140,7 @@ describe("History", () => {
   const write = (value: RegisterValue): RegisterOperation => ({ type: "write", value });
   const read: RegisterOperation = { type: "read" };
 
-  test("each key is a register of its own", () => {
+  test("keys are checked independently", () => {
     const history: RegisterHistory = new History();
     history.complete(history.invoke({ client: "a", key: "x", operation: write(1) }), WRITTEN);
     const readsY = history.invoke({ client: "a", key: "y", operation: read });
@@ -161,7 +164,7 @@ describe("History", () => {
     expect(check(history).ok).toBe(false);
   });
 
-  test("an operation ends once", () => {
+  test("an operation cannot end twice", () => {
     const history: RegisterHistory = new History();
     const id = history.invoke({ client: "a", key: "x", operation: read });
     history.unknown(id);
@@ -171,15 +174,15 @@ describe("History", () => {
   });
 });
 
-test("a violation is explained by the longest order, its state and what cannot follow", () => {
+test("a violation report shows the longest linearization and the operations that cannot follow it", () => {
   const verdict = check(draw("[w1]      [c34+]", "[w2>  [r2]", "         [r1        ]"));
   expect(verdict).toEqual({
     ok: false,
     code: "NOT_LINEARIZABLE",
     key: "x",
     explanation: [
-      'key "x": no order explains more than 3 of 4 completed operations.',
-      'The longest one, "=" the state after it, "?" what may come next and leads no further:',
+      'key "x": only 3 of 4 completed operations can be linearized.',
+      'Longest linearization ("=" marks its final state, "?" the operations that cannot extend it):',
       "   client  operation             outcome  called  returned",
       '   c0      write "1"             written  0       2',
       '   c2      read                  "1"      4       8',
@@ -191,31 +194,33 @@ test("a violation is explained by the longest order, its state and what cannot f
   });
 });
 
-test("a long order is explained by its end", () => {
-  const lane = "[w1] ".repeat(40);
-  const verdict = check(draw(`${lane}[r2]`));
-  expect(verdict.ok ? "" : verdict.explanation).toContain("The longest one without its first 28, ");
+test("a long linearization is truncated in the report", () => {
+  const client = "[w1] ".repeat(40);
+  const verdict = check(draw(`${client}[r2]`));
+  expect(verdict.ok ? "" : verdict.explanation).toContain(
+    "Longest linearization, first 28 omitted (",
+  );
 });
 
-test("a search that reaches its bound says so instead of guessing", () => {
+test("reports UNDECIDED when the search reaches its limit", () => {
   const history = draw("[w1     ]", " [w2    ]", "  [w3   ]", "          [r9]");
   expect(check(history, 5)).toEqual({
     ok: false,
     code: "UNDECIDED",
     key: "x",
     explanation:
-      'key "x": gave up after 5 configurations (CONFIGURATIONS_MAX); ' +
-      "write values that differ, or fewer operations per key",
+      'key "x": gave up after 5 configurations ' +
+      "(MAX_CONFIGURATIONS); write unique values, or use fewer operations per key",
   });
   expect(check(history)).toMatchObject({ code: "NOT_LINEARIZABLE" });
 });
 
-/** One turn of one client: it calls, or its call takes effect, or its call ends. */
-interface Turn {
+/** One step of a client: it invokes an operation, the operation takes effect, or it completes. */
+interface ClientStep {
   readonly client: number;
   readonly operation: RegisterOperation;
-  /** The client gives up instead, or what it gave up on earlier takes effect. */
-  readonly stray: boolean;
+  /** Abandons the running operation instead, or lets an abandoned one take effect. */
+  readonly abandons: boolean;
 }
 
 interface Running {
@@ -226,8 +231,8 @@ interface Running {
 
 const IMPOSSIBLE = 99;
 
-/** What clients of one atomic register record. The `liar`-th read reports a value nobody wrote. */
-function recordRegister(turns: readonly Turn[], liar?: number) {
+/** Records the history of an atomic register. Read number `badRead` returns an unwritten value. */
+function recordRegister(steps: readonly ClientStep[], badRead?: number) {
   const history: RegisterHistory = new History();
   const running = new Map<number, Running>();
   const abandoned: Running[] = [];
@@ -249,18 +254,18 @@ function recordRegister(turns: readonly Turn[], liar?: number) {
   };
 
   const finish = (id: number, outcome: RegisterOutcome): void => {
-    const isLie = outcome.type === "read" && readCount++ === liar;
-    history.complete(id, isLie ? { type: "read", value: IMPOSSIBLE } : outcome);
+    const isBadRead = outcome.type === "read" && readCount++ === badRead;
+    history.complete(id, isBadRead ? { type: "read", value: IMPOSSIBLE } : outcome);
   };
 
-  for (const { client, operation, stray } of turns) {
+  for (const { client, operation, abandons } of steps) {
     const call = running.get(client);
     if (call === undefined) {
-      const forgotten = stray ? abandoned.shift() : undefined;
+      const forgotten = abandons ? abandoned.shift() : undefined;
       if (forgotten !== undefined) takeEffect(forgotten);
       const id = history.invoke({ client: `c${client}`, key: "x", operation });
       running.set(client, { id, operation, outcome: undefined });
-    } else if (stray) {
+    } else if (abandons) {
       running.delete(client);
       history.unknown(call.id);
       if (call.outcome === undefined) abandoned.push(call);
@@ -284,11 +289,11 @@ const registerOperation: fc.Arbitrary<RegisterOperation> = fc.oneof(
     value: registerValue,
   }),
 );
-const registerTurns: fc.Arbitrary<Turn[]> = fc.array(
+const registerSteps: fc.Arbitrary<ClientStep[]> = fc.array(
   fc.record({
     client: fc.nat(4),
     operation: registerOperation,
-    stray: fc.nat(7).map((draw) => draw === 0),
+    abandons: fc.nat(7).map((draw) => draw === 0),
   }),
   { maxLength: 120 },
 );
@@ -296,19 +301,19 @@ const registerTurns: fc.Arbitrary<Turn[]> = fc.array(
 describe("random histories of an atomic register", () => {
   test("are linearizable", () => {
     fc.assert(
-      fc.property(registerTurns, (turns) => {
-        expect(check(recordRegister(turns).history)).toEqual({ ok: true });
+      fc.property(registerSteps, (steps) => {
+        expect(check(recordRegister(steps).history)).toEqual({ ok: true });
       }),
       { numRuns: 300 },
     );
   });
 
-  test("are not, once any one read reports a value that nobody wrote", () => {
+  test("are rejected if any read returns an unwritten value", () => {
     fc.assert(
-      fc.property(registerTurns, fc.nat(), (turns, draw) => {
-        const { readCount } = recordRegister(turns);
+      fc.property(registerSteps, fc.nat(), (steps, draw) => {
+        const { readCount } = recordRegister(steps);
         fc.pre(readCount > 0);
-        const { history } = recordRegister(turns, draw % readCount);
+        const { history } = recordRegister(steps, draw % readCount);
         expect(check(history)).toMatchObject({ ok: false, code: "NOT_LINEARIZABLE" });
       }),
       { numRuns: 300 },
@@ -316,7 +321,7 @@ describe("random histories of an atomic register", () => {
   });
 });
 
-/** Every order of every subset of the calls that leaves out unknown ones only. */
+/** Yields every permutation of the calls, with any subset of the unknown calls omitted. */
 function* orders(rest: readonly RecordedCall[]): Generator<RecordedCall[]> {
   if (rest.every((call) => call.outcome === undefined)) yield [];
   for (const first of rest) {
@@ -343,8 +348,10 @@ function replays(order: readonly RecordedCall[]): boolean {
   });
 }
 
-/** A call or its end, whichever is this client's turn; the end is made up. */
-interface Claim {
+/**
+ * A client's next invocation or completion. Outcomes are arbitrary, so the history may be invalid.
+ */
+interface ArbitraryStep {
   readonly client: number;
   readonly operation: RegisterOperation;
   readonly read: RegisterValue;
@@ -352,10 +359,10 @@ interface Claim {
   readonly isUnknown: boolean;
 }
 
-function recordClaims(claims: readonly Claim[]): RegisterHistory {
+function recordArbitrarySteps(steps: readonly ArbitraryStep[]): RegisterHistory {
   const history: RegisterHistory = new History();
   const open = new Map<number, { id: number; type: RegisterOperation["type"] }>();
-  for (const { client, operation, read, swapped, isUnknown } of claims) {
+  for (const { client, operation, read, swapped, isUnknown } of steps) {
     const call = open.get(client);
     if (call === undefined) {
       const id = history.invoke({ client: `c${client}`, key: "x", operation });
@@ -371,8 +378,8 @@ function recordClaims(claims: readonly Claim[]): RegisterHistory {
   return history;
 }
 
-test("the verdict on any small history is that of trying every order", () => {
-  const claim = fc.record({
+test("agrees with a brute-force search on small histories", () => {
+  const step = fc.record({
     client: fc.nat(2),
     operation: registerOperation,
     read: registerValue,
@@ -380,8 +387,8 @@ test("the verdict on any small history is that of trying every order", () => {
     isUnknown: fc.nat(4).map((draw) => draw === 0),
   });
   fc.assert(
-    fc.property(fc.array(claim, { maxLength: 10 }), (claims) => {
-      const history = recordClaims(claims);
+    fc.property(fc.array(step, { maxLength: 10 }), (steps) => {
+      const history = recordArbitrarySteps(steps);
       const calls = history.calls();
       fc.pre(calls.length <= 6);
       let expected = false;
@@ -392,8 +399,14 @@ test("the verdict on any small history is that of trying every order", () => {
   );
 });
 
-/** A third as many operations as turns, of ten clients that are at work most of the time. */
-function manyTurns({ turnCount, valueCount }: { turnCount: number; valueCount: number }): Turn[] {
+/** Generates steps for ten busy clients. An operation takes about three steps. */
+function generateSteps({
+  turnCount,
+  valueCount,
+}: {
+  turnCount: number;
+  valueCount: number;
+}): ClientStep[] {
   const prng = createPrng(1);
   const anyValue = () => randomInt(prng, valueCount);
   const operation = (): RegisterOperation =>
@@ -405,20 +418,23 @@ function manyTurns({ turnCount, valueCount }: { turnCount: number; valueCount: n
   return Array.from({ length: turnCount }, () => ({
     client: randomInt(prng, 10),
     operation: operation(),
-    stray: randomChance(prng, 0.01),
+    abandons: randomChance(prng, 0.01),
   }));
 }
 
 describe("long histories of ten clients on one key", () => {
-  test.each([2, 5, 1000])("of %d different values are accepted within the bound", (valueCount) => {
-    const { history } = recordRegister(manyTurns({ turnCount: 9000, valueCount }));
-    expect(check(history)).toEqual({ ok: true });
-  });
+  test.each([2, 5, 1000])(
+    "are accepted within the search limit with %d distinct values",
+    (valueCount) => {
+      const { history } = recordRegister(generateSteps({ turnCount: 9000, valueCount }));
+      expect(check(history)).toEqual({ ok: true });
+    },
+  );
 
-  test("of different values are rejected within the bound for a wrong last read alone", () => {
-    const turns = manyTurns({ turnCount: 3000, valueCount: 1000 });
-    const { readCount } = recordRegister(turns);
-    const { history } = recordRegister(turns, readCount - 1);
+  test("are rejected within the search limit if only the last read is wrong", () => {
+    const steps = generateSteps({ turnCount: 3000, valueCount: 1000 });
+    const { readCount } = recordRegister(steps);
+    const { history } = recordRegister(steps, readCount - 1);
     expect(check(history)).toMatchObject({ ok: false, code: "NOT_LINEARIZABLE" });
   });
 });

@@ -1,57 +1,54 @@
 /**
- * Is a history linearizable: can every operation be given one moment between its call and its
- * return, so that a single copy of the data, doing them one at a time in that order, would have
- * given the same outcomes?
+ * A linearizability checker, similar to Knossos and Porcupine.
  *
- * The search is Wing and Gong's ("Testing and Verifying Concurrent Objects", 1993) with Lowe's
- * memory of what was explored ("Testing for linearizability", 2017): two orders of the same
- * operations that end in the same state have the same future. Keys are checked one by one, which
- * suffices: linearizability is a property of each object alone. Three observations keep the search
- * small:
- * - An operation that changes nothing is taken as soon as its outcome fits: that only loosens what
- *   remains.
- * - An operation of unknown outcome may take effect at any time after its call, or never. So of two
- *   otherwise equal configurations, the one that used fewer of those can do all that the other can.
- * - Few calls overlap, so the set of the linearised ones is a number (all before it) and few
- *   exceptions.
- * - An order that has come far with few operations of unknown outcome is likely the right one, so
- *   such orders are followed first.
- * Where outcomes say more of the order than time does (versions), a model can give them ranks.
+ * It uses the search of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) with
+ * Lowe's memoization ("Testing for linearizability", 2017). Linearizability is a local property, so
+ * each key is checked separately. These optimizations keep the search small:
  *
- * Let clients write values that differ: a search for what is not there ends soon if each value has
- * one origin, and may not end within the bound if dozens of unknown writes could each explain any
- * read.
+ * - A read-only operation is linearized as soon as its outcome matches, since that can only relax
+ *   the constraints on the remaining operations.
+ * - An operation with an unknown outcome may take effect at any time after its invocation, or
+ *   never. A configuration therefore subsumes an otherwise equal one that used more such
+ *   operations.
+ * - Few operations overlap, so the linearized set is stored as a prefix plus a few exceptions.
+ * - The search is best-first, preferring long linearizations that use few unknown operations.
+ * - If outcomes carry versions, the model can supply ranks that constrain the order.
  *
- * What failed for sure, without any effect, has no place in a history: the caller leaves it out, or
- * discards it. What may have had an effect (a lost connection, a time-out, a crashed client) is
- * unknown: without it, a value that it did write would look like one from nowhere.
+ * Workloads should write unique values. If many unknown writes can explain each read, the search
+ * may reach its limit before it can prove a violation.
+ *
+ * Discard operations that definitely failed. Record those that may have taken effect (lost
+ * connection, timeout, client crash) as unknown, or their writes will be reported as violations.
  */
-import { assert, present } from "../../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { Heap } from "../../../cluster/base/heap.ts";
 
-/** Configurations per key after which the search gives up: some hundreds of megabytes. */
-export const CONFIGURATIONS_MAX = 1_000_000;
+/** Search limit per key. Reaching it takes a few hundred megabytes. */
+const MAX_CONFIGURATIONS = 1_000_000;
 
-/** To explain outcomes by one more unknown operation is worth going back by so many completed ones. */
+/**
+ * Search heuristic: the score penalty for each unknown operation used, in units of completed
+ * operations.
+ */
 const UNKNOWN_COST = 8;
 
-/** How many linearised operations an explanation shows. */
-const EXPLAINED_CALLS_MAX = 12;
+/** Number of linearized operations shown in a violation report. */
+const MAX_REPORTED_CALLS = 12;
 
 export interface Model<State, Operation, Outcome> {
   readonly initial: State;
   /**
-   * The states that may follow `operation` in `state`; none if it cannot have this outcome there.
-   * An outcome that is unknown (undefined) may be any.
+   * Returns the possible states after `operation`, or none if `outcome` is impossible in `state`.
+   * An undefined outcome is unknown and matches any result.
    */
   step(state: State, operation: Operation, outcome: Outcome | undefined): readonly State[];
-  /** True if the operation, when it has this outcome, leaves every state as it is; `step` then gives the same one back. */
+  /** True if the operation never changes the state when it has this outcome. */
   isReadOnly(operation: Operation, outcome: Outcome | undefined): boolean;
-  /** Outcomes with ranks can only follow each other in ascending order. Undefined: anywhere. */
+  /** Ranked operations must be linearized in ascending order. Undefined means unconstrained. */
   rank?(operation: Operation, outcome: Outcome): number | undefined;
-  /** The same text for equal states and for no others. Explanations show it. */
+  /** Must be equal exactly for equal states. Also shown in violation reports. */
   stateKey(state: State): string;
-  /** The same text only for operations that do the same. */
+  /** Must be equal only for interchangeable operations. */
   describeOperation(operation: Operation): string;
   describeOutcome(outcome: Outcome): string;
 }
@@ -63,21 +60,21 @@ export interface Invocation<Operation> {
 }
 
 interface Call<Operation, Outcome> extends Invocation<Operation> {
-  /** Calls and returns are numbered together, as they happened. */
+  /** Logical time. Invocations and completions share one counter. */
   readonly calledAt: number;
   /** Infinity while the outcome is unknown. */
   returnedAt: number;
-  /** Undefined while it is unknown. */
+  /** Undefined while the outcome is unknown. */
   outcome: Outcome | undefined;
 }
 
-/** What clients did and saw, told in the order in which it happened. */
+/** The invocations and completions that clients observed, in real-time order. */
 export class History<Operation, Outcome> {
   readonly #calls = new Map<number, Call<Operation, Outcome>>();
   readonly #open = new Set<number>();
   #eventCount = 0;
 
-  /** Gives the id by which to tell how the operation ended. One that is still open is unknown. */
+  /** Returns an ID for ending the operation. An operation that is never ended counts as unknown. */
   invoke({ client, key, operation }: Invocation<Operation>): number {
     const id = this.#eventCount++;
     const ends = { returnedAt: Number.POSITIVE_INFINITY, outcome: undefined };
@@ -92,25 +89,25 @@ export class History<Operation, Outcome> {
     call.outcome = outcome;
   }
 
-  /** Nobody will learn how it ended: it may take effect at any later time, or never. */
+  /** Ends an operation that may take effect at any later time, or never (`:info` in Jepsen). */
   unknown(id: number): void {
     this.#end(id);
   }
 
-  /** It failed for sure and never had, nor will have, an effect. */
+  /** Removes an operation that definitely had no effect (`:fail` in Jepsen). */
   discard(id: number): void {
     this.#end(id);
     this.#calls.delete(id);
   }
 
-  /** What was recorded and not discarded, in the order of the calls. */
+  /** Returns the operations that were not discarded, in invocation order. */
   calls(): Call<Operation, Outcome>[] {
     return [...this.#calls.values()];
   }
 
   #end(id: number): Call<Operation, Outcome> {
-    assert(this.#open.delete(id), `operation ${id} is not open: each ends once`);
-    return present(this.#calls.get(id), `operation ${id}`);
+    assert(this.#open.delete(id), `operation ${id} is not open`);
+    return assertDefined(this.#calls.get(id), `operation ${id}`);
   }
 }
 
@@ -118,21 +115,21 @@ export type Verdict =
   | { readonly ok: true }
   | {
       readonly ok: false;
-      /** UNDECIDED: the search gave up at its bound, and nothing is known. */
+      /** UNDECIDED means that the search reached its limit without a result. */
       readonly code: "NOT_LINEARIZABLE" | "UNDECIDED";
       readonly key: string;
       readonly explanation: string;
     };
 
-/** A violation of any key goes before an undecided one. */
+/** A violation on any key takes precedence over an undecided key. */
 export function checkLinearizable<State, Operation, Outcome>(
   history: History<Operation, Outcome>,
   model: Model<State, Operation, Outcome>,
-  configurationsMax = CONFIGURATIONS_MAX,
+  maxConfigurations = MAX_CONFIGURATIONS,
 ): Verdict {
   let verdict: Verdict = { ok: true };
-  for (const [key, calls] of byKey(history.calls())) {
-    const search = new Search(model, calls, configurationsMax);
+  for (const [key, calls] of groupByKey(history.calls())) {
+    const search = new Search(model, calls, maxConfigurations);
     const outcome = search.run();
     if (outcome === "linearizable") continue;
     if (outcome === "violation") {
@@ -140,14 +137,14 @@ export function checkLinearizable<State, Operation, Outcome>(
     }
     if (!verdict.ok) continue;
     const explanation =
-      `key ${JSON.stringify(key)}: gave up after ${configurationsMax} configurations ` +
-      "(CONFIGURATIONS_MAX); write values that differ, or fewer operations per key";
+      `key ${JSON.stringify(key)}: gave up after ${maxConfigurations} configurations ` +
+      "(MAX_CONFIGURATIONS); write unique values, or use fewer operations per key";
     verdict = { ok: false, code: "UNDECIDED", key, explanation };
   }
   return verdict;
 }
 
-function byKey<T extends { readonly key: string }>(calls: readonly T[]): Map<string, T[]> {
+function groupByKey<T extends { readonly key: string }>(calls: readonly T[]): Map<string, T[]> {
   const groups = new Map<string, T[]>();
   for (const call of calls) {
     const group = groups.get(call.key);
@@ -157,41 +154,50 @@ function byKey<T extends { readonly key: string }>(calls: readonly T[]): Map<str
   return groups;
 }
 
-/** Some calls put in an order, and the state after them. */
+/** A node of the search: a partial linearization and the model state after it. */
 interface Configuration<State, Operation, Outcome> {
   readonly state: State;
-  /** Of the completed calls those before `horizon` are linearised, except the `skipped` ones. */
+  /** The completed calls before index `horizon` are linearized, except for those in `skipped`. */
   readonly horizon: number;
   readonly skipped: readonly number[];
-  /** Bit i: the i-th call of unknown outcome took effect. */
+  /** Bit i is set if unknown call i has taken effect. */
   readonly tookEffect: bigint;
   readonly tookEffectCount: number;
   readonly last: Call<Operation, Outcome> | undefined;
   readonly before: Configuration<State, Operation, Outcome> | undefined;
 }
 
-interface Open<T> {
+interface FrontierEntry<T> {
   readonly configuration: T;
-  readonly merit: number;
+  readonly priority: number;
   readonly order: number;
 }
 
-/** Of two that are as good the later one, which is a step further. */
-function isBetter(left: Open<unknown>, right: Open<unknown>): boolean {
-  return left.merit > right.merit || (left.merit === right.merit && left.order > right.order);
+/** Ties go to the newer entry, which makes the search depth-first. */
+function isBetter(left: FrontierEntry<unknown>, right: FrontierEntry<unknown>): boolean {
+  return (
+    left.priority > right.priority || (left.priority === right.priority && left.order > right.order)
+  );
 }
 
 class Search<State, Operation, Outcome> {
   readonly #model: Model<State, Operation, Outcome>;
-  readonly #configurationsMax: number;
+  readonly #maxConfigurations: number;
   readonly #completed: Call<Operation, Outcome>[];
   readonly #unknown: Call<Operation, Outcome>[];
-  /** For each unknown call the one before it that does the same, or -1: they are used in order. */
-  readonly #alikeBefore: number[];
-  /** Of the completed calls, Infinity for none; and the least one from each call on. */
+  /**
+   * For each unknown call, the index of the previous identical one, or -1. Identical calls are used
+   * only in order, so that the search skips their permutations.
+   */
+  readonly #previousIdentical: number[];
+  /**
+   * The rank of each completed call (Infinity if it has none), and the suffix minima of the ranks.
+   */
   readonly #ranks: readonly number[];
   readonly #leastRankFrom: readonly number[];
-  /** For each set of completed calls and state: the unknown calls with which it was reached. */
+  /**
+   * For each linearized set and state, the sets of unknown calls with which it has been reached.
+   */
   readonly #explored = new Map<string, bigint[]>();
   #exploredCount = 0;
   #furthest: Configuration<State, Operation, Outcome>;
@@ -199,16 +205,16 @@ class Search<State, Operation, Outcome> {
   constructor(
     model: Model<State, Operation, Outcome>,
     calls: readonly Call<Operation, Outcome>[],
-    configurationsMax: number,
+    maxConfigurations: number,
   ) {
     this.#model = model;
-    this.#configurationsMax = configurationsMax;
+    this.#maxConfigurations = maxConfigurations;
     this.#completed = calls.filter((call) => call.outcome !== undefined);
     this.#unknown = calls.filter(
       (call) => call.outcome === undefined && !model.isReadOnly(call.operation, undefined),
     );
     const texts = this.#unknown.map(({ operation }) => model.describeOperation(operation));
-    this.#alikeBefore = texts.map((text, index) =>
+    this.#previousIdentical = texts.map((text, index) =>
       index === 0 ? -1 : texts.lastIndexOf(text, index - 1),
     );
     let least = Number.POSITIVE_INFINITY;
@@ -234,30 +240,34 @@ class Search<State, Operation, Outcome> {
   }
 
   run(): "linearizable" | "violation" | "gave up" {
-    const open = new Heap<Open<Configuration<State, Operation, Outcome>>>(isBetter);
+    const frontier = new Heap<FrontierEntry<Configuration<State, Operation, Outcome>>>(isBetter);
     let order = 0;
     const push = (configuration: Configuration<State, Operation, Outcome>): void => {
       const cost = UNKNOWN_COST * configuration.tookEffectCount;
-      open.push({ configuration, merit: linearisedCount(configuration) - cost, order: order++ });
+      frontier.push({
+        configuration,
+        priority: linearizedCount(configuration) - cost,
+        order: order++,
+      });
     };
     push(this.#furthest);
     for (;;) {
-      const configuration = open.pop()?.configuration;
+      const configuration = frontier.pop()?.configuration;
       if (configuration === undefined) return "violation";
-      if (linearisedCount(configuration) > linearisedCount(this.#furthest)) {
+      if (linearizedCount(configuration) > linearizedCount(this.#furthest)) {
         this.#furthest = configuration;
       }
-      if (linearisedCount(configuration) === this.#completed.length) return "linearizable";
+      if (linearizedCount(configuration) === this.#completed.length) return "linearizable";
       for (const next of this.#successors(configuration).reverse()) {
         if (!this.#isNew(next)) continue;
-        if (this.#exploredCount === this.#configurationsMax) return "gave up";
+        if (this.#exploredCount === this.#maxConfigurations) return "gave up";
         this.#exploredCount += 1;
         push(next);
       }
     }
   }
 
-  /** Completed calls first: most unknown ones never need to have taken effect. */
+  /** Lists completed calls first, because most unknown calls never need to take effect. */
   #successors(
     from: Configuration<State, Operation, Outcome>,
   ): Configuration<State, Operation, Outcome>[] {
@@ -269,15 +279,16 @@ class Search<State, Operation, Outcome> {
       if (rank !== Number.POSITIVE_INFINITY && rank > leastRank) continue;
       const last = this.#completedAt(index);
       for (const state of this.#model.step(from.state, last.operation, last.outcome)) {
-        const next = { ...from, ...linearise(from, index), state, last, before: from };
-        // What an outcome tells about a state that was not quite known can turn out to be wrong.
+        const next = { ...from, ...linearize(from, index), state, last, before: from };
+        // A state can stand for several possible values, and a read rules some of them out. That
+        // choice may be wrong, so the read is not linearized greedily.
         const isSame = state === from.state;
         if (isSame && this.#model.isReadOnly(last.operation, last.outcome)) return [next];
         successors.push(next);
       }
     }
     for (const index of unknown) {
-      const last = present(this.#unknown[index], `unknown call ${index}`);
+      const last = assertDefined(this.#unknown[index], `unknown call ${index}`);
       const tookEffect = from.tookEffect | (1n << BigInt(index));
       for (const state of this.#model.step(from.state, last.operation, undefined)) {
         const tookEffectCount = from.tookEffectCount + 1;
@@ -287,7 +298,10 @@ class Search<State, Operation, Outcome> {
     return successors;
   }
 
-  /** The calls that may come next: those that began before any other pending one had returned. */
+  /**
+   * Returns the calls that can be linearized next: those invoked before any remaining call
+   * returned.
+   */
   #candidates({ horizon, skipped, tookEffect }: Configuration<State, Operation, Outcome>): {
     completed: number[];
     unknown: number[];
@@ -306,53 +320,53 @@ class Search<State, Operation, Outcome> {
     const unknown: number[] = [];
     for (const [index, call] of this.#unknown.entries()) {
       if (call.calledAt > firstReturn) break;
-      const alike = this.#alikeBefore[index] ?? -1;
-      const isNext = alike < 0 || hasBit(tookEffect, alike);
+      const identical = this.#previousIdentical[index] ?? -1;
+      const isNext = identical < 0 || hasBit(tookEffect, identical);
       if (isNext && !hasBit(tookEffect, index)) unknown.push(index);
     }
     return { completed, unknown };
   }
 
-  /** Of the completed calls that are still to come. */
+  /** Returns the lowest rank among the completed calls that are not yet linearized. */
   #leastRank({ horizon, skipped }: Configuration<State, Operation, Outcome>): number {
     let least = this.#leastRankFrom[horizon] ?? Number.POSITIVE_INFINITY;
     for (const index of skipped) least = Math.min(least, this.#ranks[index] ?? least);
     return least;
   }
 
-  /** False if the same was reached with no more of the unknown calls. */
+  /** Records the configuration. Returns false if an explored one subsumes it. */
   #isNew({
     state,
     horizon,
     skipped,
     tookEffect,
   }: Configuration<State, Operation, Outcome>): boolean {
-    const place = `${horizon} ${skipped.join(",")} ${this.#model.stateKey(state)}`;
-    const explored = this.#explored.get(place);
-    if (explored === undefined) this.#explored.set(place, [tookEffect]);
+    const memoKey = `${horizon} ${skipped.join(",")} ${this.#model.stateKey(state)}`;
+    const explored = this.#explored.get(memoKey);
+    if (explored === undefined) this.#explored.set(memoKey, [tookEffect]);
     else if (explored.some((fewer) => (fewer & tookEffect) === fewer)) return false;
     else explored.push(tookEffect);
     return true;
   }
 
   #completedAt(index: number): Call<Operation, Outcome> {
-    return present(this.#completed[index], `completed call ${index}`);
+    return assertDefined(this.#completed[index], `completed call ${index}`);
   }
 
-  /** Where the longest order ends that explains the outcomes, and what cannot follow it. */
+  /** Describes the end of the longest linearization and the calls that cannot extend it. */
   explain(key: string): string {
     const furthest = this.#furthest;
     const order: Call<Operation, Outcome>[] = [];
     for (let at = furthest; at.last !== undefined && at.before !== undefined; at = at.before) {
       order.unshift(at.last);
     }
-    const shown = order.slice(-EXPLAINED_CALLS_MAX);
+    const shown = order.slice(-MAX_REPORTED_CALLS);
     const { completed, unknown } = this.#candidates(furthest);
     const pending = [
-      ...[...new Set([...completed, ...this.#blocking(furthest)])].map((index) =>
+      ...[...new Set([...completed, ...this.#findBlockingCall(furthest)])].map((index) =>
         this.#completedAt(index),
       ),
-      ...unknown.map((index) => present(this.#unknown[index], `unknown call ${index}`)),
+      ...unknown.map((index) => assertDefined(this.#unknown[index], `unknown call ${index}`)),
     ];
     const table = alignColumns([
       ["", "client", "operation", "outcome", "called", "returned"],
@@ -360,18 +374,18 @@ class Search<State, Operation, Outcome> {
       ["=", this.#model.stateKey(furthest.state)],
       ...pending.map((call) => ["?", ...this.#describe(call)]),
     ]);
-    const count = `${linearisedCount(furthest)} of ${this.#completed.length}`;
+    const count = `${linearizedCount(furthest)} of ${this.#completed.length}`;
     const omitted = order.length - shown.length;
-    const longest = `The longest one${omitted > 0 ? ` without its first ${omitted}` : ""}`;
+    const longest = `Longest linearization${omitted > 0 ? `, first ${omitted} omitted` : ""}`;
     return [
-      `key ${JSON.stringify(key)}: no order explains more than ${count} completed operations.`,
-      `${longest}, "=" the state after it, "?" what may come next and leads no further:`,
+      `key ${JSON.stringify(key)}: only ${count} completed operations can be linearized.`,
+      `${longest} ("=" marks its final state, "?" the operations that cannot extend it):`,
       ...table,
     ].join("\n");
   }
 
-  /** What is to come before everything else by its rank, and may not come yet. */
-  #blocking(configuration: Configuration<State, Operation, Outcome>): number[] {
+  /** Returns the lowest-ranked remaining call, which blocks all other ranked calls. */
+  #findBlockingCall(configuration: Configuration<State, Operation, Outcome>): number[] {
     const least = this.#leastRank(configuration);
     const index = this.#ranks.indexOf(least);
     return least === Number.POSITIVE_INFINITY || index < 0 ? [] : [index];
@@ -388,7 +402,7 @@ class Search<State, Operation, Outcome> {
   }
 }
 
-function linearisedCount({ horizon, skipped }: Configuration<unknown, unknown, unknown>): number {
+function linearizedCount({ horizon, skipped }: Configuration<unknown, unknown, unknown>): number {
   return horizon - skipped.length;
 }
 
@@ -396,20 +410,20 @@ function hasBit(bits: bigint, index: number): boolean {
   return ((bits >> BigInt(index)) & 1n) === 1n;
 }
 
-/** The completed calls that are linearised, with one more. */
-function linearise(
+/** Adds completed call `index` to the linearized set. */
+function linearize(
   { horizon, skipped }: { readonly horizon: number; readonly skipped: readonly number[] },
   index: number,
 ): { horizon: number; skipped: readonly number[] } {
   if (index < horizon) return { horizon, skipped: skipped.filter((other) => other !== index) };
-  const passedOver = Array.from({ length: index - horizon }, (_, offset) => horizon + offset);
-  return { horizon: index + 1, skipped: [...skipped, ...passedOver] };
+  const newlySkipped = Array.from({ length: index - horizon }, (_, offset) => horizon + offset);
+  return { horizon: index + 1, skipped: [...skipped, ...newlySkipped] };
 }
 
 function alignColumns(rows: readonly (readonly string[])[]): string[] {
   const widths: number[] = [];
   for (const row of rows) {
-    // The state stands alone in its row and may be long: it widens no column.
+    // The state row can be long, so it does not affect column widths.
     if (row.length === 2) continue;
     for (const [column, cell] of row.entries()) {
       widths[column] = Math.max(widths[column] ?? 0, cell.length);
@@ -423,7 +437,7 @@ function alignColumns(rows: readonly (readonly string[])[]): string[] {
   );
 }
 
-/** Undefined is a key that is not there: to delete is to write it, to create is to swap it out. */
+/** Undefined means that the key is absent. Writing it models a delete. */
 export type RegisterValue = string | number | undefined;
 
 export type RegisterOperation =
@@ -440,7 +454,7 @@ export type RegisterOutcome =
   | { readonly type: "written" }
   | { readonly type: "compared"; readonly swapped: boolean };
 
-/** One value that is read, written, and swapped if it is as expected. It begins as undefined. */
+/** A compare-and-set register, initially absent. */
 export const registerModel: Model<RegisterValue, RegisterOperation, RegisterOutcome> = {
   initial: undefined,
 

@@ -1,165 +1,257 @@
 /**
- * After the faults: waits until every PG is clean, then reads every object, lists them all, and compares the disks of all
- * members. Says on the way what it waits for, which is the last thing that a run that never gets there shows.
+ * The final check of the cluster scenario. After healing, it waits for every PG to become clean,
+ * reads and lists all objects, and compares the stores of all replicas. It logs what it is waiting
+ * for, so the trace of a liveness failure ends with the cause.
  */
+
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
 import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
-import { membersOf, situationOf } from "../../../cluster/map/pg-interval.ts";
+import { membersOf, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
-import { IntervalOver } from "../../../osd/pg/backend/interval.ts";
-import { pause, retried } from "../controller/daemon.ts";
-import type { SimEnv } from "../process.ts";
-import { type Asked, connect, operated, poolOf } from "./client.ts";
+import { IntervalEnded } from "../../../osd/pg/backend/interval.ts";
+import type { ListedObject, ObjectStore, OpenObject } from "../../../osd/store/object-store.ts";
+import { positionsOfPg } from "../../../osd/store/position.ts";
+import { sleep, withRetry } from "../controller/daemons.ts";
+import type { SimEnv } from "../engine/process.ts";
+import { connect, type PoolContext, performOperation, waitForPool } from "./client.ts";
+import type { OsdNode } from "./daemons.ts";
 import type { ObjectHistory } from "./object-history.ts";
-import { READING } from "./random-operation.ts";
-import { differenceIn, pgsOf } from "./replicas.ts";
-import type { Seat } from "./seat.ts";
+import { asciiOf, describeContent, toOmap } from "./object-model.ts";
+import { FULL_READ } from "./random-operation.ts";
 
-const AGAIN_MS = 250;
-const PAGE = 3;
-/** Before an object that nobody seems to have is given up. */
+const MAX_OBJECTS = 1_000;
+const MAX_OMAP_ENTRIES = 1_000;
+const RETRY_MS = 250;
+const PAGE_SIZE = 3;
+/** Time for which recovery may look for an unfound object before the audit reverts it. */
 const SEARCH_MS = 3_000;
 
 export interface AuditOptions {
   readonly coordinator: string;
   readonly poolName: string;
   readonly objects: readonly string[];
-  readonly seats: readonly Seat[];
+  readonly osdNodes: readonly OsdNode[];
   readonly history: ObjectHistory;
   readonly isOver: () => boolean;
-  /** Undefined when nobody changes anything any more. */
-  readonly whyNotYet: () => string | undefined;
-  /** Replicas may differ until a scrub has found it. */
-  readonly hasRotten: () => boolean;
-  readonly violated: (reason: string) => void;
+  /** Returns why the workload is still active, or undefined once it has stopped. */
+  readonly whyBusy: () => string | undefined;
+  /** True if bit rot was injected. Replicas may then differ until a scrub repairs them. */
+  readonly hasBitRot: () => boolean;
+  readonly reportViolation: (reason: string) => void;
   readonly done: () => void;
 }
 
 export async function runAudit(env: SimEnv<never>, options: AuditOptions): Promise<void> {
-  const { coordinator, seats, whyNotYet, violated, done } = options;
-  const untilNothing = async (why: () => string | undefined | Promise<string | undefined>) => {
-    let said: string | undefined;
+  const { coordinator, osdNodes, whyBusy, reportViolation, done } = options;
+  const waitUntilClear = async (why: () => string | undefined | Promise<string | undefined>) => {
+    let logged: string | undefined;
     for (;;) {
-      if (options.isOver() && whyNotUp(seats) === undefined) await giveUpUnfound(env, options);
+      if (options.isOver() && whyNotUp(osdNodes) === undefined) await revertUnfound(env, options);
       const reason = await why();
       if (reason === undefined) return;
-      if (reason !== said) env.log.info(`waits: ${reason}`);
-      said = reason;
-      await pause(env, AGAIN_MS);
+      if (reason !== logged) env.log.info(`waiting: ${reason}`);
+      logged = reason;
+      await sleep(env, RETRY_MS);
     }
   };
-  await untilNothing(() => {
-    const busy = whyNotYet();
-    return busy && `${busy}; ${whyNotClean(seats) ?? "all PGs are clean"}`;
+  await waitUntilClear(() => {
+    const busy = whyBusy();
+    return busy && `${busy}; ${whyNotClean(osdNodes) ?? "all PGs are clean"}`;
   });
-  await untilNothing(() => whyNotClean(seats));
+  await waitUntilClear(() => whyNotClean(osdNodes));
   const cluster = connect(env, coordinator);
-  const pool = await poolOf(env, cluster, options.poolName);
-  const asked = { cluster, pool, history: options.history };
-  await readAll(env, asked, options);
+  const pool = await waitForPool(env, cluster, options.poolName);
+  const context = { cluster, pool, history: options.history };
+  await readAll(env, context, options);
   const difference = async (): Promise<string | undefined> => {
-    const map = seats[0]?.running?.osd.map;
-    return map === undefined ? "the first OSD does not run" : await differenceIn(map, seats);
+    const map = osdNodes[0]?.running?.osd.map;
+    return map === undefined
+      ? "the first OSD is not running"
+      : await findReplicaDifference(map, osdNodes);
   };
-  await untilNothing(() => whyNotClean(seats));
-  if (options.hasRotten()) await untilNothing(difference);
+  await waitUntilClear(() => whyNotClean(osdNodes));
+  if (options.hasBitRot()) await waitUntilClear(difference);
   const found = await difference();
-  if (found !== undefined) violated(`replicas differ although their PG is clean: ${found}`);
+  if (found !== undefined) reportViolation(`replicas differ although their PG is clean: ${found}`);
   done();
 }
 
-/** Every object is there or not, and the listing says the same. */
+/**
+ * Reads every object into the history, and checks that a listing returns exactly those that exist.
+ */
 async function readAll(
   env: SimEnv<never>,
-  asked: Asked,
-  { objects, violated }: AuditOptions,
+  context: PoolContext,
+  { objects, reportViolation }: AuditOptions,
 ): Promise<void> {
   const found: string[] = [];
   for (const object of objects) {
-    const outcome = await operated(env, asked, { object, operation: READING });
-    if (outcome === undefined) violated(`${object} cannot be read although every OSD is up`);
+    const outcome = await performOperation(env, context, { object, operation: FULL_READ });
+    if (outcome === undefined) reportViolation(`${object} cannot be read although every OSD is up`);
     if (outcome?.type === "done") found.push(object);
   }
-  const listed = await retried(env, () => namesIn(asked.cluster, asked.pool));
+  const listed = await withRetry(env, () => listNames(context.cluster, context.pool));
   const [expected, names] = [found, listed].map((each) => [...each].sort().join(" "));
-  if (names !== expected) violated(`there are ${expected}, and the listing says ${names}`);
+  if (names !== expected) reportViolation(`listing returned [${names}], expected [${expected}]`);
 }
 
-async function namesIn(cluster: ClusterClient, pool: ObjectAddress["pool"]): Promise<string[]> {
+async function listNames(cluster: ClusterClient, pool: ObjectAddress["pool"]): Promise<string[]> {
   const names: string[] = [];
-  let page = await cluster.list(pool, { limit: PAGE });
+  let page = await cluster.list(pool, { limit: PAGE_SIZE });
   for (;;) {
     names.push(...page.objects.map(({ name }) => name));
     if (page.cursor === undefined) return names;
-    page = await cluster.list(pool, { limit: PAGE, cursor: page.cursor });
+    page = await cluster.list(pool, { limit: PAGE_SIZE, cursor: page.cursor });
   }
 }
 
 /**
- * What an operator does about objects of which no OSD has what was written last, when all are there and nobody else can help. It
- * takes a disk that was damaged; and it takes nothing that was acknowledged, as the histories show.
+ * Reverts unfound objects once all OSDs are up, as an operator would with Ceph's
+ * `mark_unfound_lost`. Objects may be unfound only after injected corruption. The history check
+ * verifies that no acknowledged write was reverted.
  */
-async function giveUpUnfound(env: SimEnv<never>, options: AuditOptions): Promise<void> {
-  const { seats, history, hasRotten, violated } = options;
-  for (const { running } of seats) {
-    for (const { leader, copy } of running?.osd.pgs ?? []) {
-      if (leader === undefined || leader.unfoundCount === 0) continue;
-      await pause(env, SEARCH_MS);
-      if (running?.osd.pgs.get(copy.pg)?.leader !== leader) continue;
-      const { unfound } = leader;
+async function revertUnfound(env: SimEnv<never>, options: AuditOptions): Promise<void> {
+  const { osdNodes, history, hasBitRot, reportViolation } = options;
+  for (const { running } of osdNodes) {
+    for (const { primary: primaryPg, local } of running?.osd.pgs ?? []) {
+      if (primaryPg === undefined || primaryPg.unfoundCount === 0) continue;
+      await sleep(env, SEARCH_MS);
+      if (running?.osd.pgs.get(local.pg)?.primary !== primaryPg) continue;
+      const { unfound } = primaryPg;
       if (unfound.length === 0) continue;
-      if (!hasRotten()) violated(`nobody has ${unfound.join(", ")}, and no disk was damaged`);
-      for (const object of unfound) history.givenUp(object);
+      if (!hasBitRot())
+        reportViolation(`${unfound.join(", ")} unfound although no disk was corrupted`);
+      for (const object of unfound) history.revert(object);
       try {
-        env.log.info(await leader.order("revert-unfound"));
+        env.log.info(await primaryPg.runCommand("revert-unfound"));
       } catch (error) {
-        if (!(error instanceof IntervalOver)) throw error;
+        if (!(error instanceof IntervalEnded)) throw error;
       }
     }
   }
 }
 
-function whyNotUp(seats: readonly Seat[]): string | undefined {
-  const newest = Math.max(...seats.map(({ running }) => running?.osd.map.epoch ?? 0));
-  for (const { osd, running } of seats) {
+function whyNotUp(osdNodes: readonly OsdNode[]): string | undefined {
+  const newest = Math.max(...osdNodes.map(({ running }) => running?.osd.map.epoch ?? 0));
+  for (const { osd, running } of osdNodes) {
     if (running?.osd.isUp !== true) return `osd.${osd} is not up`;
     if (running.osd.map.epoch !== newest) return `osd.${osd} has an old map`;
   }
   return undefined;
 }
 
-function whyNotClean(seats: readonly Seat[]): string | undefined {
-  const notUp = whyNotUp(seats);
+function whyNotClean(osdNodes: readonly OsdNode[]): string | undefined {
+  const notUp = whyNotUp(osdNodes);
   if (notUp !== undefined) return notUp;
-  const map = seats[0]?.running?.osd.map;
+  const map = osdNodes[0]?.running?.osd.map;
   if (map === undefined) return "there is no map";
   for (const pg of pgsOf(map)) {
-    const situation = situationOf(map, pg);
-    const primary = situation?.acting.primary;
-    const leader = seats.find(({ osd }) => osd === primary)?.running?.osd.pgs.get(pg)?.leader;
-    if (leader?.phase === "active" && leader.isClean) continue;
-    const members = situation && membersOf(situation.acting).join(",");
-    const { phase, mending, trouble } = leader ?? {};
+    const mapping = pgMappingOf(map, pg);
+    const primary = mapping?.acting.primary;
+    const primaryPg = osdNodes
+      .find(({ osd }) => osd === primary)
+      ?.running?.osd.pgs.get(pg)?.primary;
+    if (primaryPg?.phase === "active" && primaryPg.isClean) continue;
+    const members = mapping && membersOf(mapping.acting).join(",");
+    const { phase, recoveryState, blocker } = primaryPg ?? {};
     const isCreating = pgEntry(map.creating, pg) !== undefined;
-    const state = [phase ?? "without a primary", mending, trouble?.type, isCreating && "creating"];
+    const state = [
+      phase ?? "without a primary",
+      recoveryState,
+      blocker?.type,
+      isCreating && "creating",
+    ];
     const what = state.filter(Boolean).join(", ");
-    const copies = seats.flatMap((seat) => copyOf(seat, pg) ?? []).join("; ");
-    return `PG ${formatPgId(pg)} of [${members}] is ${what}; ${copies}`;
+    const replicas = osdNodes.flatMap((osdNode) => describeReplica(osdNode, pg) ?? []).join("; ");
+    return `PG ${formatPgId(pg)} of [${members}] is ${what}; ${replicas}`;
   }
   return undefined;
 }
 
-function copyOf({ osd, running }: Seat, pg: PgId): string | undefined {
-  const copy = running?.osd.pgs.get(pg)?.copy;
-  if (copy === undefined) return undefined;
-  const { lastUpdate, logTail, backfilledTo, started, since, history, pastIntervals } = copy.info;
+function describeReplica({ osd, running }: OsdNode, pg: PgId): string | undefined {
+  const local = running?.osd.pgs.get(pg)?.local;
+  if (local === undefined) return undefined;
+  const {
+    lastUpdate,
+    logTail,
+    lastBackfill,
+    lastIntervalStarted: started,
+    sameIntervalSince: since,
+    history,
+    pastIntervals,
+  } = local.info;
   const past = pastIntervals.map(({ first, last, acting }) => `${first}-${last} [${acting}]`);
   return [
     `osd.${osd} has ${formatVersion(logTail)} to ${formatVersion(lastUpdate)}`,
-    ...(backfilledTo === undefined ? [] : ["not whole"]),
-    ...Array.from(copy.missing, ({ object, need }) => `misses ${object} ${formatVersion(need)}`),
-    `started ${started}, since ${since}, history ${history.started} ${history.clean}`,
+    ...(lastBackfill === undefined ? [] : ["backfill incomplete"]),
+    ...Array.from(local.missing, ({ object, need }) => `missing ${object} ${formatVersion(need)}`),
+    `started ${started}, since ${since}, history ${history.lastIntervalStarted} ${history.lastIntervalClean}`,
     `past ${past.join(" ") || "none"}`,
   ].join(", ");
+}
+
+function* pgsOf({ pools }: OsdMap): Generator<PgId> {
+  for (const [pool, { pgNum }] of pools)
+    for (let seed = 0; seed < pgNum; seed++) yield { pool, seed };
+}
+
+/** Describes the first difference between the replicas of any PG, if there is one. */
+async function findReplicaDifference(
+  map: OsdMap,
+  osdNodes: readonly OsdNode[],
+): Promise<string | undefined> {
+  for (const pg of pgsOf(map)) {
+    const mapping = pgMappingOf(map, pg);
+    if (mapping === undefined) continue;
+    let first: { readonly osd: number; readonly objects: ReadonlyMap<string, string> } | undefined;
+    for (const osd of membersOf(mapping.acting)) {
+      const store = osdNodes.find((osdNode) => osdNode.osd === osd)?.running?.store;
+      if (store === undefined) return `osd.${osd} is not running`;
+      const objects = await readPgObjects(store, pg, mapping.pgNum);
+      first ??= { osd, objects };
+      for (const name of new Set([...first.objects.keys(), ...objects.keys()])) {
+        const [left, right] = [first.objects.get(name), objects.get(name)];
+        if (left === right) continue;
+        return `${name} in PG ${formatPgId(pg)}: osd.${first.osd} has ${left}, osd.${osd} has ${right}`;
+      }
+    }
+  }
+  return undefined;
+}
+
+async function readPgObjects(
+  store: ObjectStore,
+  pg: PgId,
+  pgNum: number,
+): Promise<ReadonlyMap<string, string>> {
+  const range = { pool: pg.pool, ...positionsOfPg(pg, pgNum), limit: MAX_OBJECTS };
+  const objects = new Map<string, string>();
+  for (const listed of await store.list(range)) {
+    objects.set(listed.key.name, await readContent(store, listed));
+  }
+  return objects;
+}
+
+async function readContent(store: ObjectStore, { key }: ListedObject): Promise<string> {
+  let object: OpenObject | undefined;
+  try {
+    object = await store.open(key);
+    const { head } = object;
+    if (head === undefined) return "nothing";
+    const data = await store.read(object, 0, head.size);
+    if (data === "corrupt") return "corrupt data";
+    const rows = await store.getRange(object, { from: utf8(""), limit: MAX_OMAP_ENTRIES });
+    const attributes = [...head.attributes].map(([name, value]) => [name, asciiOf(value)] as const);
+    const content = { data: asciiOf(data), attributes: new Map(attributes), rows: toOmap(rows) };
+    return `${formatVersion(head.version)} ${describeContent(content)}`;
+  } catch (error) {
+    if (!isClusterError(error, "STORE_CORRUPT")) throw error;
+    return "corrupt metadata";
+  } finally {
+    object?.close();
+  }
 }

@@ -1,53 +1,58 @@
 /**
- * Whole clusters under every fault: monitors, a controller, OSDs with their disks, an operator, and clients that do random
- * compound operations. What must hold:
+ * The `cluster` scenario: monitors, a controller, OSDs, an operator and clients, under all faults.
+ * It checks that:
  *
- * - every object's history is linearizable, also with what cut-off primaries answered (object-history.ts);
- * - so, as every object is read in the end, every acknowledged write is readable then and nothing deleted is back;
- * - every acknowledgement is backed by synced data when it is sent (durability.ts);
- * - no two primaries serve one PG (reign.ts);
- * - some time after the faults every PG is active and clean, and all copies are the same to the byte (audit.ts).
+ * - the history of each object is linearizable, including responses from partitioned primaries
+ *   (object-history.ts);
+ * - no acknowledged write or delete is lost, because the history ends with a read of every object;
+ * - each acknowledgement is backed by synced data when it is sent (durability.ts);
+ * - no stale primary serves reads (primary-checker.ts);
+ * - after healing, every PG becomes active and clean, with identical replicas (audit.ts).
  */
+
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
-import { nameOf } from "../../../monitor/daemon/monitor.ts";
-import { OBJECT_CLASSES } from "../../../osd/class/classes.ts";
+import { monitorName } from "../../../monitor/daemon/monitor.ts";
+import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { isMutation } from "../../../osd/op/plan.ts";
-import { startMonitors } from "../controller/coordination.ts";
-import { Journal } from "../monitor/journal.ts";
+import { startMonitors } from "../controller/daemons.ts";
+import type { SimEnv, SimNode } from "../engine/process.ts";
+import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
+import { FAULTS, type Fault } from "../engine/swarm.ts";
+import { AppliedLog } from "../monitor/applied-log.ts";
 import { addressOf } from "../monitor/member.ts";
-import type { SimEnv, Victim } from "../process.ts";
-import type { Scenario, Simulation, Workload } from "../simulation.ts";
-import type { SimStreamNetwork } from "../stream-network.ts";
-import { FAULTS, type Fault } from "../swarm.ts";
 import { runAudit } from "./audit.ts";
 import { runClient } from "./client.ts";
+import type { OsdNode } from "./daemons.ts";
 import { CONTROLLER, startController, startOsds } from "./daemons.ts";
 import { DurabilityChecker } from "./durability.ts";
-import { type Hardship, Hardships } from "./hardships.ts";
 import { ObjectHistory } from "./object-history.ts";
 import { runOperator } from "./operator.ts";
-import { Reign } from "./reign.ts";
-import type { Seat } from "./seat.ts";
+import { type OsdFault, OsdNemesis } from "./osd-nemesis.ts";
+import { PrimaryChecker } from "./primary-checker.ts";
 
-/** What damages disks is dealt to one OSD alone (hardships.ts): monitors have a scenario for it. */
-const NOT_TOLERATED: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
-const PIECE_BYTES_MAX = 64 << 10;
+/**
+ * Generic corruption faults are off: osd-nemesis.ts corrupts one OSD only, and the `monitors`
+ * scenario covers monitor disks.
+ */
+const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
+const MAX_SEGMENT_BYTES = 64 << 10;
 const POOL = "data";
-/** Of what OSDs ask each other, in the last line of a run: how often copies were mended, and how. */
-const TOLD = ["activate", "push", "filled", "scrub"] as const;
+/** Recovery and scrub requests to count in the run's summary line. */
+const COUNTED_REQUESTS = ["activate", "push", "backfillProgress", "scrub"] as const;
 
 const SCRUB_INTERVAL_MS = 4_000;
 
 export function cluster(): Scenario {
   return {
     name: "cluster",
-    about: "whole clusters with data",
-    tolerates: FAULTS.filter((fault) => !NOT_TOLERATED.includes(fault)),
+    description: "a full cluster with OSDs and clients",
+    tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
     faultyMs: { min: 10_000, max: 24_000 },
-    // Of a whole cluster somebody is always hit; more often, and nothing would ever be served.
+    // With more frequent faults, the cluster would rarely serve any requests.
     intervalMs: { min: 1_000, max: 12_000 },
-    // A lease of an OSD has a margin of a tenth, which is for clocks that differ by a fiftieth at most.
+    // The 10% margin on read leases is designed for clock rates that differ by at most 2%.
     driftPpm: [100, 1_000, 10_000],
     build: (simulation) => new Cluster(simulation),
   };
@@ -58,54 +63,58 @@ class Cluster implements Workload {
   readonly #streams: SimStreamNetwork;
   readonly #coordinator: string;
   readonly #history: ObjectHistory;
-  readonly #reign: Reign;
+  readonly #primaries: PrimaryChecker;
   readonly #durability: DurabilityChecker;
-  readonly #seats: ReadonlyMap<Seat, Victim>;
-  readonly #hardships: Hardships;
-  /** Who still changes something. */
+  readonly #osdNodes: ReadonlyMap<OsdNode, SimNode>;
+  readonly #nemesis: OsdNemesis;
+  /** Clients that are still issuing operations. */
   readonly #busy = new Set<string>();
   #isOver = false;
   #isAudited = false;
 
   constructor(simulation: Simulation) {
     this.#simulation = simulation;
-    const violated = (reason: string): void => simulation.violated(reason);
-    this.#history = new ObjectHistory(violated);
-    this.#reign = new Reign({
-      violated,
+    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
+    this.#history = new ObjectHistory(reportViolation);
+    this.#primaries = new PrimaryChecker({
+      reportViolation,
       isMutation: (message) =>
         message.type === "operate" && isMutation(message.steps, OBJECT_CLASSES),
     });
-    const pieceBytesMax = PIECE_BYTES_MAX;
-    this.#streams = simulation.streamNetwork({ pieceBytesMax, resetsOnReturn: true });
+    const maxSegmentBytes = MAX_SEGMENT_BYTES;
+    this.#streams = simulation.streamNetwork({
+      maxSegmentBytes,
+      resetsOnReboot: true,
+    });
     const monitors = [1, 2, 3];
     this.#coordinator = monitors.map(addressOf).join(",");
     startMonitors(simulation, {
       streams: this.#streams,
       members: monitors,
-      journal: new Journal(violated, { hasTokens: false }),
+      appliedLog: new AppliedLog(reportViolation, { hasTokens: false }),
     });
     startController(simulation, { streams: this.#streams, coordinator: this.#coordinator });
-    // With one copy left that takes writes, no disk may be lost.
-    const size = simulation.choose("copies", 1, 3) === 1 ? 2 : 3;
-    const kinds = this.#drawHardships(size === 2);
-    this.#seats = this.#startOsds(kinds);
-    this.#durability = new DurabilityChecker(this.#seats, violated);
-    const [loser] = this.#seats.keys();
-    if (loser === undefined) throw new Error("a cluster has OSDs");
+    // With size 2 and min_size 1, an acknowledged write may be on one disk only, so disk loss is
+    // not injected.
+    const size = simulation.choose("replicas", 1, 3) === 1 ? 2 : 3;
+    const kinds = this.#drawOsdFaults(size === 2);
+    this.#osdNodes = this.#startOsds(kinds);
+    this.#durability = new DurabilityChecker(this.#osdNodes, reportViolation);
+    const [faultyOsd] = this.#osdNodes.keys();
+    if (faultyOsd === undefined) throw new Error("the cluster has no OSDs");
     const clientCount = simulation.choose("clients", 1, 3);
     const clients = Array.from({ length: clientCount }, (_, index) => `client.${index + 1}`);
-    this.#hardships = new Hardships({
+    this.#nemesis = new OsdNemesis({
       simulation,
       streams: this.#streams,
       kinds,
-      victims: this.#seats,
+      processes: this.#osdNodes,
       clients: clients.map(peerName),
-      coordinators: [...monitors.map(nameOf), CONTROLLER],
-      loser,
+      coordinators: [...monitors.map(monitorName), CONTROLLER],
+      faultyOsd,
       isOver: () => this.#isOver,
     });
-    this.#hardships.start();
+    this.#nemesis.start();
     this.#startOperator({
       type: "poolCreate",
       name: POOL,
@@ -121,7 +130,7 @@ class Cluster implements Workload {
 
   finish(): void {
     this.#isOver = true;
-    for (const seat of this.#seats.keys()) seat.usedRatio = 0;
+    for (const osdNode of this.#osdNodes.keys()) osdNode.usedRatio = 0;
   }
 
   isConverged(): boolean {
@@ -129,65 +138,69 @@ class Cluster implements Workload {
   }
 
   check(): void {
-    const hasFullDisks = this.#simulation.has("full-disk");
-    for (const problem of this.#history.problems({ hasFullDisks })) {
-      this.#simulation.violated(problem);
+    const hasFullDisks = this.#simulation.hasFault("full-disk");
+    for (const problem of this.#history.violations({ hasFullDisks })) {
+      this.#simulation.reportViolation(problem);
     }
     const { scheduler, trace } = this.#simulation;
-    const { callCount, unknownCount, refusals } = this.#history;
+    const { callCount, unknownCount, errorCounts } = this.#history;
     const done = [
       `${callCount} operations, ${unknownCount} unknown`,
-      ...[...refusals].map(([code, count]) => `${count} ${code}`),
-      ...TOLD.map((type) => `${this.#reign.answered.get(type) ?? 0} ${type}`),
+      ...[...errorCounts].map(([code, count]) => `${count} ${code}`),
+      ...COUNTED_REQUESTS.map((type) => `${this.#primaries.requestCounts.get(type) ?? 0} ${type}`),
       `${this.#durability.checkCount} durability checks`,
-      `${this.#hardships.tornWriteCount} torn writes`,
-      `${this.#hardships.rotCount} rotten`,
-      `${Number(this.#hardships.hasReplaced)} replaced`,
+      `${this.#nemesis.tornWriteCount} torn writes`,
+      `${this.#nemesis.rotCount} corruptions`,
+      `${Number(this.#nemesis.hasReplaced)} replaced`,
     ];
     trace.record(scheduler.nowMs, "sim", "done", done.join(", "));
   }
 
-  #drawHardships(isFragile: boolean): readonly Hardship[] {
+  #drawOsdFaults(hasMinSizeOne: boolean): readonly OsdFault[] {
     const simulation = this.#simulation;
-    const kinds: Hardship[] = [];
-    if (simulation.has("partition")) kinds.push("rift", "island", "gray");
-    if (simulation.has("crash")) kinds.push("outage", "flapping", "relay", "tornWrite");
-    if (simulation.has("full-disk")) kinds.push("full");
-    if (isFragile) return kinds;
+    const kinds: OsdFault[] = [];
+    if (simulation.hasFault("partition")) kinds.push("osdPartition", "isolation", "gray");
+    if (simulation.hasFault("crash"))
+      kinds.push("outage", "flapping", "staggeredCrash", "tornWrite");
+    if (simulation.hasFault("full-disk")) kinds.push("full");
+    if (hasMinSizeOne) return kinds;
     if (simulation.choose("replacement", 0, 1) === 1) kinds.push("replacement");
     if (simulation.choose("rot", 0, 1) === 1) kinds.push("rot");
     return kinds;
   }
 
-  #startOsds(kinds: readonly Hardship[]): ReadonlyMap<Seat, Victim> {
+  #startOsds(kinds: readonly OsdFault[]): ReadonlyMap<OsdNode, SimNode> {
     return startOsds(this.#simulation, {
       streams: this.#streams,
       coordinator: this.#coordinator,
       scrubInterval: kinds.includes("rot") ? SCRUB_INTERVAL_MS : 0,
-      heard: (by, handler) => this.#reign.heard(by, this.#durability.checkResponses(by, handler)),
-      onSend: (by, message) => this.#durability.checkSent(by, message),
-      refused: (by, error) => this.#refused(by, error),
+      wrapHandler: (osdNode, handler) =>
+        this.#primaries.wrapHandler(osdNode, this.#durability.checkResponses(osdNode, handler)),
+      onSend: (osdNode, message) => this.#durability.checkSent(osdNode, message),
+      onCorruptStore: (osdNode, error) => this.#onCorruptStore(osdNode, error),
     });
   }
 
-  /** The one whose disk may be damaged gets another one; nobody else has a reason. */
-  #refused(seat: Seat, error: Error): void {
-    if (this.#hardships.rotCount > 0 && seat === [...this.#seats.keys()][0]) {
-      this.#hardships.replace();
+  /** Replaces the disk if its corruption was injected. Any other corruption is a violation. */
+  #onCorruptStore(osdNode: OsdNode, error: Error): void {
+    if (this.#nemesis.rotCount > 0 && osdNode === [...this.#osdNodes.keys()][0]) {
+      this.#nemesis.replaceDisk();
     } else
-      this.#simulation.violated(`osd.${seat.osd} refuses a disk that is well: ${error.message}`);
+      this.#simulation.reportViolation(
+        `osd.${osdNode.osd} reports corruption on a healthy disk: ${error.message}`,
+      );
   }
 
   #startOperator(pool: CommandOf<"poolCreate">): void {
     const thinkMsMean = this.#simulation.choose("operator / s", 1, 10) * 1_000;
-    this.#start("client.operator", (env, rests) =>
+    this.#start("client.operator", (env, onFinished) =>
       runOperator(env, {
         coordinator: this.#coordinator,
-        osds: [...this.#seats.keys()].map(({ osd }) => osd),
+        osds: [...this.#osdNodes.keys()].map(({ osd }) => osd),
         pools: [pool],
         thinkMsMean,
         isOver: () => this.#isOver,
-        rests,
+        onFinished,
       }),
     );
   }
@@ -196,9 +209,9 @@ class Cluster implements Workload {
     const simulation = this.#simulation;
     const objectCount = simulation.choose("objects", 2, 24);
     const objects = Array.from({ length: objectCount }, (_, index) => `object${index}`);
-    const laneCount = simulation.choose("lanes", 1, 4);
+    const workerCount = simulation.choose("workers", 1, 4);
     const perSecond = simulation.choose("bursts / s", 5, 40);
-    const thinkMsMean = (1_000 * clients.length * laneCount) / perSecond;
+    const thinkMsMean = (1_000 * clients.length * workerCount) / perSecond;
     const shared = {
       coordinator: this.#coordinator,
       poolName: POOL,
@@ -207,18 +220,18 @@ class Cluster implements Workload {
     };
     const isOver = (): boolean => this.#isOver;
     for (const client of clients) {
-      this.#start(client, (env, rests) =>
-        runClient(env, { ...shared, laneCount, thinkMsMean, isOver, rests }),
+      this.#start(client, (env, onFinished) =>
+        runClient(env, { ...shared, workerCount, thinkMsMean, isOver, onFinished }),
       );
     }
     const boot = (env: SimEnv<never>): Promise<void> =>
       runAudit(env, {
         ...shared,
-        seats: [...this.#seats.keys()],
+        osdNodes: [...this.#osdNodes.keys()],
         isOver,
-        whyNotYet: () => this.#whyNotYet(),
-        hasRotten: () => this.#hardships.rotCount > 0,
-        violated: (reason) => simulation.violated(reason),
+        whyBusy: () => this.#whyBusy(),
+        hasBitRot: () => this.#nemesis.rotCount > 0,
+        reportViolation: (reason) => simulation.reportViolation(reason),
         done: () => {
           this.#isAudited = true;
         },
@@ -226,14 +239,14 @@ class Cluster implements Workload {
     simulation.process<never>({ name: peerName("client.audit"), streams: this.#streams, boot });
   }
 
-  #whyNotYet(): string | undefined {
-    if (!this.#isOver) return "the faults go on";
+  #whyBusy(): string | undefined {
+    if (!this.#isOver) return "faults are still being injected";
     const [busy] = this.#busy;
     return busy && `${busy} has not finished`;
   }
 
-  /** A process that the end has to wait for. */
-  #start(text: string, run: (env: SimEnv<never>, rests: () => void) => Promise<void>): void {
+  /** Starts a client process that must finish before the audit begins. */
+  #start(text: string, run: (env: SimEnv<never>, onFinished: () => void) => Promise<void>): void {
     const name = peerName(text);
     this.#busy.add(name);
     const boot = async (env: SimEnv<never>): Promise<void> => {

@@ -1,15 +1,201 @@
-/** What a simulated cluster with data runs below its clients: a controller, and OSDs on their hosts. */
-import { osdId, peerName } from "../../../cluster/base/ids.ts";
+/** Runs the production controller and OSDs in simulated processes. */
+
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import { type OsdId, osdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
-import type { ControllerSettings } from "../../../monitor/controller/core/controller-settings.ts";
+import type { ControllerMessage } from "../../../cluster/message/controller.ts";
+import type { Messenger } from "../../../cluster/net/messenger.ts";
+import type { Connectivity, Transport, TransportHandler } from "../../../cluster/net/transport.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import type { ControllerSettings } from "../../../monitor/controller/core/controller-state.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
-import { type OsdSettings, osdConfig } from "../../../osd/daemon/osd-config.ts";
-import { runController } from "../controller/coordination.ts";
-import { treeOf } from "../controller/daemon.ts";
-import type { SimEnv, Victim } from "../process.ts";
-import type { Simulation } from "../simulation.ts";
-import type { SimStreamNetwork } from "../stream-network.ts";
-import { osdName, runOsd, type Seat, type SeatOptions } from "./seat.ts";
+import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { type OsdSettings, osdConfig } from "../../../osd/config/osd-config.ts";
+import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
+import { Osd } from "../../../osd/daemon/osd.ts";
+import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
+import type { ObjectStore } from "../../../osd/store/object-store.ts";
+import { storedJournalFile } from "../../osd/store/stored-journal-file.ts";
+import {
+  addressOf,
+  connectZooKeeper,
+  createControllerMessenger,
+  createMessenger,
+  randomNonce,
+  runController,
+  sendCommand,
+  sleep,
+  withRetry,
+} from "../controller/daemons.ts";
+import { prefixedStore } from "../engine/prefixed-store.ts";
+import type { SimEnv, SimNode } from "../engine/process.ts";
+import type { Simulation } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
+
+export const DATA_PORT = 6801;
+const DISK_BYTES = 2 ** 40;
+const RETRY_MS = 300;
+/** Key prefixes that divide the simulated disk among the OSD's stores. */
+export const META = utf8("m");
+export const EXTENTS = utf8("x");
+export const JOURNAL = utf8("j");
+
+/** An OSD's identity, which survives disk replacement, and its current process. */
+export interface OsdNode {
+  readonly osd: OsdId;
+  readonly host: string;
+  /** Number of times that the disk has been replaced. Each disk has its own store UUID. */
+  diskCount: number;
+  /** The utilization that the store reports. */
+  usedRatio: number;
+  running: { readonly osd: Osd; readonly store: ObjectStore } | undefined;
+}
+
+export interface OsdNodeOptions {
+  readonly osdNode: OsdNode;
+  readonly coordinator: string;
+  readonly settings: OsdSettings;
+  /** Lets checkers observe the OSD's requests and responses. */
+  readonly wrapHandler: (
+    osdNode: OsdNode,
+    handler: TransportHandler<OsdMessage>,
+  ) => TransportHandler<OsdMessage>;
+  /** Called before the OSD sends a request or one-way message to a peer. */
+  readonly onSend?: (osdNode: OsdNode, message: OsdMessage) => void;
+  /** Called if the OSD cannot start because its store is corrupt. */
+  readonly onCorruptStore: (osdNode: OsdNode, error: Error) => void;
+}
+
+async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promise<void> {
+  const { osdNode, settings } = options;
+  osdNode.running = undefined;
+  const client = connectZooKeeper(env, options.coordinator);
+  await registerOsd(env, client, osdNode);
+  const store = await openStore(env, options);
+  if (store === undefined) return;
+  const [heartbeatAddress, address] = [addressOf(env.name), `${env.name}:${DATA_PORT}`];
+  const listening: Promise<string>[] = [];
+  const listenOn = <Message>(messenger: Messenger<Message>, at: string): Messenger<Message> => {
+    listening.push(messenger.listen(at));
+    return messenger;
+  };
+  const running = await Osd.start({
+    classes: OBJECT_CLASSES,
+    osd: osdNode.osd,
+    uuid: uuidOf(osdNode),
+    nonce: randomNonce(env),
+    host: osdNode.host,
+    deviceClass: "",
+    version: "0",
+    address,
+    heartbeatAddress,
+    store,
+    client,
+    clock: env.clock,
+    log: {
+      ...env.log,
+      // An OSD survives an exception in a class method, but the simulation must report the bug.
+      error(message, { error, ...fields } = {}) {
+        env.log.error(message, { error, ...fields });
+        if (message.startsWith("class method")) env.exit(error);
+      },
+    },
+    network: env.streams,
+    attachHeartbeats: (handler: TransportHandler<ControllerMessage>) =>
+      listenOn(createControllerMessenger(env, handler), heartbeatAddress),
+    attach: (handler) => {
+      const wrapped = options.wrapHandler(osdNode, handler);
+      const messenger = createMessenger(env, { registry: osdRegistry, handler: wrapped });
+      return observeSends(listenOn(messenger, address), (sent) => options.onSend?.(osdNode, sent));
+    },
+    settings,
+    fail: env.exit,
+  });
+  await Promise.all(listening);
+  osdNode.running = { osd: running, store };
+}
+
+export function osdName(osd: OsdId): PeerName {
+  return `osd.${osd}` as PeerName;
+}
+
+/** Returns the journal file offset encoded in a disk key, or undefined for other keys. */
+export function journalOffsetOf(key: Uint8Array): number | undefined {
+  return key[0] === JOURNAL[0] ? Buffer.from(key).readUInt32BE(JOURNAL.byteLength) : undefined;
+}
+
+function observeSends(
+  transport: Messenger<OsdMessage>,
+  onSend: (message: OsdMessage) => void,
+): Transport<OsdMessage> & Connectivity {
+  return {
+    self: transport.self,
+    route: (peer, address) => transport.route(peer, address),
+    send(peer, outgoing) {
+      onSend(outgoing.message);
+      return transport.send(peer, outgoing);
+    },
+    request(peer, outgoing, options) {
+      onSend(outgoing.message);
+      return transport.request(peer, outgoing, options);
+    },
+    keepConnected: (peer) => transport.keepConnected(peer),
+    canConnect: (...parameters) => transport.canConnect(...parameters),
+    close: (graceMs) => transport.close(graceMs),
+  };
+}
+
+async function openStore(
+  env: SimEnv<never>,
+  { osdNode, onCorruptStore }: OsdNodeOptions,
+): Promise<ObjectStore | undefined> {
+  try {
+    return await openObjectStore({
+      // OSDs with odd IDs use synchronous reads, as on LevelDB. The others yield, for more
+      // interleavings.
+      meta: prefixedStore(env.store, META, { hasSyncReads: osdNode.osd % 2 === 1 }),
+      blobs: new KvBlobStore(prefixedStore(env.store, EXTENTS)),
+      journal: storedJournalFile(prefixedStore(env.store, JOURNAL)),
+      name: `${env.name}'s store`,
+      space: async () => ({
+        totalBytes: DISK_BYTES,
+        usedBytes: Math.floor(DISK_BYTES * osdNode.usedRatio),
+      }),
+    });
+  } catch (error) {
+    if (!isClusterError(error, "STORE_CORRUPT")) throw error;
+    onCorruptStore(osdNode, error);
+    return undefined;
+  }
+}
+
+/**
+ * Registers the OSD. After a disk replacement, it first destroys the old ID, as an operator must.
+ */
+async function registerOsd(
+  env: SimEnv<never>,
+  client: ZooKeeperClient,
+  osdNode: OsdNode,
+): Promise<void> {
+  const { osd } = osdNode;
+  for (;;) {
+    const response = await withRetry(env, () =>
+      sendCommand(env, client, { type: "osdNew", uuid: uuidOf(osdNode), osd }),
+    );
+    if (response.type === "commandDone") return;
+    await withRetry(env, () =>
+      sendCommand(env, client, { type: "osdDestroy", osd, confirm: true }),
+    );
+    await sleep(env, RETRY_MS);
+  }
+}
+
+function uuidOf({ osd, diskCount }: OsdNode): string {
+  const [disk, id] = [diskCount, osd].map((number) => number.toString(16).padStart(12, "0"));
+  return `${disk?.slice(-8)}-0000-4000-8000-${id}`;
+}
 
 export const CONTROLLER = peerName("controller.1");
 
@@ -20,7 +206,7 @@ const CONTROLLER_SETTINGS: ControllerSettings = {
   absenceInterval: 10_000,
   downOutInterval: 4_000,
   minInRatio: 0.5,
-  // So that nobody has to wait when all is healed.
+  // Disable flap damping, which would delay convergence after healing.
   markdownCountMax: 1_000,
   readmissionDelayMax: 1_000,
   balancerInterval: 5_000,
@@ -29,34 +215,34 @@ const CONTROLLER_SETTINGS: ControllerSettings = {
 const OSD_SETTINGS: OsdSettings = {
   ...loadConfig(osdConfig, {}).values,
   heartbeatGrace: 2_000,
-  // So few that OSDs often come back behind the end of a log.
+  // A short PG log, so that restarted OSDs often need backfill.
   pgLogEntries: 5,
   scrubInterval: 0,
   deepScrubInterval: 0,
 };
 
-export interface DaemonsPlace {
+export interface DaemonOptions {
   readonly streams: SimStreamNetwork;
   readonly coordinator: string;
 }
 
 export function startController(
   simulation: Simulation,
-  { streams, coordinator }: DaemonsPlace,
+  { streams, coordinator }: DaemonOptions,
   settings = CONTROLLER_SETTINGS,
-): Victim {
+): SimNode {
   const boot = (env: SimEnv<never>) =>
     runController(env, {
-      client: treeOf(env, coordinator),
+      client: connectZooKeeper(env, coordinator),
       settings,
     });
   return simulation.process<never>({ name: CONTROLLER, streams, boot });
 }
 
 export interface OsdsOptions
-  extends DaemonsPlace,
-    Pick<SeatOptions, "heard" | "onSend" | "refused"> {
-  /** 0: never. */
+  extends DaemonOptions,
+    Pick<OsdNodeOptions, "wrapHandler" | "onSend" | "onCorruptStore"> {
+  /** 0 disables scrubbing. */
   readonly scrubInterval: number;
 }
 
@@ -64,16 +250,23 @@ export function startOsds(
   simulation: Simulation,
   { streams, scrubInterval, ...options }: OsdsOptions,
   baseSettings = OSD_SETTINGS,
-): Map<Seat, Victim> {
-  const seats = new Map<Seat, Victim>();
+): Map<OsdNode, SimNode> {
+  const osdNodes = new Map<OsdNode, SimNode>();
   const osdCount = simulation.choose("OSDs", 5, 9);
   const hostCount = simulation.choose("hosts", 4, osdCount);
   const settings = { ...baseSettings, scrubInterval, deepScrubInterval: scrubInterval };
   for (let id = 0; id < osdCount; id++) {
     const host = `h${id % hostCount}`;
-    const seat: Seat = { osd: osdId(id), host, diskCount: 0, usedRatio: 0, running: undefined };
-    const boot = (env: SimEnv<never>): Promise<void> => runOsd(env, { seat, settings, ...options });
-    seats.set(seat, simulation.process<never>({ name: osdName(seat.osd), streams, boot }));
+    const osdNode: OsdNode = {
+      osd: osdId(id),
+      host,
+      diskCount: 0,
+      usedRatio: 0,
+      running: undefined,
+    };
+    const boot = (env: SimEnv<never>): Promise<void> =>
+      runOsd(env, { osdNode, settings, ...options });
+    osdNodes.set(osdNode, simulation.process<never>({ name: osdName(osdNode.osd), streams, boot }));
   }
-  return seats;
+  return osdNodes;
 }

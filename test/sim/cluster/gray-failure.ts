@@ -13,33 +13,32 @@ import { randomBetween, randomPick } from "../../../cluster/base/prng.ts";
 import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
-import { osdConfig } from "../../../osd/daemon/osd-config.ts";
-import { startMonitors } from "../controller/coordination.ts";
-import { pause } from "../controller/daemon.ts";
-import { Journal } from "../monitor/journal.ts";
+import { osdConfig } from "../../../osd/config/osd-config.ts";
+import { sleep, startMonitors } from "../controller/daemons.ts";
+import type { SimEnv, SimNode } from "../engine/process.ts";
+import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
+import { AppliedLog } from "../monitor/applied-log.ts";
 import { addressOf } from "../monitor/member.ts";
-import type { SimEnv, Victim } from "../process.ts";
-import type { Scenario, Simulation, Workload } from "../simulation.ts";
-import type { SimStreamNetwork } from "../stream-network.ts";
-import { connect, poolOf } from "./client.ts";
+import { connect, waitForPool } from "./client.ts";
+import type { OsdNode } from "./daemons.ts";
 import { startController, startOsds } from "./daemons.ts";
 import { drawGrayFault, type GrayFault, type GrayFaultChoice } from "./gray-faults.ts";
 import { runOperator } from "./operator.ts";
-import type { Seat } from "./seat.ts";
 
 const COORDINATOR = addressOf(1);
 const POOL = { type: "poolCreate", name: "data", pgNum: 16, size: 3, minSize: 2 } as const;
 const OBJECT_COUNT = 16;
 const WRITE_INTERVAL_MS = 2_000;
-const WRITE_MS_MAX = 15_000;
+const MAX_WRITE_MS = 15_000;
 const RESTART_AFTER_MS = 16_000;
-/** The fault begins within the first seconds and ends at this time. */
+/** The fault starts within the first few seconds and ends at this time. */
 const HEAL_AT_MS = 40_000;
 
 export function grayFailure(choice: GrayFaultChoice = {}): Scenario {
   return {
     name: "gray-failure",
-    about: "writes resume while an OSD is partly unreachable",
+    description: "writes resume while an OSD is partly unreachable",
     tolerates: [],
     faultyMs: { min: HEAL_AT_MS, max: HEAL_AT_MS },
     intervalMs: { min: 1_000, max: 1_000 },
@@ -51,32 +50,38 @@ export function grayFailure(choice: GrayFaultChoice = {}): Scenario {
 class GrayFailure implements Workload {
   readonly #simulation: Simulation;
   readonly #streams: SimStreamNetwork;
-  readonly #controller: Victim;
-  readonly #seats: ReadonlyMap<Seat, Victim>;
+  readonly #controller: SimNode;
+  readonly #osdNodes: ReadonlyMap<OsdNode, SimNode>;
   readonly #fault: GrayFault;
   #down: readonly OsdId[] = [];
   #isHealed = false;
   #isDone = false;
 
   constructor(simulation: Simulation, choice: GrayFaultChoice) {
-    const streams = simulation.streamNetwork({ pieceBytesMax: 64 << 10 });
-    const place = { streams, coordinator: COORDINATOR };
-    const journal = new Journal((reason) => simulation.violated(reason), { hasTokens: false });
+    const streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10 });
+    const daemonOptions = { streams, coordinator: COORDINATOR };
+    const appliedLog = new AppliedLog((reason) => simulation.reportViolation(reason), {
+      hasTokens: false,
+    });
     this.#simulation = simulation;
     this.#streams = streams;
-    startMonitors(simulation, { streams, members: [1], journal });
-    this.#controller = startController(simulation, place, loadConfig(controllerConfig, {}).values);
-    this.#seats = startOsds(
+    startMonitors(simulation, { streams, members: [1], appliedLog });
+    this.#controller = startController(
+      simulation,
+      daemonOptions,
+      loadConfig(controllerConfig, {}).values,
+    );
+    this.#osdNodes = startOsds(
       simulation,
       {
-        ...place,
+        ...daemonOptions,
         scrubInterval: 0,
-        heard: (_, handler) => handler,
-        refused: (_, error) => simulation.crashed(error),
+        wrapHandler: (_, handler) => handler,
+        onCorruptStore: (_, error) => simulation.reportCrash(error),
       },
       loadConfig(osdConfig, {}).values,
     );
-    this.#fault = drawGrayFault(simulation.prng, [...this.#seats.keys()], choice);
+    this.#fault = drawGrayFault(simulation.prng, [...this.#osdNodes.keys()], choice);
     simulation.process<never>({
       name: peerName("client.1"),
       streams,
@@ -96,30 +101,30 @@ class GrayFailure implements Workload {
 
   async #run(env: SimEnv<never>): Promise<void> {
     const cluster = connect(env, COORDINATOR);
-    while ((await this.#downOsds(cluster)).length > 0) await pause(env, 100);
+    while ((await this.#downOsds(cluster)).length > 0) await sleep(env, 100);
     await runOperator(env, {
       coordinator: COORDINATOR,
       osds: [],
       pools: [{ ...POOL, rule: undefined, application: "", confirm: true }],
       thinkMsMean: Number.POSITIVE_INFINITY,
       isOver: () => true,
-      rests: () => {},
+      onFinished: () => {},
     });
-    const pool = await poolOf(env, cluster, POOL.name);
+    const pool = await waitForPool(env, cluster, POOL.name);
     await this.#writeAll(cluster, pool);
-    await pause(env, randomBetween(env.prng, 0, 3_000));
+    await sleep(env, randomBetween(env.prng, 0, 3_000));
     this.#streams.addRule(this.#fault);
     this.#simulation.scheduler.after(RESTART_AFTER_MS, () => this.#restartOne());
     void this.#watchMaps(cluster);
     while (!this.#isHealed || this.#down.length > 0) {
       await this.#writeAll(cluster, pool);
-      await pause(env, WRITE_INTERVAL_MS);
+      await sleep(env, WRITE_INTERVAL_MS);
     }
     this.#isDone = true;
   }
 
   async #writeAll(cluster: ClusterClient, pool: ObjectAddress["pool"]): Promise<void> {
-    const options = { data: Buffer.from("x"), timeoutMs: WRITE_MS_MAX };
+    const options = { data: Buffer.from("x"), timeoutMs: MAX_WRITE_MS };
     const writes = Array.from({ length: OBJECT_COUNT }, (_, index) =>
       cluster.operate({ pool, object: `${index}` }, [{ type: "writeFull", length: 1 }], options),
     );
@@ -141,14 +146,14 @@ class GrayFailure implements Workload {
 
   async #downOsds(cluster: ClusterClient): Promise<OsdId[]> {
     const { osds } = await cluster.ready();
-    return [...this.#seats.keys()].map(({ osd }) => osd).filter((osd) => !osds.get(osd)?.up);
+    return [...this.#osdNodes.keys()].map(({ osd }) => osd).filter((osd) => !osds.get(osd)?.up);
   }
 
   #restartOne(): void {
-    // A link between OSDs that share no PG may go unnoticed, and harms no write.
+    // A broken link between OSDs that share no PG may go undetected, and blocks no write.
     const isLink = this.#fault.remedies.length > 1;
     if (this.#down.length === 0 && !isLink) this.#fail("no OSD was marked down");
-    const down = [...this.#seats].filter(([{ osd }]) => this.#down.includes(osd));
+    const down = [...this.#osdNodes].filter(([{ osd }]) => this.#down.includes(osd));
     const processes = [this.#controller, ...down.map(([, process]) => process)];
     const process = randomPick(this.#simulation.prng, processes);
     process.crash("reset");
@@ -156,6 +161,6 @@ class GrayFailure implements Workload {
   }
 
   #fail(problem: string): void {
-    this.#simulation.late(`${this.#fault.action} ${this.#fault.name}: ${problem}`);
+    this.#simulation.reportLivenessFailure(`${this.#fault.action} ${this.#fault.name}: ${problem}`);
   }
 }

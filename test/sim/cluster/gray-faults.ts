@@ -1,16 +1,16 @@
 /** Network faults that leave an OSD running, and reachable on some paths. */
 import type { OsdId, PeerName } from "../../../cluster/base/ids.ts";
 import { type Prng, randomPick } from "../../../cluster/base/prng.ts";
-import type { FirewallRule, Flow } from "../stream-network.ts";
-import { DATA_PORT, osdName, type Seat } from "./seat.ts";
+import type { FirewallRule, Flow } from "../engine/stream-network.ts";
+import { DATA_PORT, type OsdNode, osdName } from "./daemons.ts";
 
 /** `near` is the faulty OSD or host, and `far` is the other end of a faulty link. */
-interface Ends {
+interface FaultEndpoints {
   readonly near: (name: PeerName) => boolean;
   readonly far: (name: PeerName) => boolean;
 }
 
-const isBetween = ({ from, to }: Flow, { near, far }: Ends): boolean =>
+const isBetween = ({ from, to }: Flow, { near, far }: FaultEndpoints): boolean =>
   (near(from) && far(to)) || (far(from) && near(to));
 
 const MATCHERS = {
@@ -23,7 +23,7 @@ const MATCHERS = {
     near(from) && far(to) && port === DATA_PORT,
   "link between two OSDs": isBetween,
   "link between two hosts": isBetween,
-} satisfies Record<string, (flow: Flow, ends: Ends) => boolean>;
+} satisfies Record<string, (flow: Flow, ends: FaultEndpoints) => boolean>;
 
 export type GrayFaultKind = keyof typeof MATCHERS;
 export const GRAY_FAULT_KINDS = Object.keys(MATCHERS) as GrayFaultKind[];
@@ -40,22 +40,22 @@ export interface GrayFaultChoice {
 
 export function drawGrayFault(
   prng: Prng,
-  seats: readonly Seat[],
+  osdNodes: readonly OsdNode[],
   {
     kind = randomPick(prng, GRAY_FAULT_KINDS),
     action = randomPick(prng, ["drop", "reject"] as const),
   }: GrayFaultChoice = {},
 ): GrayFault {
-  const first = randomPick(prng, seats);
+  const first = randomPick(prng, osdNodes);
   const second = randomPick(
     prng,
-    seats.filter(({ host }) => host !== first.host),
+    osdNodes.filter(({ host }) => host !== first.host),
   );
-  const osdsAt = (end: Seat): OsdId[] =>
+  const osdsAt = (end: OsdNode): OsdId[] =>
     kind === "link between two hosts"
-      ? seats.filter(({ host }) => host === end.host).map(({ osd }) => osd)
+      ? osdNodes.filter(({ host }) => host === end.host).map(({ osd }) => osd)
       : [end.osd];
-  const isAt = (end: Seat): Ends["near"] => {
+  const isAt = (end: OsdNode): FaultEndpoints["near"] => {
     const names = new Set(osdsAt(end).map(osdName));
     return (name) => names.has(name);
   };

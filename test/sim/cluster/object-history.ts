@@ -1,37 +1,47 @@
 /**
- * What clients asked of objects and were told, and whether it can be true: each object's history is linearizable, and what one
- * client writes to an object takes effect in the order of its calls, and before what it reads afterwards. That is said only of writes
- * that cannot be refused: whatever was done without a trace, as reads and refusals are, is done once more if its answer is lost,
- * and may then come after what was called later.
+ * Records and checks the operations of clients on objects.
+ *
+ * Each object's history must be linearizable. In addition, a client's unconditional write must take
+ * effect before that client's later operations on the same object. Reads and conditional writes are
+ * exempt: a read or failed write leaves no log entry, so it runs again if its response is lost,
+ * possibly after later operations.
  */
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
 import { checkLinearizable, History } from "../checker/linearizability.ts";
-import { answersOf, type ModelOperation, type ModelOutcome, objectModel } from "./object-model.ts";
+import {
+  formatResults,
+  type ModelOperation,
+  type ModelOutcome,
+  objectModel,
+} from "./object-model.ts";
 
-/** They say nothing of the object: somebody could not serve it. Nothing was changed. */
-const REFUSALS = new Set(["FULL", "UNFOUND"]);
-/** Histories that can be explained need some per operation; where no order is found for long, there is none. */
-const CONFIGURATIONS_MAX = 50_000;
-const REWRITTEN: ModelOperation = { steps: [], payload: "", isMutation: true };
-const NEVER_REFUSED = new Set(["write", "writeFull", "append", "setAttributes", "setRows"]);
-/** Clients here do nothing that would be answered with them. */
-const WRONG = new Set(["INVALID", "NO_CLASS", "CLASS_REFUSED", "BLOCKED"]);
+/** Errors that have no effect and reveal nothing about the object. */
+const NO_EFFECT_ERRORS = new Set(["FULL", "UNFOUND"]);
+/**
+ * Search limit. Valid histories need only a few configurations per operation, so a long search
+ * means a violation.
+ */
+const MAX_CONFIGURATIONS = 50_000;
+const REVERT: ModelOperation = { steps: [], payload: "", isMutation: true };
+const UNCONDITIONAL_STEPS = new Set(["write", "writeFull", "append", "setAttributes", "setRows"]);
+/** Errors that this workload must never cause. */
+const UNEXPECTED_ERRORS = new Set(["INVALID", "NO_CLASS", "CLASS_REFUSED", "BLOCKED"]);
 
 export class ObjectHistory {
   readonly #history = new History<ModelOperation, ModelOutcome>();
-  readonly #violated: (reason: string) => void;
-  readonly refusals = new Map<string, number>();
-  /** Calls without an answer, by their objects; and those whose answers do not count any more. */
+  readonly #reportViolation: (reason: string) => void;
+  readonly errorCounts = new Map<string, number>();
+  /** The object of each call that is still waiting for a response. */
   readonly #open = new Map<number, string>();
   callCount = 0;
   unknownCount = 0;
 
-  constructor(violated: (reason: string) => void) {
-    this.#violated = violated;
+  constructor(reportViolation: (reason: string) => void) {
+    this.#reportViolation = reportViolation;
   }
 
-  called(client: string, object: string, operation: ModelOperation): number {
+  invoke(client: string, object: string, operation: ModelOperation): number {
     this.callCount += 1;
     const call = this.#history.invoke({ client, key: object, operation });
     this.#open.set(call, object);
@@ -39,69 +49,69 @@ export class ObjectHistory {
   }
 
   /**
-   * An operator gave up what was written to it last, because no copy of that can be read. Nobody had been told that it was done,
-   * or a read to come will miss it; who still waits may be told either. And the object has another version now.
+   * Records that an operator reverted an unfound object. Pending calls on it become unknown, and so
+   * does its version. If the reverted write had been acknowledged, a later read exposes the loss.
    */
-  givenUp(object: string): void {
+  revert(object: string): void {
     for (const [call, other] of this.#open) {
-      if (other === object) this.#forget(call);
+      if (other === object) this.#markUnknown(call);
     }
-    this.#forget(this.called("client.operator", object, REWRITTEN));
+    this.#markUnknown(this.invoke("client.operator", object, REVERT));
   }
 
-  /** Undefined if nothing was said of the object. */
-  answered(call: number, result: OperationResult): ModelOutcome | undefined {
+  /** Records a response. Returns undefined if it carries no information about the object. */
+  complete(call: number, result: OperationResult): ModelOutcome | undefined {
     if (!this.#open.delete(call)) return undefined;
     const outcome = outcomeOf(result);
-    if (outcome.type === "failed" && REFUSALS.has(outcome.code)) {
-      this.refusals.set(outcome.code, (this.refusals.get(outcome.code) ?? 0) + 1);
+    if (outcome.type === "failed" && NO_EFFECT_ERRORS.has(outcome.code)) {
+      this.errorCounts.set(outcome.code, (this.errorCounts.get(outcome.code) ?? 0) + 1);
       this.#history.discard(call);
       return undefined;
     }
     this.#history.complete(call, outcome);
-    if (result.type === "failed" && WRONG.has(result.failure.code)) {
+    if (result.type === "failed" && UNEXPECTED_ERRORS.has(result.failure.code)) {
       const { code, detail } = result.failure;
-      this.#violated(`a right operation was refused with ${code}: ${detail}`);
+      this.#reportViolation(`a valid operation failed with ${code}: ${detail}`);
     }
     return outcome;
   }
 
-  /** Without an answer. */
-  lost(call: number, error: unknown): void {
+  /** Records a call that failed without a response. */
+  fail(call: number, error: unknown): void {
     if (!isClusterError(error)) throw error;
     if (!this.#open.has(call)) return;
     if (error.code === "OVERLOADED") {
       this.#open.delete(call);
       this.#history.discard(call);
-    } else this.#forget(call);
+    } else this.#markUnknown(call);
   }
 
-  /** What cannot have been. Full disks can refuse any write. */
-  *problems({ hasFullDisks = false } = {}): Generator<string> {
-    const verdict = checkLinearizable(this.#history, objectModel, CONFIGURATIONS_MAX);
+  /** Yields violations. With full disks any write can fail, so per-client order is not checked. */
+  *violations({ hasFullDisks = false } = {}): Generator<string> {
+    const verdict = checkLinearizable(this.#history, objectModel, MAX_CONFIGURATIONS);
     if (!verdict.ok) yield `${verdict.code}: ${verdict.explanation}`;
-    if (!hasFullDisks) yield* this.#disorder();
+    if (!hasFullDisks) yield* this.#orderViolations();
   }
 
-  #forget(call: number): void {
+  #markUnknown(call: number): void {
     this.#open.delete(call);
     this.unknownCount += 1;
     this.#history.unknown(call);
   }
 
-  *#disorder(): Generator<string> {
+  *#orderViolations(): Generator<string> {
     const last = new Map<string, { readonly rank: number; readonly text: string }>();
     for (const { client, key, operation, outcome } of this.#history.calls()) {
       const rank = outcome && objectModel.rank?.(operation, outcome);
       if (outcome === undefined || rank === undefined) continue;
-      const who = `${client} ${key}`;
+      const clientAndKey = `${client} ${key}`;
       const text = `${objectModel.describeOperation(operation)} => ${objectModel.describeOutcome(outcome)}`;
-      const before = last.get(who);
+      const before = last.get(clientAndKey);
       if (before !== undefined && before.rank > rank) {
-        yield `${client} was served out of order on ${key}: ${before.text}, and then ${text}`;
+        yield `${client} was served out of order on ${key}: ${before.text}, then ${text}`;
       }
-      if (operation.steps.every(({ type }) => NEVER_REFUSED.has(type)))
-        last.set(who, { rank, text });
+      if (operation.steps.every(({ type }) => UNCONDITIONAL_STEPS.has(type)))
+        last.set(clientAndKey, { rank, text });
     }
   }
 }
@@ -113,5 +123,5 @@ function outcomeOf(result: OperationResult): ModelOutcome {
   }
   const { version, results, data } = result;
   const stat = results.find((each) => each.type === "stat");
-  return { type: "done", version, seen: stat?.version, answers: answersOf(results, data) };
+  return { type: "done", version, seen: stat?.version, results: formatResults(results, data) };
 }

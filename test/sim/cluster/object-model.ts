@@ -1,12 +1,13 @@
 /**
- * What one object is, and what steps make of it, as simply as it can be said: texts instead of bytes, whole copies instead of
- * changes. Histories of whole clusters must be explained by single objects like this (checker/linearizability.ts).
+ * Reference model of a single object, for the linearizability checker. For simplicity it uses
+ * strings instead of bytes, and immutable values. A step is a sub-operation (Ceph's OSDOp), and a
+ * row is an omap entry.
  *
- * Answers name versions, and versions ascend. So an answer does not only say what was seen but also between which writes, which
- * is what lets hundreds of operations with dozens of unknown outcomes be put in order at once. An order that only versions
- * contradict is no order: conditions on versions would not mean anything.
+ * Responses carry versions, which must increase. They tell the checker between which writes an
+ * operation ran, which keeps the search tractable with dozens of unknown outcomes. A linearization
+ * must agree with the versions, or conditional writes on versions would be meaningless.
  */
-import { lossyTextOf, utf8 } from "../../../cluster/base/bytes.ts";
+import { decodeUtf8Lossy, utf8 } from "../../../cluster/base/bytes.ts";
 import {
   compareVersions,
   formatVersion,
@@ -16,7 +17,7 @@ import {
 } from "../../../cluster/message/object-version.ts";
 import type {
   ObjectStep,
-  OmapRow,
+  OmapEntry,
   OperationFailure,
   StepResult,
 } from "../../../cluster/message/osd-op.ts";
@@ -30,17 +31,17 @@ export interface Content {
 }
 
 export interface ObjectState {
-  /** Undefined: there is no such object. */
+  /** Undefined if the object does not exist. */
   readonly content: Content | undefined;
-  /** The last one that an answer named. */
+  /** The last version observed in a response. */
   readonly version: ObjectVersion;
-  /** Something of unknown outcome has written since, so that the version is a later one. */
-  readonly isLater: boolean;
+  /** True if the real version is known only to be greater than `version`. */
+  readonly isVersionLowerBound: boolean;
 }
 
 export interface ModelOperation {
   readonly steps: readonly ObjectStep[];
-  /** What its writes put in, in ASCII. */
+  /** The ASCII data consumed by the write steps. */
   readonly payload: string;
   readonly isMutation: boolean;
 }
@@ -48,52 +49,54 @@ export interface ModelOperation {
 export type ModelOutcome =
   | {
       readonly type: "done";
-      /** Of the object after it; undefined if there is none. */
+      /** The version after the operation. Undefined if the object does not exist. */
       readonly version: ObjectVersion | undefined;
-      /** Of the object before it, as far as a step asked. */
+      /** The version before the operation, if a `stat` step returned it. */
       readonly seen: ObjectVersion | undefined;
-      /** Of each step, as `answersOf` puts it. */
-      readonly answers: readonly string[];
+      /** The result of each step, as formatted by `formatResults`. */
+      readonly results: readonly string[];
     }
   | { readonly type: "failed"; readonly code: OperationFailure; readonly step: number };
 
-const NOTHING: Content = { data: "", attributes: new Map(), rows: new Map() };
-/** Longer data is told by its size and hash. */
-const SHOWN_LENGTH_MAX = 120;
+const EMPTY_CONTENT: Content = { data: "", attributes: new Map(), rows: new Map() };
+/** Longer data is shown as its length and hash. */
+const MAX_SHOWN_LENGTH = 120;
 
 export const objectModel: Model<ObjectState, ModelOperation, ModelOutcome> = {
-  initial: { content: undefined, version: VERSION_ZERO, isLater: false },
+  initial: { content: undefined, version: VERSION_ZERO, isVersionLowerBound: false },
   step(state, operation, outcome) {
     if (outcome === undefined) {
-      const done = carryOut(state.content, operation, () => true);
+      const done = execute(state.content, operation, () => true);
       if (done.type === "failed") return [];
-      return [{ content: done.content, version: state.version, isLater: true }];
+      return [{ content: done.content, version: state.version, isVersionLowerBound: true }];
     }
     if (outcome.type === "failed") {
-      const mayFail = [true, false].some((isAsked) => {
-        const done = carryOut(state.content, operation, (version) =>
-          state.isLater ? isAsked : isVersionOf(state, version),
+      const mayFail = [true, false].some((matches) => {
+        const done = execute(state.content, operation, (version) =>
+          state.isVersionLowerBound ? matches : matchesVersion(state, version),
         );
         return done.type === "failed" && done.code === outcome.code && done.step === outcome.step;
       });
       return mayFail ? [state] : [];
     }
-    const done = carryOut(state.content, operation, (version) => isVersionOf(state, version));
-    if (done.type === "failed" || !isSameList(done.answers, outcome.answers)) return [];
+    const done = execute(state.content, operation, (version) => matchesVersion(state, version));
+    if (done.type === "failed" || !isSameList(done.results, outcome.results)) return [];
     const { version, seen } = outcome;
     if ((version === undefined) !== (done.content === undefined)) return [];
-    if (seen !== undefined && !isVersionOf(state, seen)) return [];
+    if (seen !== undefined && !matchesVersion(state, seen)) return [];
     if (!operation.isMutation) {
       if (version === undefined) return [state];
-      return isVersionOf(state, version) ? [{ ...state, version, isLater: false }] : [];
+      return matchesVersion(state, version)
+        ? [{ ...state, version, isVersionLowerBound: false }]
+        : [];
     }
     if (version !== undefined && compareVersions(version, state.version) <= 0) return [];
     return [
       {
         content: done.content,
-        // A removal has a version, too, which nobody is told.
-        version: version ?? laterOf(seen ?? VERSION_ZERO, state.version),
-        isLater: version === undefined,
+        // A removal also has a version, but the response does not include it.
+        version: version ?? maxVersion(seen ?? VERSION_ZERO, state.version),
+        isVersionLowerBound: version === undefined,
       },
     ];
   },
@@ -105,107 +108,114 @@ export const objectModel: Model<ObjectState, ModelOperation, ModelOutcome> = {
     if (version !== undefined) return rankOf(version);
     return seen === undefined || isSameVersion(seen, VERSION_ZERO) ? undefined : rankOf(seen) + 0.5;
   },
-  stateKey({ content, version, isLater }) {
-    return `${content === undefined ? "absent" : describe(content)} ${isLater ? ">" : "@"}${formatVersion(version)}`;
+  stateKey({ content, version, isVersionLowerBound }) {
+    return `${content === undefined ? "absent" : describeContent(content)} ${isVersionLowerBound ? ">" : "@"}${formatVersion(version)}`;
   },
   describeOperation: ({ steps, payload }) => {
-    let taken = 0;
+    let consumed = 0;
     return steps
       .map((step) => {
-        const [text, length] = textOfStep(step);
-        taken += length;
-        return length === 0 ? text : `${text} ${shown(payload.slice(taken - length, taken))}`;
+        const [text, length] = formatStep(step);
+        consumed += length;
+        return length === 0
+          ? text
+          : `${text} ${abbreviate(payload.slice(consumed - length, consumed))}`;
       })
       .join("; ");
   },
   describeOutcome(outcome) {
     if (outcome.type === "failed") return `${outcome.code} at step ${outcome.step}`;
-    const { version, seen, answers } = outcome;
-    const said = answers.filter((answer) => answer !== "").map(shown);
+    const { version, seen, results } = outcome;
+    const nonEmpty = results.filter((result) => result !== "").map(abbreviate);
     const versions = [seen, version].map((each) => (each ? formatVersion(each) : "-"));
-    return [...said, versions.join(" -> ")].join("; ");
+    return [...nonEmpty, versions.join(" -> ")].join("; ");
   },
 };
 
-type Done =
+type Execution =
   | {
       readonly type: "done";
       readonly content: Content | undefined;
-      readonly answers: readonly string[];
+      readonly results: readonly string[];
     }
   | { readonly type: "failed"; readonly code: OperationFailure; readonly step: number };
 
-export function carryOut(
+function execute(
   before: Content | undefined,
   { steps, payload }: Pick<ModelOperation, "steps" | "payload">,
   isVersion: (version: ObjectVersion) => boolean,
-): Done {
+): Execution {
   let content = before;
-  let taken = 0;
+  let consumed = 0;
   const take = (length: number): string => {
-    taken += length;
-    return payload.slice(taken - length, taken);
+    consumed += length;
+    return payload.slice(consumed - length, consumed);
   };
-  const answers: string[] = [];
+  const results: string[] = [];
   for (const [index, step] of steps.entries()) {
-    const failure = failureOf(content, step, isVersion);
+    const failure = checkPrecondition(content, step, isVersion);
     if (failure !== undefined) return { type: "failed", code: failure, step: index };
-    answers.push(content === undefined ? "" : answerOf(content, step));
-    content = changed(content, step, take);
+    results.push(content === undefined ? "" : readStep(content, step));
+    content = applyStep(content, step, take);
   }
-  return { type: "done", content, answers };
+  return { type: "done", content, results };
 }
 
-/** What an answer says, in the words of the model; versions stand apart. */
-export function answersOf(results: readonly StepResult[], data: Uint8Array): readonly string[] {
+/** Converts step results to the model's string form. Versions are compared separately. */
+export function formatResults(results: readonly StepResult[], data: Uint8Array): readonly string[] {
   const text = asciiOf(data);
-  let taken = 0;
+  let consumed = 0;
   return results.map((result) => {
-    if (result.type !== "data") return textOfResult(result);
-    taken += result.length;
-    return text.slice(taken - result.length, taken);
+    if (result.type !== "data") return formatResult(result);
+    consumed += result.length;
+    return text.slice(consumed - result.length, consumed);
   });
 }
 
-function textOfResult(result: Exclude<StepResult, { readonly type: "data" }>): string {
+function formatResult(result: Exclude<StepResult, { readonly type: "data" }>): string {
   switch (result.type) {
     case "done":
       return "";
     case "stat":
       return `${result.size} bytes`;
     case "attributes":
-      return pairs(new Map([...result.attributes].map(([name, value]) => [name, asciiOf(value)])));
+      return formatPairs(
+        new Map([...result.attributes].map(([name, value]) => [name, asciiOf(value)])),
+      );
     case "rows":
-      return pairs(rowsOf(result.rows)) + (result.isComplete ? "" : " and more");
+      return formatPairs(toOmap(result.rows)) + (result.isComplete ? "" : " and more");
     case "output":
       return asciiOf(result.output);
   }
 }
 
-export function rowsOf(rows: readonly OmapRow[]): ReadonlyMap<string, string> {
+export function toOmap(rows: readonly OmapEntry[]): ReadonlyMap<string, string> {
   return new Map(rows.map(({ key, value }) => [asciiOf(key), asciiOf(value)]));
 }
 
-/** Bytes that are no ASCII show as such: nobody wrote them. */
+/** Invalid bytes become replacement characters, which match no written value. */
 export function asciiOf(bytes: Uint8Array): string {
-  return lossyTextOf(bytes);
+  return decodeUtf8Lossy(bytes);
 }
 
-export function describe({ data, attributes, rows }: Content): string {
-  return `${shown(data)} {${pairs(attributes)}} [${pairs(rows)}]`;
+export function describeContent({ data, attributes, rows }: Content): string {
+  return `${abbreviate(data)} {${formatPairs(attributes)}} [${formatPairs(rows)}]`;
 }
 
-function isVersionOf({ content, version, isLater }: ObjectState, other: ObjectVersion): boolean {
+function matchesVersion(
+  { content, version, isVersionLowerBound }: ObjectState,
+  other: ObjectVersion,
+): boolean {
   if (content === undefined) return isSameVersion(other, VERSION_ZERO);
   const order = compareVersions(other, version);
-  return isLater ? order > 0 : order === 0;
+  return isVersionLowerBound ? order > 0 : order === 0;
 }
 
-function laterOf(left: ObjectVersion, right: ObjectVersion): ObjectVersion {
+function maxVersion(left: ObjectVersion, right: ObjectVersion): ObjectVersion {
   return compareVersions(left, right) > 0 ? left : right;
 }
 
-function failureOf(
+function checkPrecondition(
   content: Content | undefined,
   step: ObjectStep,
   isVersion: (version: ObjectVersion) => boolean,
@@ -218,9 +228,11 @@ function failureOf(
     case "assertVersion":
       return isVersion(step.version) ? undefined : "MISMATCH";
     case "compareAttribute":
-      return isValue(content?.attributes.get(step.name), step.value) ? undefined : "MISMATCH";
+      return matchesValue(content?.attributes.get(step.name), step.value) ? undefined : "MISMATCH";
     case "compareRow":
-      return isValue(content?.rows.get(asciiOf(step.key)), step.value) ? undefined : "MISMATCH";
+      return matchesValue(content?.rows.get(asciiOf(step.key)), step.value)
+        ? undefined
+        : "MISMATCH";
     case "write":
     case "writeFull":
     case "append":
@@ -232,50 +244,50 @@ function failureOf(
   }
 }
 
-function isValue(found: string | undefined, expected: Uint8Array | undefined): boolean {
+function matchesValue(found: string | undefined, expected: Uint8Array | undefined): boolean {
   return found === (expected && asciiOf(expected));
 }
 
-function answerOf({ data, attributes, rows }: Content, step: ObjectStep): string {
+function readStep({ data, attributes, rows }: Content, step: ObjectStep): string {
   switch (step.type) {
     case "read":
       return data.slice(step.offset, step.offset + step.length);
     case "stat":
       return `${data.length} bytes`;
     case "getAttributes":
-      return pairs(attributes);
+      return formatPairs(attributes);
     case "getRows": {
       const keys = new Set(step.keys.map(asciiOf));
-      return pairs(new Map([...rows].filter(([key]) => keys.has(key))));
+      return formatPairs(new Map([...rows].filter(([key]) => keys.has(key))));
     }
     case "getRange": {
       const found = [...rows].filter(([key]) => isWithin(key, step)).sort(byKey);
       const more = found.length > step.limit ? " and more" : "";
-      return pairs(new Map(found.slice(0, step.limit))) + more;
+      return formatPairs(new Map(found.slice(0, step.limit))) + more;
     }
     default:
       return "";
   }
 }
 
-function changed(
+function applyStep(
   content: Content | undefined,
   step: ObjectStep,
   take: (length: number) => string,
 ): Content | undefined {
-  const { data, attributes, rows } = content ?? NOTHING;
+  const { data, attributes, rows } = content ?? EMPTY_CONTENT;
   switch (step.type) {
     case "create":
       return { data, attributes, rows };
     case "write":
-      return { data: spliced(data, step.offset, take(step.length)), attributes, rows };
+      return { data: splice(data, step.offset, take(step.length)), attributes, rows };
     case "writeFull":
       return { data: take(step.length), attributes, rows };
     case "append":
       return { data: data + take(step.length), attributes, rows };
     case "zero": {
       const length = Math.max(0, Math.min(step.length, data.length - step.offset));
-      return { data: spliced(data, step.offset, "\0".repeat(length)), attributes, rows };
+      return { data: splice(data, step.offset, "\0".repeat(length)), attributes, rows };
     }
     case "truncate":
       return { data: data.slice(0, step.size).padEnd(step.size, "\0"), attributes, rows };
@@ -290,7 +302,7 @@ function changed(
       return { data, attributes: new Map(left), rows };
     }
     case "setRows":
-      return { data, attributes, rows: new Map([...rows, ...rowsOf(step.rows)]) };
+      return { data, attributes, rows: new Map([...rows, ...toOmap(step.rows)]) };
     case "removeRows": {
       const keys = new Set(step.keys.map(asciiOf));
       return { data, attributes, rows: new Map([...rows].filter(([key]) => !keys.has(key))) };
@@ -304,9 +316,9 @@ function changed(
   }
 }
 
-function spliced(data: string, offset: number, piece: string): string {
-  if (piece === "") return data;
-  return data.slice(0, offset).padEnd(offset, "\0") + piece + data.slice(offset + piece.length);
+function splice(data: string, offset: number, text: string): string {
+  if (text === "") return data;
+  return data.slice(0, offset).padEnd(offset, "\0") + text + data.slice(offset + text.length);
 }
 
 function isWithin(
@@ -316,7 +328,7 @@ function isWithin(
   return key >= asciiOf(from) && (until === undefined || key < asciiOf(until));
 }
 
-function pairs(values: ReadonlyMap<string, string>): string {
+function formatPairs(values: ReadonlyMap<string, string>): string {
   return [...values]
     .sort(byKey)
     .map(([name, value]) => `${name}=${value}`)
@@ -331,20 +343,20 @@ function isSameList(left: readonly string[], right: readonly string[]): boolean 
   return left.length === right.length && left.every((text, index) => text === right[index]);
 }
 
-/** Numbers of a PG's writes are far below it. */
+/** An upper bound on the sequence numbers of a PG's writes. */
 const NUMBERS_PER_EPOCH = 2 ** 30;
 
 function rankOf({ epoch, number }: ObjectVersion): number {
   return epoch * NUMBERS_PER_EPOCH + number;
 }
 
-function shown(text: string): string {
-  if (text.length <= SHOWN_LENGTH_MAX) return JSON.stringify(text);
+function abbreviate(text: string): string {
+  if (text.length <= MAX_SHOWN_LENGTH) return JSON.stringify(text);
   return `${text.length} characters #${xxh64(utf8(text)).toString(16)}`;
 }
 
-/** And how much it takes of the payload. */
-function textOfStep(step: ObjectStep): readonly [text: string, length: number] {
+/** Returns a step's description and the number of payload bytes it consumes. */
+function formatStep(step: ObjectStep): readonly [text: string, length: number] {
   switch (step.type) {
     case "write":
       return [`write at ${step.offset}`, step.length];
@@ -355,18 +367,18 @@ function textOfStep(step: ObjectStep): readonly [text: string, length: number] {
       return [`assertVersion ${formatVersion(step.version)}`, 0];
     default: {
       const { type, ...rest } = step;
-      const fields = Object.values(rest).map(textOfField);
+      const fields = Object.values(rest).map(formatField);
       return [[type, ...fields].join(" "), 0];
     }
   }
 }
 
-function textOfField(value: unknown): string {
+function formatField(value: unknown): string {
   if (value instanceof Uint8Array) return JSON.stringify(asciiOf(value));
   if (value instanceof Map)
-    return [...value].map(([name, each]) => `${name}=${textOfField(each)}`).join(" ");
-  if (Array.isArray(value)) return value.map(textOfField).join(" ");
+    return [...value].map(([name, each]) => `${name}=${formatField(each)}`).join(" ");
+  if (Array.isArray(value)) return value.map(formatField).join(" ");
   if (typeof value === "object" && value !== null)
-    return Object.values(value).map(textOfField).join("=");
+    return Object.values(value).map(formatField).join("=");
   return String(value);
 }

@@ -1,4 +1,7 @@
-/** An operator who makes the pools, and then marks, weighs and flags OSDs at random moments. At the end data has a place again. */
+/**
+ * A simulated operator. It creates the pools, then changes OSD states, weights and flags at random.
+ * After healing it restores them, so that all PGs can become clean.
+ */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
   type Prng,
@@ -7,45 +10,45 @@ import {
   randomPick,
 } from "../../../cluster/base/prng.ts";
 import type { Command, CommandOf } from "../../../cluster/message/command.ts";
-import { commanded, pause, retried, treeOf } from "../controller/daemon.ts";
-import type { SimEnv } from "../process.ts";
+import { connectZooKeeper, sendCommand, sleep, withRetry } from "../controller/daemons.ts";
+import type { SimEnv } from "../engine/process.ts";
 
 const FLAGS = ["noout", "nobackfill", "norecover", "norebalance"] as const;
-const AGAIN_MS = 300;
+const RETRY_MS = 300;
 
 export interface OperatorOptions {
   readonly coordinator: string;
   readonly osds: readonly OsdId[];
   readonly pools: readonly CommandOf<"poolCreate">[];
-  /** Infinity: changes nothing. */
+  /** With Infinity, the operator makes no random changes. */
   readonly thinkMsMean: number;
   readonly isOver: () => boolean;
-  readonly rests: () => void;
+  readonly onFinished: () => void;
 }
 
 export async function runOperator(env: SimEnv<never>, options: OperatorOptions): Promise<void> {
-  const { coordinator, osds, pools, thinkMsMean, isOver, rests } = options;
-  const client = treeOf(env, coordinator);
-  const insist = async (command: Command): Promise<void> => {
+  const { coordinator, osds, pools, thinkMsMean, isOver, onFinished } = options;
+  const client = connectZooKeeper(env, coordinator);
+  const sendUntilDone = async (command: Command): Promise<void> => {
     for (;;) {
-      const answer = await retried(env, () => commanded(env, client, command));
-      if (answer.type === "commandDone") return;
-      if (answer.type === "refused" && answer.code === "EXISTS") return;
-      await pause(env, AGAIN_MS);
+      const response = await withRetry(env, () => sendCommand(env, client, command));
+      if (response.type === "commandDone") return;
+      if (response.type === "refused" && response.code === "EXISTS") return;
+      await sleep(env, RETRY_MS);
     }
   };
-  for (const pool of pools) await insist(pool);
+  for (const pool of pools) await sendUntilDone(pool);
   while (!isOver()) {
     const thinkMs = randomExponential(env.prng, thinkMsMean);
-    for (let sleptMs = 0; sleptMs < thinkMs && !isOver(); sleptMs += AGAIN_MS) {
-      await pause(env, AGAIN_MS);
+    for (let sleptMs = 0; sleptMs < thinkMs && !isOver(); sleptMs += RETRY_MS) {
+      await sleep(env, RETRY_MS);
     }
     if (isOver()) break;
-    await retried(env, () => commanded(env, client, randomCommand(env.prng, osds)));
+    await withRetry(env, () => sendCommand(env, client, randomCommand(env.prng, osds)));
   }
-  await insist({ type: "flagUnset", flags: [...FLAGS] });
-  for (const osd of osds) await insist({ type: "osdReweight", osd, weight: 1 });
-  rests();
+  await sendUntilDone({ type: "flagUnset", flags: [...FLAGS] });
+  for (const osd of osds) await sendUntilDone({ type: "osdReweight", osd, weight: 1 });
+  onFinished();
 }
 
 function randomCommand(prng: Prng, osds: readonly OsdId[]): Command {

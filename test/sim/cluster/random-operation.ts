@@ -1,48 +1,49 @@
 /**
- * What clients do to objects: compound operations of all kinds, most on few bytes, some on more than fits into an object's row or
- * into an extent. Whatever an operation puts in says which operation it was, so that nothing that is read can be mistaken for
- * something else.
+ * Generates random compound operations: lists of steps (sub-operations, Ceph's OSDOp). Most are
+ * small; a few exceed the inline data limit or the extent size. All written data contains a unique
+ * token, so a read identifies the write it came from.
  */
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { type Prng, randomBetween, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
-import { OBJECT_SIZE_MAX, type ObjectStep } from "../../../cluster/message/osd-op.ts";
+import { MAX_OBJECT_SIZE, type ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { ModelOperation } from "./object-model.ts";
 
-/** What a client remembers of an object, so that some of its conditions hold. */
-export interface Memory {
+/** What a client last saw of an object. It is used to generate conditions that can succeed. */
+export interface LastSeen {
   readonly version: ObjectVersion | undefined;
-  /** Of the attribute that most operations set. */
+  /** The value of the "writer" attribute, which most mutations set. */
   readonly writer: string | undefined;
 }
 
 const WRITER = "writer";
 const NAMES = ["a", "b", "c"] as const;
 const KEYS = ["k1", "k2", "k3", "k4", "k5"] as const;
-const OFFSET_MAX = 40;
+const MAX_OFFSET = 40;
 const READ_CHANCE = 0.35;
 const REMOVE_CHANCE = 0.08;
 const CONDITION_CHANCE = 0.25;
 const LARGE_CHANCE = 0.02;
-/** Behind what is kept inside an object's row, and behind an extent. */
+/** Sizes above the inline data limit, and above the extent size. */
 const LARGE_SIZES = [17_000, 17_000, 270_000];
 
 const READ_ALL: readonly ObjectStep[] = [
   { type: "stat" },
   { type: "getAttributes" },
   { type: "getRange", from: utf8(""), until: undefined, limit: 100 },
-  { type: "read", offset: 0, length: OBJECT_SIZE_MAX },
+  { type: "read", offset: 0, length: MAX_OBJECT_SIZE },
 ];
 
-export const READING: ModelOperation = { steps: READ_ALL, payload: "", isMutation: false };
+export const FULL_READ: ModelOperation = { steps: READ_ALL, payload: "", isMutation: false };
 
-/** `token` is of this operation alone. */
-export function randomOperation(prng: Prng, token: string, memory: Memory): ModelOperation {
-  if (randomChance(prng, READ_CHANCE)) return randomChance(prng, 0.7) ? READING : partialRead(prng);
+/** `token` must be unique to this operation. */
+export function randomOperation(prng: Prng, token: string, lastSeen: LastSeen): ModelOperation {
+  if (randomChance(prng, READ_CHANCE))
+    return randomChance(prng, 0.7) ? FULL_READ : partialRead(prng);
   const steps: ObjectStep[] = [];
   const payload: string[] = [];
-  if (randomChance(prng, CONDITION_CHANCE)) steps.push(randomCondition(prng, memory));
-  // Not the data: what is read of it is not kept for a client that has to ask again.
+  if (randomChance(prng, CONDITION_CHANCE)) steps.push(randomCondition(prng, lastSeen));
+  // Mutations do not read object data, because the PG log does not keep it for retried requests.
   if (randomChance(prng, 0.6)) steps.push(...READ_ALL.slice(0, randomBetween(prng, 1, 3)));
   if (randomChance(prng, REMOVE_CHANCE)) steps.push({ type: "remove" });
   else {
@@ -60,10 +61,10 @@ export function randomOperation(prng: Prng, token: string, memory: Memory): Mode
   return { steps, payload: payload.join(""), isMutation: true };
 }
 
-/** Of the answer to an operation, as far as it says so. */
-export function writerIn(answers: readonly string[]): string | undefined {
-  for (const answer of answers) {
-    const found = /(?:^| )writer=(\S+)/.exec(answer)?.[1];
+/** Extracts the "writer" attribute from step results, if it is present. */
+export function findWriter(results: readonly string[]): string | undefined {
+  for (const result of results) {
+    const found = /(?:^| )writer=(\S+)/.exec(result)?.[1];
     if (found !== undefined) return found;
   }
   return undefined;
@@ -71,25 +72,25 @@ export function writerIn(answers: readonly string[]): string | undefined {
 
 interface Change {
   readonly step: ObjectStep;
-  /** What it writes. */
+  /** The step's payload. */
   readonly text?: string;
 }
 
 const CHANGES: readonly ((prng: Prng, text: string) => Change)[] = [
   (prng, token) => {
-    const text = sized(prng, token);
+    const text = randomPayload(prng, token);
     return { step: { type: "writeFull", length: text.length }, text };
   },
   (prng, token) => {
-    const text = sized(prng, token);
-    const offset = randomBetween(prng, 0, OFFSET_MAX);
+    const text = randomPayload(prng, token);
+    const offset = randomBetween(prng, 0, MAX_OFFSET);
     return { step: { type: "write", offset, length: text.length }, text };
   },
   (_, text) => ({ step: { type: "append", length: text.length }, text }),
   (_, text) => ({ step: { type: "append", length: text.length }, text }),
-  (prng) => ({ step: { type: "truncate", size: randomBetween(prng, 0, OFFSET_MAX) } }),
+  (prng) => ({ step: { type: "truncate", size: randomBetween(prng, 0, MAX_OFFSET) } }),
   (prng) => {
-    const [offset, length] = [randomBetween(prng, 0, OFFSET_MAX), randomBetween(prng, 1, 10)];
+    const [offset, length] = [randomBetween(prng, 0, MAX_OFFSET), randomBetween(prng, 1, 10)];
     return { step: { type: "zero", offset, length } };
   },
   (prng, token) => {
@@ -107,7 +108,7 @@ const CHANGES: readonly ((prng: Prng, text: string) => Change)[] = [
   (prng) => ({ step: { type: "create", isExclusive: randomChance(prng, 0.7) } }),
 ];
 
-function randomCondition(prng: Prng, { version, writer }: Memory): ObjectStep {
+function randomCondition(prng: Prng, { version, writer }: LastSeen): ObjectStep {
   const value = writer === undefined ? undefined : utf8(writer);
   const conditions: ObjectStep[] = [
     { type: "assertExists" },
@@ -124,7 +125,7 @@ function partialRead(prng: Prng): ModelOperation {
     { type: "stat" },
     {
       type: "read",
-      offset: randomBetween(prng, 0, OFFSET_MAX),
+      offset: randomBetween(prng, 0, MAX_OFFSET),
       length: randomBetween(prng, 1, 60),
     },
     { type: "getRows", keys: [randomKey(prng), utf8("none")] },
@@ -133,7 +134,7 @@ function partialRead(prng: Prng): ModelOperation {
   return { steps, payload: "", isMutation: false };
 }
 
-function sized(prng: Prng, token: string): string {
+function randomPayload(prng: Prng, token: string): string {
   if (!randomChance(prng, LARGE_CHANCE)) return token;
   const size = randomPick(prng, LARGE_SIZES);
   return token.repeat(Math.ceil(size / token.length)).slice(0, size);

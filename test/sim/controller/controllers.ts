@@ -1,7 +1,7 @@
 /**
- * A cluster without data under every fault: whole monitors, two controllers, OSDs that boot, die, flap, lie about each other
- * and lose their sessions, and operators who change the map meanwhile. chronicle.ts and operator.ts say what must hold; when
- * all is healed, every OSD is up in a map that everybody has.
+ * The `controllers` scenario: monitors, two controllers, operators, and stub OSDs that boot, crash,
+ * lose their sessions and send false failure reports. map-checker.ts and command-checker.ts check
+ * safety. After healing, every OSD must be up and have the latest map.
  */
 import { type Epoch, epoch, type OsdId, osdId, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
@@ -11,25 +11,31 @@ import { readHistory } from "../../../cluster/coordination/map-reader.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import type { ControllerSettings } from "../../../monitor/controller/core/controller-settings.ts";
+import type { ControllerSettings } from "../../../monitor/controller/core/controller-state.ts";
 import type { Controller } from "../../../monitor/controller/daemon/controller.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
-import type { OsdMember } from "../../../osd/daemon/member.ts";
-import { Journal } from "../monitor/journal.ts";
+import type { OsdMembership } from "../../../osd/daemon/membership.ts";
+import type { SimEnv, SimNode } from "../engine/process.ts";
+import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
+import type { Fault } from "../engine/swarm.ts";
+import { AppliedLog } from "../monitor/applied-log.ts";
 import { addressOf as clientAddressOf } from "../monitor/member.ts";
-import type { SimEnv, Victim } from "../process.ts";
-import type { Scenario, Simulation, Workload } from "../simulation.ts";
-import type { SimStreamNetwork } from "../stream-network.ts";
-import type { Fault } from "../swarm.ts";
-import { Chronicle } from "./chronicle.ts";
-import { runController, startMonitors } from "./coordination.ts";
-import { pause, retried, SESSION_TIMEOUT_MS, treeOf } from "./daemon.ts";
+import { CommandChecker } from "./command-checker.ts";
+import {
+  connectZooKeeper,
+  runController,
+  SESSION_TIMEOUT_MS,
+  sleep,
+  startMonitors,
+  withRetry,
+} from "./daemons.ts";
+import { MapChecker } from "./map-checker.ts";
 import { runOperator } from "./operator.ts";
-import { Orders } from "./orders.ts";
 import { runStub, stubName } from "./osd-stub.ts";
 
-/** Disks are the monitors' own business, which has a scenario of its own. */
-const TOLERATED: readonly Fault[] = [
+/** Faults to inject. Disk faults are left to the `monitors` scenario. */
+const INJECTED_FAULTS: readonly Fault[] = [
   "crash",
   "pause",
   "partition",
@@ -39,7 +45,7 @@ const TOLERATED: readonly Fault[] = [
   "slow-network",
   "clock-drift",
 ];
-const PIECE_BYTES_MAX = 64 << 10;
+const MAX_SEGMENT_BYTES = 64 << 10;
 const MONITORS = [1, 2, 3];
 export const CONTROLLERS = [1, 2].map((number) => peerName(`controller.${number}`));
 const RETRY_MS = 300;
@@ -49,7 +55,7 @@ const SETTINGS: ControllerSettings = {
   ...loadConfig(controllerConfig, {}).values,
   absenceInterval: 10_000,
   downOutInterval: 5_000,
-  // So that nobody has to wait when all is healed.
+  // Disable flap damping, which would delay convergence after healing.
   markdownCountMax: 1_000,
   readmissionDelayMax: 1_000,
   balancerInterval: 5_000,
@@ -59,26 +65,26 @@ const SETTINGS: ControllerSettings = {
 export function controllers(): Scenario {
   return {
     name: "controllers",
-    about: "controllers, OSDs without data, and the map",
-    tolerates: TOLERATED,
+    description: "controllers, stub OSDs and the cluster map",
+    tolerates: INJECTED_FAULTS,
     faultyMs: { min: 10_000, max: 40_000 },
-    build: (simulation) => new Cluster(simulation, chosenSize(simulation)),
+    build: (simulation) => new Cluster(simulation, chooseSize(simulation)),
   };
 }
 
-export interface Size {
-  /** Whether some OSDs tell lies about others. */
-  readonly hasLiars: boolean;
+export interface ClusterSize {
+  /** Whether some OSDs send false failure reports. */
+  readonly hasFalseReports: boolean;
   readonly osdCount: number;
   readonly hostCount: number;
   readonly operatorCount: number;
   readonly thinkMsMean: number;
 }
 
-function chosenSize(simulation: Simulation): Size {
+function chooseSize(simulation: Simulation): ClusterSize {
   const isLarge = simulation.choose("large", 1, 12) === 1;
   return {
-    hasLiars: true,
+    hasFalseReports: true,
     osdCount: isLarge ? simulation.choose("OSDs", 30, 50) : simulation.choose("OSDs", 3, 9),
     hostCount: simulation.choose("hosts", 2, 6),
     operatorCount: simulation.choose("operators", 1, 2),
@@ -88,46 +94,46 @@ function chosenSize(simulation: Simulation): Size {
 
 export class Cluster implements Workload {
   readonly #simulation: Simulation;
-  readonly #size: Size;
+  readonly #size: ClusterSize;
   readonly #osds: readonly OsdId[];
-  readonly #chronicle: Chronicle;
-  readonly #orders = new Orders(SETTINGS);
-  readonly #journal: Journal;
+  readonly #mapChecker: MapChecker;
+  readonly #commandChecker = new CommandChecker(SETTINGS);
+  readonly #appliedLog: AppliedLog;
   readonly #controllers = new Map<string, Controller>();
-  readonly #stoppable = new Map<string, Victim>();
-  readonly monitorProcesses: readonly Victim[];
+  readonly #stoppable = new Map<string, SimNode>();
+  readonly monitorProcesses: readonly SimNode[];
   readonly streams: SimStreamNetwork;
-  readonly #members = new Map<OsdId, OsdMember>();
-  readonly #resting = new Set<string>();
+  readonly #members = new Map<OsdId, OsdMembership>();
+  readonly #finished = new Set<string>();
   readonly #coordinator = MONITORS.map(clientAddressOf).join(",");
   #records: readonly EpochRecord[] | undefined;
   #isOver = false;
 
-  constructor(simulation: Simulation, size: Size) {
+  constructor(simulation: Simulation, size: ClusterSize) {
     this.#simulation = simulation;
     this.#size = size;
     this.#osds = Array.from({ length: size.osdCount }, (_, id) => osdId(id));
-    const violated = (reason: string): void => simulation.violated(reason);
-    this.#journal = new Journal(violated, { hasTokens: false });
-    this.#chronicle = new Chronicle({
-      violated,
+    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
+    this.#appliedLog = new AppliedLog(reportViolation, { hasTokens: false });
+    this.#mapChecker = new MapChecker({
+      reportViolation,
       nowMs: () => simulation.scheduler.nowMs,
       hostOf: (osd) => this.#hostOf(osd),
-      absenceMs: SETTINGS.absenceInterval,
+      registrationTimeoutMs: SETTINGS.absenceInterval,
     });
-    this.#journal.onApplied((_, outcome) => this.#chronicle.applied(outcome));
-    const streams = simulation.streamNetwork({ pieceBytesMax: PIECE_BYTES_MAX });
+    this.#appliedLog.onApplied((_, outcome) => this.#mapChecker.applied(outcome));
+    const streams = simulation.streamNetwork({ maxSegmentBytes: MAX_SEGMENT_BYTES });
     this.streams = streams;
     this.monitorProcesses = startMonitors(simulation, {
       streams,
       members: MONITORS,
-      journal: this.#journal,
+      appliedLog: this.#appliedLog,
     });
     for (const name of CONTROLLERS) {
       const boot = (env: SimEnv<never>) => this.#runController(env);
       this.#stoppable.set(name, simulation.process<never>({ name, streams, boot }));
     }
-    if (simulation.has("pause")) this.#stopLeaderLater();
+    if (simulation.hasFault("pause")) this.#stopLeaderLater();
     this.#startOsds(streams);
     this.#startOperators(streams);
     simulation.process<never>({
@@ -142,13 +148,13 @@ export class Cluster implements Workload {
   }
 
   isConverged(): boolean {
-    if (this.#resting.size < this.#size.operatorCount || this.#records === undefined) return false;
+    if (this.#finished.size < this.#size.operatorCount || this.#records === undefined) return false;
     const leading = [...this.#controllers.values()].filter(({ isLeading }) => isLeading);
     const [leader] = leading;
-    const term = leader?.state.term;
+    const term = leader?.state.leader;
     if (leading.length !== 1 || term === undefined) return false;
-    if (term.drafting.draft !== undefined || term.drafting.inFlight !== undefined) return false;
-    const { epoch: newest, digest, creating } = term.drafting.published;
+    if (term.pipeline.pending !== undefined || term.pipeline.inFlight !== undefined) return false;
+    const { epoch: newest, digest, creating } = term.pipeline.published;
     for (const { size } of creating.values()) if (size > 0) return false;
     if (this.#records.at(-1)?.epoch !== newest) return false;
     return this.#osds.every((osd) => {
@@ -159,29 +165,30 @@ export class Cluster implements Workload {
 
   check(): void {
     const records = this.#records ?? [];
-    const maps = this.#chronicle.judge(records);
-    for (const problem of this.#orders.problems(records, maps)) this.#simulation.violated(problem);
+    const maps = this.#mapChecker.checkHistory(records);
+    for (const problem of this.#commandChecker.violations(records, maps))
+      this.#simulation.reportViolation(problem);
     this.#checkEnd(maps.at(-1));
     const { scheduler, trace } = this.#simulation;
-    const { electionCount, bootCount, judgedCount, askedCount } = this.#chronicle;
-    const { count, againCount, undoneCount } = this.#orders;
+    const { electionCount, bootCount, detectedDownCount, requestedDownCount } = this.#mapChecker;
+    const { count, duplicateCount, undoneCount } = this.#commandChecker;
     const done = [
       `${records.length} epochs, ${electionCount} elections, ${bootCount} boots`,
-      `${judgedCount} downs by witnesses, ${askedCount} others`,
-      `${this.#chronicle.witnesses.vanishedCount} registrations lost`,
-      `${count} orders, ${againCount} asked again, ${undoneCount} taken back`,
+      `${detectedDownCount} failures detected, ${requestedDownCount} requested downs`,
+      `${this.#mapChecker.evidence.lostRegistrationCount} registrations lost`,
+      `${count} commands, ${duplicateCount} duplicates, ${undoneCount} undos`,
     ];
     trace.record(scheduler.nowMs, "sim", "done", done.join(", "));
   }
 
-  /** Of the history as it is kept. */
+  /** Checks the map that results from replaying the stored history. */
   #checkEnd(map: OsdMap | undefined): void {
     for (const [id, { up }] of map?.osds ?? []) {
-      if (!up) this.#simulation.violated(`osd.${id} is down in the last map`);
+      if (!up) this.#simulation.reportViolation(`osd.${id} is down in the last map`);
     }
     for (const [osd, { map: held }] of this.#members) {
       if (held?.digest === map?.digest) continue;
-      this.#simulation.violated(`what osd.${osd} has is not what the history gives`);
+      this.#simulation.reportViolation(`the map of osd.${osd} differs from the stored history`);
     }
   }
 
@@ -191,38 +198,42 @@ export class Cluster implements Workload {
 
   async #runController(env: SimEnv<never>): Promise<void> {
     await runController(env, {
-      client: treeOf(env, this.#coordinator),
+      client: connectZooKeeper(env, this.#coordinator),
       settings: SETTINGS,
-      log: this.#noting(env),
-      stands: (name, id) => this.#chronicle.stands(name, id),
+      log: this.#countElections(env),
+      onCandidate: (name, id) => this.#mapChecker.candidateStarted(name, id),
       attached: (messenger, controller) =>
-        this.#chronicle.asking(messenger, (osd) => processOf(controller(), osd)),
+        this.#mapChecker.observeController(messenger, (osd) => processOf(controller(), osd)),
       started: (controller) => this.#controllers.set(env.name, controller),
     });
   }
 
-  /** The chronicle hears of elections as an operator does. */
-  #noting({ log }: SimEnv<never>): Log {
+  /** Wraps the controller's log to count elections. */
+  #countElections({ log }: SimEnv<never>): Log {
     return {
       ...log,
       info: (message, fields) => {
-        if (/^leads from epoch \d+ on$/.test(message)) this.#chronicle.elected();
+        if (/^elected as the active controller at epoch \d+$/.test(message))
+          this.#mapChecker.elected();
         log.info(message, fields);
       },
     };
   }
 
-  /** Pauses as others have them end before the session does; this one wakes up about when another has been elected. */
+  /**
+   * Pauses the leader until about the time a successor is elected. The nemesis's pauses are too
+   * short to expire a session.
+   */
   #stopLeaderLater(): void {
     const { scheduler, prng } = this.#simulation;
     scheduler.after(randomExponential(prng, STOP_INTERVAL_MS), () => {
       if (this.#isOver) return;
       const [leader] = [...this.#controllers].filter(([, { isLeading }]) => isLeading);
-      const victim = this.#stoppable.get(leader?.[0] ?? "");
-      victim?.stop();
+      const process = this.#stoppable.get(leader?.[0] ?? "");
+      process?.stop();
       const pauseMs = randomBetween(prng, SESSION_TIMEOUT_MS - 500, 2 * SESSION_TIMEOUT_MS);
       scheduler.after(pauseMs, () => {
-        victim?.resume();
+        process?.resume();
         this.#stopLeaderLater();
       });
     });
@@ -239,9 +250,9 @@ export class Cluster implements Workload {
             osd,
             host: this.#hostOf(osd),
             coordinator: this.#coordinator,
-            chronicle: this.#chronicle,
+            mapChecker: this.#mapChecker,
             graceMs: SETTINGS.heartbeatGrace,
-            isLiar: this.#size.hasLiars && osd % 4 === 1,
+            sendsFalseReports: this.#size.hasFalseReports && osd % 4 === 1,
             isOver: () => this.#isOver,
             started: (member) => this.#members.set(osd, member),
           });
@@ -258,28 +269,28 @@ export class Cluster implements Workload {
         name,
         streams,
         boot: async (env) => {
-          this.#resting.delete(name);
+          this.#finished.delete(name);
           await runOperator(env, {
             coordinator: this.#coordinator,
             osds: this.#osds,
-            orders: this.#orders,
+            commandChecker: this.#commandChecker,
             thinkMsMean,
             isOver: () => this.#isOver,
-            rests: () => this.#resting.add(name),
+            onFinished: () => this.#finished.add(name),
           });
         },
       });
     }
   }
 
-  /** When all is healed: reads what is kept, again and again, until it is what everybody has. */
+  /** After healing, keeps rereading the stored map history for the convergence check. */
   async #readHistory(env: SimEnv<never>): Promise<void> {
     this.#records = undefined;
-    const client = treeOf(env, this.#coordinator);
+    const client = connectZooKeeper(env, this.#coordinator);
     for (;;) {
-      await pause(env, RETRY_MS);
+      await sleep(env, RETRY_MS);
       if (!this.#isOver) continue;
-      this.#records = await retried(env, async () => {
+      this.#records = await withRetry(env, async () => {
         const records: EpochRecord[] = [];
         const range = { from: epoch(1), to: epoch(Number.MAX_SAFE_INTEGER) };
         for await (const record of readHistory(client, range)) records.push(record);
@@ -289,12 +300,12 @@ export class Cluster implements Workload {
   }
 }
 
-/** By its newest map. */
+/** Returns the OSD's incarnation in the controller's newest map. */
 function processOf(
   { state }: Controller,
   osd: OsdId,
 ): { readonly upFrom: Epoch; readonly nonce: number } {
-  const { inFlight, published } = state.term?.drafting ?? {};
+  const { inFlight, published } = state.leader?.pipeline ?? {};
   const map = inFlight?.map ?? published;
   return map?.osds.get(osd) ?? NEW_OSD;
 }

@@ -1,4 +1,7 @@
-/** An operator who changes the map at random, asks for some things twice, and takes some back at once. */
+/**
+ * A simulated operator. It sends random commands, repeats some with the same request ID, and undoes
+ * some immediately.
+ */
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
@@ -13,72 +16,75 @@ import { ControllerClient } from "../../../cluster/coordination/controller-clien
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
-import type { SimEnv } from "../process.ts";
-import { messengerOf, pause, treeOf } from "./daemon.ts";
-import type { Orders } from "./orders.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
+import type { SimEnv } from "../engine/process.ts";
+import type { CommandChecker } from "./command-checker.ts";
+import { connectZooKeeper, createControllerMessenger, sleep } from "./daemons.ts";
 
 const REQUEST_MS = 15_000;
 const FLAGS = ["noout", "noscrub", "nobackfill", "norebalance"] as const;
 const RETRY_MS = 200;
-const AGAIN_CHANCE = 0.2;
+const DUPLICATE_CHANCE = 0.2;
 const UNDO_CHANCE = 0.3;
 
 export interface OperatorOptions {
   readonly coordinator: string;
   readonly osds: readonly OsdId[];
-  readonly orders: Orders;
+  readonly commandChecker: CommandChecker;
   readonly thinkMsMean: number;
   readonly isOver: () => boolean;
-  readonly rests: () => void;
+  readonly onFinished: () => void;
 }
 
 export async function runOperator(env: SimEnv<never>, options: OperatorOptions): Promise<void> {
-  const { osds, thinkMsMean, isOver, rests } = options;
+  const { osds, thinkMsMean, isOver, onFinished } = options;
   const { clock, prng } = env;
-  const desk = new Desk(env, options);
+  const operator = new OperatorClient(env, options);
   while (!isOver()) {
     await new Promise<void>((resolve) => {
       clock.after(randomExponential(prng, thinkMsMean), resolve);
     });
     const command = randomCommand(prng, osds);
-    const request = desk.nextRequest();
+    const request = operator.nextRequest();
     const [first] = await Promise.all([
-      desk.give(request, command),
-      ...(randomChance(prng, AGAIN_CHANCE / 2) ? [desk.give(request, command)] : []),
+      operator.send(request, command),
+      ...(randomChance(prng, DUPLICATE_CHANCE / 2) ? [operator.send(request, command)] : []),
     ]);
-    if (randomChance(prng, AGAIN_CHANCE)) await desk.give(request, command);
+    if (randomChance(prng, DUPLICATE_CHANCE)) await operator.send(request, command);
     if (first?.type !== "commandDone" || !randomChance(prng, UNDO_CHANCE)) continue;
-    await desk.give(desk.nextRequest(), { type: "undo", epoch: first.epoch });
+    await operator.send(operator.nextRequest(), { type: "undo", epoch: first.epoch });
   }
-  for (const command of settling(osds)) {
-    while ((await desk.give(desk.nextRequest(), command))?.type !== "commandDone") {
-      await pause(env, RETRY_MS);
+  for (const command of restoreCommands(osds)) {
+    while ((await operator.send(operator.nextRequest(), command))?.type !== "commandDone") {
+      await sleep(env, RETRY_MS);
     }
   }
-  rests();
+  onFinished();
 }
 
-/** Whatever was done, data has a place again. */
-function* settling(osds: readonly OsdId[]): Generator<Command> {
+/** Commands that restore flags and weights, so that all PGs can be placed. */
+function* restoreCommands(osds: readonly OsdId[]): Generator<Command> {
   yield { type: "flagUnset", flags: [...FLAGS] };
   for (const osd of osds) yield { type: "osdReweight", osd, weight: 1 };
 }
 
-class Desk {
+class OperatorClient {
   readonly #env: SimEnv<never>;
-  readonly #orders: Orders;
+  readonly #commandChecker: CommandChecker;
   readonly #controller: ControllerClient;
-  readonly #life: string;
+  readonly #requestPrefix: string;
   #lastRequest = 0;
 
-  constructor(env: SimEnv<never>, { coordinator, orders }: OperatorOptions) {
+  constructor(env: SimEnv<never>, { coordinator, commandChecker }: OperatorOptions) {
     this.#env = env;
-    this.#orders = orders;
-    this.#life = randomU32(env.prng).toString(36);
+    this.#commandChecker = commandChecker;
+    this.#requestPrefix = randomU32(env.prng).toString(36);
     this.#controller = new ControllerClient({
-      client: treeOf(env, coordinator),
-      transport: messengerOf(env, { receive: () => {}, answer: () => Promise.reject() }),
+      client: connectZooKeeper(env, coordinator),
+      transport: createControllerMessenger(env, {
+        receive: () => {},
+        handleRequest: () => Promise.reject(),
+      }),
       path: PATHS.controller,
       clock: env.clock,
     });
@@ -86,19 +92,20 @@ class Desk {
 
   nextRequest(): string {
     this.#lastRequest += 1;
-    return `${this.#env.name}.${this.#life}.${this.#lastRequest}`;
+    return `${this.#env.name}.${this.#requestPrefix}.${this.#lastRequest}`;
   }
 
-  /** Undefined if there was no answer. */
-  async give(requestId: string, command: Command): Promise<ControllerMessage | undefined> {
+  /** Returns undefined if no response arrives. */
+  async send(requestId: string, command: Command): Promise<ControllerMessage | undefined> {
     const message = { type: "command", requestId, author: this.#env.name, command } as const;
-    this.#orders.given(requestId, command);
+    this.#commandChecker.sent(requestId, command);
     try {
-      const answer = await this.#controller.request(message, { timeoutMs: REQUEST_MS });
-      if (answer.type === "commandDone") {
-        this.#orders.answered(requestId, { type: "done", epoch: answer.epoch });
-      } else if (answer.type === "refused") this.#orders.answered(requestId, { type: "refused" });
-      return answer;
+      const response = await this.#controller.request(message, { timeoutMs: REQUEST_MS });
+      if (response.type === "commandDone") {
+        this.#commandChecker.responded(requestId, { type: "done", epoch: response.epoch });
+      } else if (response.type === "refused")
+        this.#commandChecker.responded(requestId, { type: "refused" });
+      return response;
     } catch (error) {
       if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
       return undefined;

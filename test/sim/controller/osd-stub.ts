@@ -1,6 +1,7 @@
 /**
- * An OSD without data: the production member (registration, map, boot, heartbeats), and reports as one sends whose PGs are
- * all well. Some tell lies about a peer now and then. Its id and uuid outlive its process, as on a disk.
+ * A stub OSD that stores no data. It runs the production membership code (registration, map
+ * updates, boot, heartbeats) and reports all its PGs as clean. Some stubs send false failure
+ * reports. The ID and UUID survive restarts.
  */
 
 import { assert } from "../../../cluster/base/assert.ts";
@@ -16,13 +17,20 @@ import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { PgStat } from "../../../cluster/message/osd-report.ts";
 import type { Messenger } from "../../../cluster/net/messenger.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
-import { OsdMember } from "../../../osd/daemon/member.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
+import { OsdMembership } from "../../../osd/daemon/membership.ts";
 import { lazyConnectivity } from "../../support/lazy-connectivity.ts";
 import { uuidOf } from "../../support/uuid-of.ts";
-import type { SimEnv } from "../process.ts";
-import type { Chronicle } from "./chronicle.ts";
-import { addressOf, commanded, messengerOf, randomNonce, retried, treeOf } from "./daemon.ts";
+import type { SimEnv } from "../engine/process.ts";
+import {
+  addressOf,
+  connectZooKeeper,
+  createControllerMessenger,
+  randomNonce,
+  sendCommand,
+  withRetry,
+} from "./daemons.ts";
+import type { MapChecker } from "./map-checker.ts";
 
 const REPORT_MS_MEAN = 2_000;
 const REQUEST_MS = 3_000;
@@ -33,11 +41,11 @@ export interface StubOptions {
   readonly osd: OsdId;
   readonly host: string;
   readonly coordinator: string;
-  readonly chronicle: Chronicle;
+  readonly mapChecker: MapChecker;
   readonly graceMs: number;
-  readonly isLiar: boolean;
+  readonly sendsFalseReports: boolean;
   readonly isOver: () => boolean;
-  readonly started: (member: OsdMember) => void;
+  readonly started: (member: OsdMembership) => void;
 }
 
 export function stubName(osd: OsdId): PeerName {
@@ -45,12 +53,12 @@ export function stubName(osd: OsdId): PeerName {
 }
 
 export async function runStub(env: SimEnv<never>, options: StubOptions): Promise<void> {
-  const { osd, host, coordinator, chronicle } = options;
-  const client = treeOf(env, coordinator);
+  const { osd, host, coordinator, mapChecker } = options;
+  const client = connectZooKeeper(env, coordinator);
   const nonce = randomNonce(env);
-  await retried(env, () => enrol(env, client, osd));
+  await withRetry(env, () => registerOsd(env, client, osd));
   let messenger: Messenger<ControllerMessage> | undefined;
-  const member = new OsdMember({
+  const member = new OsdMembership({
     osd,
     uuid: uuidOf(osd),
     nonce,
@@ -66,42 +74,39 @@ export async function runStub(env: SimEnv<never>, options: StubOptions): Promise
     log: env.log,
     network: env.streams,
     attach: (handler) => {
-      messenger = messengerOf(env, handler);
-      return chronicle.heard(messenger);
+      messenger = createControllerMessenger(env, handler);
+      return mapChecker.observeOsd(messenger);
     },
     connectivity: lazyConnectivity(() => messenger),
-    sharing: () => new Set(),
-    onMap: (map) => chronicle.shown(env.name, map),
+    pgPeers: () => new Set(),
+    onMap: (map) => mapChecker.mapReceived(env.name, map),
     fail: (error) => {
-      // It has its own id and store: whoever says otherwise is wrong, and an operator would be called.
-      if (isClusterError(error, "CONFIG_INVALID")) chronicle.turnedAway(env.name, error.message);
+      // The stub's ID and UUID are always valid, so a permanent rejection is a bug.
+      if (isClusterError(error, "CONFIG_INVALID")) mapChecker.bootRejected(env.name, error.message);
       env.exit(error);
     },
   });
   await messenger?.listen(addressOf(env.name));
   options.started(member);
-  const loop = new Reports(env, member, { nonce, ...options });
+  const loop = new Reporter(env, member, { nonce, ...options });
   await loop.run();
 }
 
-/** An id of its own choice, so that it is named as its process is. */
-async function enrol(env: SimEnv<never>, client: ZooKeeperClient, osd: OsdId): Promise<void> {
-  const answer = await commanded(env, client, { type: "osdNew", uuid: uuidOf(osd), osd });
-  assert(
-    answer.type === "commandDone",
-    `an OSD gets the id that it asks for: ${JSON.stringify(answer)}`,
-  );
+/** Registers a fixed OSD ID, so that it matches the process name. */
+async function registerOsd(env: SimEnv<never>, client: ZooKeeperClient, osd: OsdId): Promise<void> {
+  const response = await sendCommand(env, client, { type: "osdNew", uuid: uuidOf(osd), osd });
+  assert(response.type === "commandDone", `osdNew failed: ${JSON.stringify(response)}`);
 }
 
-class Reports {
+class Reporter {
   readonly #env: SimEnv<never>;
-  readonly #member: OsdMember;
+  readonly #member: OsdMembership;
   readonly #options: StubOptions & { readonly nonce: number };
   #sequence = 0;
 
   constructor(
     env: SimEnv<never>,
-    member: OsdMember,
+    member: OsdMembership,
     options: StubOptions & { readonly nonce: number },
   ) {
     this.#env = env;
@@ -115,16 +120,20 @@ class Reports {
       const { map, isUp } = this.#member;
       if (map === undefined || !isUp) continue;
       await this.#attempt(() => this.#report(map));
-      if (this.#options.isLiar && !this.#options.isOver())
-        await this.#attempt(() => this.#lie(map));
+      if (this.#options.sendsFalseReports && !this.#options.isOver())
+        await this.#attempt(() => this.#reportFalseFailure(map));
     }
   }
 
   async #report(map: OsdMap): Promise<void> {
     const { osd, nonce } = this.#options;
     const { controller } = this.#member;
-    const led = [...pgsOf(map)].filter((pg) => placementOf(map).pgToActing(pg).primary === osd);
-    const created = led.filter(({ pool, seed }) => map.creating.get(pool)?.has(seed) === true);
+    const primaryPgs = [...pgsOf(map)].filter(
+      (pg) => placementOf(map).pgToActing(pg).primary === osd,
+    );
+    const created = primaryPgs.filter(
+      ({ pool, seed }) => map.creating.get(pool)?.has(seed) === true,
+    );
     if (created.length > 0) {
       const message = { type: "pgsCreated", osd, nonce, pgs: created } as const;
       await controller.request(message, { timeoutMs: REQUEST_MS });
@@ -135,20 +144,20 @@ class Reports {
         osd,
         nonce,
         epoch: map.epoch,
-        stat: { ...NOTHING_DONE, wallMs: this.#env.clock.wallMs() },
-        pgs: led.map((pg) => this.#statOf(map, pg)),
+        stat: { ...IDLE_STATS, wallMs: this.#env.clock.wallMs() },
+        pgs: primaryPgs.map((pg) => this.#statOf(map, pg)),
       },
       { timeoutMs: REQUEST_MS },
     );
   }
 
-  /** One peer's word is nobody's end. */
-  async #lie(map: OsdMap): Promise<void> {
+  /** Sends a false failure report, then retracts it. One report alone must not mark an OSD down. */
+  async #reportFalseFailure(map: OsdMap): Promise<void> {
     const { osd: reporter } = this.#options;
     const others = [...map.osds].filter(([id, { up }]) => up && id !== reporter);
     if (others.length === 0 || randomChance(this.#env.prng, 0.5)) return;
     const [osd, { upFrom }]: readonly [OsdId, OsdInfo] = randomPick(this.#env.prng, others);
-    const lie = {
+    const report = {
       type: "failure",
       reporter,
       osd,
@@ -156,10 +165,10 @@ class Reports {
       kind: "silent",
       silentMs: 60_000,
     } as const;
-    await this.#member.controller.request(lie, { timeoutMs: REQUEST_MS });
+    await this.#member.controller.request(report, { timeoutMs: REQUEST_MS });
     await this.#sleep(REPORT_MS_MEAN);
-    const truth = { type: "alive", reporter, osd, upFrom } as const;
-    await this.#member.controller.request(truth, { timeoutMs: REQUEST_MS });
+    const retraction = { type: "alive", reporter, osd, upFrom } as const;
+    await this.#member.controller.request(retraction, { timeoutMs: REQUEST_MS });
   }
 
   #statOf(map: OsdMap, pg: PgId): PgStat {
@@ -181,9 +190,9 @@ class Reports {
     };
   }
 
-  async #attempt(act: () => Promise<void>): Promise<void> {
+  async #attempt(action: () => Promise<void>): Promise<void> {
     try {
-      await act();
+      await action();
     } catch (error) {
       if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
     }
@@ -201,7 +210,7 @@ function* pgsOf({ pools }: OsdMap): Generator<PgId> {
   }
 }
 
-const NOTHING_DONE = {
+const IDLE_STATS = {
   totalBytes: DISK_BYTES,
   usedBytes: 2 ** 30,
   slowOps: 0,

@@ -1,18 +1,17 @@
 /**
- * The backup's core: the same log as the primary's, or a prefix of it. It acknowledges what is
- * durable, no more.
+ * State machine of a backup. Its log is a prefix of the primary's, and it acknowledges only durable
+ * entries.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { Persist, Tick } from "../../../cluster/runtime/core.ts";
-import { entryWrite } from "./entry-log.ts";
-import type { CounterMessage, Entry } from "./messages.ts";
-import type { Plant } from "./plant.ts";
+import type { CounterMessage, Entry, InjectedBug } from "./protocol.ts";
+import { entryWrite } from "./protocol.ts";
 
 export interface BackupState {
   readonly entries: Entry[];
-  readonly plant: Plant;
+  readonly injectedBug: InjectedBug;
 }
 
 export interface BackupEvent {
@@ -35,25 +34,28 @@ export function stepBackup(
   if (event.type === "tick") return [];
   const { entries } = state;
   const writes: Write[] = [];
-  for (const entry of newEntries(entries, event)) {
+  for (const entry of selectNewEntries(entries, event)) {
     entries.push(entry);
     writes.push(entryWrite(entries.length, entry));
   }
   const message: CounterMessage = { type: "appended", count: entries.length };
   const ack: BackupEffect = { type: "send", to: event.from, message };
-  return state.plant === "backup-acks-early"
+  return state.injectedBug === "backup-acks-early"
     ? [ack, { type: "persist", writes, then: [] }]
     : [{ type: "persist", writes, then: [ack] }];
 }
 
-function newEntries(mine: readonly Entry[], { after, entries }: BackupEvent): readonly Entry[] {
-  // After a gap nothing can be appended; the answer tells the primary where to continue.
-  if (after > mine.length) return [];
-  const knownCount = mine.length - after;
+function selectNewEntries(
+  localEntries: readonly Entry[],
+  { after, entries }: BackupEvent,
+): readonly Entry[] {
+  // Ignore entries after a gap. The acknowledgement tells the primary where to resume.
+  if (after > localEntries.length) return [];
+  const knownCount = localEntries.length - after;
   for (const [index, entry] of entries.slice(0, knownCount).entries()) {
-    const known = mine[after + index];
-    assert(known?.session === entry.session, "primary and backup hold the same entries");
-    assert(known.request === entry.request, "primary and backup hold the same entries");
+    const known = localEntries[after + index];
+    assert(known?.session === entry.session, "backup log diverges from the primary's");
+    assert(known.request === entry.request, "backup log diverges from the primary's");
   }
   return entries.slice(knownCount);
 }

@@ -1,16 +1,15 @@
 /**
- * A client of the counter: straight-line asynchronous code, one operation after another, each asked
- * again until it is answered. A new life has forgotten what it asked before, so it is a new
- * session.
+ * A counter client. It issues one operation at a time and retries it until it succeeds. Each
+ * incarnation uses a new session.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import { randomChance, randomExponential, randomU32 } from "../../../cluster/base/prng.ts";
 import type { Transport } from "../../../cluster/net/transport.ts";
-import type { SimEnv } from "../process.ts";
+import type { SimEnv } from "../engine/process.ts";
 import type { CounterHistory } from "./counter-history.ts";
-import type { CounterMessage } from "./messages.ts";
+import type { CounterMessage } from "./protocol.ts";
 
 const REQUEST_TIMEOUT_MS = 200;
 const RETRY_MS_MEAN = 50;
@@ -30,7 +29,8 @@ export async function runClient(
   const { primary, history } = options;
   const transport = env.attach({
     receive: () => {},
-    answer: () => Promise.reject(new ClusterError("REMOTE_FAILED", "a client answers nobody")),
+    handleRequest: () =>
+      Promise.reject(new ClusterError("REMOTE_FAILED", "clients do not serve requests")),
   });
   transport.route(primary, primary);
   const session = randomU32(env.prng);
@@ -38,7 +38,7 @@ export async function runClient(
     const entry = randomChance(env.prng, INCREMENT_SHARE) ? { session, request } : undefined;
     const message = entry === undefined ? READ : { type: "increment" as const, ...entry };
     const operation = history.begin(entry);
-    const count = await askUntilAnswered(env, transport, primary, message);
+    const count = await requestWithRetry(env, transport, primary, message);
     env.log.debug(message.type, { count });
     history.end(operation, count);
     await sleep(env, options.thinkMsMean);
@@ -47,7 +47,7 @@ export async function runClient(
 
 const READ: CounterMessage = { type: "read" };
 
-async function askUntilAnswered(
+async function requestWithRetry(
   env: Env,
   transport: Transport<CounterMessage>,
   primary: PeerName,
@@ -56,9 +56,9 @@ async function askUntilAnswered(
   for (;;) {
     try {
       const options = { timeoutMs: REQUEST_TIMEOUT_MS };
-      const answer = await transport.request(primary, { message }, options);
-      assert(answer.message.type === "counted", "every request is answered with a count");
-      return answer.message.count;
+      const response = await transport.request(primary, { message }, options);
+      assert(response.message.type === "counted", "expected a counted response");
+      return response.message.count;
     } catch (error) {
       if (!isClusterError(error)) throw error;
       await sleep(env, RETRY_MS_MEAN);

@@ -1,77 +1,79 @@
 /**
- * What the clients of a counter saw, checked while they see it. An increment answers with the
- * counter right after it, so answers are places in one order, and linearizability is simple to say:
+ * Online checker for the counter. An increment returns the counter's new value, which is its
+ * position in a total order. That reduces linearizability to three conditions:
  *
- * - no two increments have the same place;
- * - an operation's answer includes everything that was answered before the operation began;
- * - nobody is told of more increments than were ever asked for.
+ * - No two increments return the same value.
+ * - A result reflects every operation that completed before its invocation.
+ * - No result exceeds the number of increments invoked.
  */
-import type { Entry } from "./messages.ts";
+import type { Entry } from "./protocol.ts";
 
 export interface Operation {
-  /** The entry, if it is an increment; undefined for a read. */
+  /** Undefined for a read. */
   readonly entry: Entry | undefined;
-  /** The greatest answer that anybody had when this operation began. */
+  /** Lower bound on the result: the highest value returned to any client before the invocation. */
   readonly floor: number;
 }
 
 export class CounterHistory {
-  readonly #violated: (reason: string) => void;
-  /** By place. */
+  readonly #reportViolation: (reason: string) => void;
+  /** Acknowledged increments, by log position. */
   readonly #acked = new Map<number, Entry>();
   #invokedCount = 0;
-  #greatest = 0;
+  #maxAcknowledged = 0;
 
-  constructor(violated: (reason: string) => void) {
-    this.#violated = violated;
+  constructor(reportViolation: (reason: string) => void) {
+    this.#reportViolation = reportViolation;
   }
 
   begin(entry: Entry | undefined): Operation {
     if (entry !== undefined) this.#invokedCount += 1;
-    return { entry, floor: this.#greatest };
+    return { entry, floor: this.#maxAcknowledged };
   }
 
   end({ entry, floor }: Operation, count: number): void {
     const what = entry === undefined ? "a read" : `increment ${nameOf(entry)}`;
     if (count > this.#invokedCount) {
-      this.#violated(`${what} answered ${count} after ${this.#invokedCount} increments`);
+      this.#reportViolation(`${what} returned ${count} after ${this.#invokedCount} increments`);
     }
     if (entry === undefined) {
-      if (count < floor) this.#violated(`a read answered ${count} after ${floor} was answered`);
+      if (count < floor)
+        this.#reportViolation(`a read returned ${count} after ${floor} was acknowledged`);
     } else {
       const other = this.#acked.get(count);
-      if (other !== undefined) this.#violated(`${what} and ${nameOf(other)} are both ${count}`);
-      if (count <= floor) this.#violated(`${what} answered ${count} after ${floor} was answered`);
+      if (other !== undefined)
+        this.#reportViolation(`${what} and ${nameOf(other)} both returned ${count}`);
+      if (count <= floor)
+        this.#reportViolation(`${what} returned ${count} after ${floor} was acknowledged`);
       this.#acked.set(count, entry);
     }
-    this.#greatest = Math.max(this.#greatest, count);
+    this.#maxAcknowledged = Math.max(this.#maxAcknowledged, count);
   }
 
-  /** A replica starts, with what its disk kept: it has promised to keep all that was answered. */
+  /** Checks that a restarted replica still has every acknowledged entry. */
   recovered(replica: string, entries: readonly Entry[]): void {
-    if (entries.length >= this.#greatest) return;
-    this.#violated(
-      `${replica} kept ${entries.length} entries after ${this.#greatest} was answered`,
+    if (entries.length >= this.#maxAcknowledged) return;
+    this.#reportViolation(
+      `${replica} kept ${entries.length} entries after ${this.#maxAcknowledged} was acknowledged`,
     );
   }
 
   /**
-   * At the end: every acknowledged increment is in the log at its place, and nothing is there
-   * twice.
+   * Checks that a final log has every acknowledged increment at its position, and no duplicates.
    */
   check(replica: string, entries: readonly Entry[]): void {
     const seen = new Set<string>();
     for (const [index, entry] of entries.entries()) {
       const name = nameOf(entry);
-      if (seen.has(name)) this.#violated(`${replica} counted ${name} twice`);
+      if (seen.has(name)) this.#reportViolation(`${replica} counted ${name} twice`);
       seen.add(name);
       const acked = this.#acked.get(index + 1);
       if (acked !== undefined && nameOf(acked) !== name) {
-        this.#violated(`${replica} has ${name} at ${index + 1}, where ${nameOf(acked)} was`);
+        this.#reportViolation(`${replica} has ${name} at ${index + 1}, expected ${nameOf(acked)}`);
       }
     }
-    for (const place of this.#acked.keys()) {
-      if (place > entries.length) this.#violated(`${replica} lost increment ${place}`);
+    for (const position of this.#acked.keys()) {
+      if (position > entries.length) this.#reportViolation(`${replica} lost increment ${position}`);
     }
   }
 }

@@ -1,21 +1,20 @@
 /**
- * The primary's core. It counts an increment by appending it to its log, and answers when the entry
- * is durable here and on every backup.
+ * State machine of the primary. It appends each increment to its log, and responds once the entry
+ * is durable locally and on every backup.
  *
- * - An entry is sent to backups only when it is durable here. So a backup's log is always a prefix
- *   of the primary's, whoever crashes, and a new life of the primary has nothing to negotiate.
- * - A read is answered with the log's length on arrival, once all of that is acknowledged: whatever
- *   anybody was told before, this answer includes it.
+ * - Entries are replicated only after they are durable locally. A backup's log is therefore always
+ *   a prefix of the primary's, and a restarted primary needs no recovery protocol.
+ * - A read returns the log length at its arrival, once that prefix is committed. The result
+ *   therefore includes every earlier response.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import type { Persist, Tick } from "../../../cluster/runtime/core.ts";
-import { entryWrite } from "./entry-log.ts";
-import { APPEND_ENTRIES_MAX, type CounterMessage, type Entry } from "./messages.ts";
-import type { Plant } from "./plant.ts";
+import type { InjectedBug } from "./protocol.ts";
+import { type CounterMessage, type Entry, entryWrite, MAX_APPEND_ENTRIES } from "./protocol.ts";
 
-/** Increments beyond this are refused. */
-const ENTRIES_MAX = 1 << 20;
+/** Maximum log length. Further increments are rejected. */
+const MAX_ENTRIES = 1 << 20;
 const RESEND_MS = 100;
 
 interface Backup {
@@ -25,8 +24,8 @@ interface Backup {
   sentMs: number;
 }
 
-/** A call that waits until the first `count` entries are durable everywhere. */
-interface Waiting {
+/** A request that waits for the first `count` entries to commit. */
+interface PendingRequest {
   readonly call: number;
   readonly count: number;
 }
@@ -35,10 +34,10 @@ export interface PrimaryState {
   readonly entries: Entry[];
   durableCount: number;
   readonly backups: readonly Backup[];
-  /** Of each session the latest request, and what the counter was after it. */
+  /** Deduplication table: each session's latest request and its result. */
   readonly latest: Map<number, { readonly request: number; readonly count: number }>;
-  waiting: Waiting[];
-  readonly plant: Plant;
+  waiting: PendingRequest[];
+  readonly injectedBug: InjectedBug;
 }
 
 export type PrimaryEvent =
@@ -51,7 +50,7 @@ export type PrimaryEffect =
   | { readonly type: "send"; readonly to: PeerName; readonly message: CounterMessage }
   | { readonly type: "reply"; readonly call: number; readonly count: number }
   | { readonly type: "refuse"; readonly call: number }
-  /** Comes back as the event. */
+  /** Fed back to the state machine as a `persisted` event. */
   | { readonly type: "persisted"; readonly count: number };
 
 type Effects = (PrimaryEffect | Persist<PrimaryEffect>)[];
@@ -59,9 +58,9 @@ type Effects = (PrimaryEffect | Persist<PrimaryEffect>)[];
 export function createPrimary(options: {
   entries: Entry[];
   backups: readonly PeerName[];
-  plant: Plant;
+  injectedBug: InjectedBug;
 }): PrimaryState {
-  const { entries, backups, plant } = options;
+  const { entries, backups, injectedBug } = options;
   const latest: PrimaryState["latest"] = new Map();
   for (const [index, { session, request }] of entries.entries()) {
     latest.set(session, { request, count: index + 1 });
@@ -72,7 +71,7 @@ export function createPrimary(options: {
     backups: backups.map((name) => ({ name, ackedCount: 0, sentCount: 0, sentMs: 0 })),
     latest,
     waiting: [],
-    plant,
+    injectedBug,
   };
 }
 
@@ -93,14 +92,14 @@ export function stepPrimary(
       state.durableCount = Math.max(state.durableCount, event.count);
       break;
     case "appended":
-      appended(state, event);
+      onAppended(state, event);
       break;
     case "tick":
       resend(state, event, nowMs);
       break;
   }
   replicate(state, nowMs, effects);
-  answer(state, effects);
+  replyToCommitted(state, effects);
   return effects;
 }
 
@@ -111,12 +110,12 @@ function increment(
 ): void {
   const latest = state.latest.get(entry.session);
   if (latest !== undefined && entry.request <= latest.request) {
-    // An older request than the latest one has been answered, or its client would not have gone on.
+    // An older request is a stale duplicate: its client has already received the response.
     if (entry.request === latest.request) state.waiting.push({ call, count: latest.count });
     else effects.push({ type: "refuse", call });
     return;
   }
-  if (state.entries.length >= ENTRIES_MAX) {
+  if (state.entries.length >= MAX_ENTRIES) {
     effects.push({ type: "refuse", call });
     return;
   }
@@ -128,7 +127,7 @@ function increment(
   effects.push({ type: "persist", writes, then: [{ type: "persisted", count }] });
 }
 
-function appended(state: PrimaryState, event: PrimaryEvent & { type: "appended" }): void {
+function onAppended(state: PrimaryState, event: PrimaryEvent & { type: "appended" }): void {
   const backup = state.backups.find(({ name }) => name === event.from);
   if (backup === undefined) return;
   assert(event.count <= state.entries.length, `${event.from} has entries that the primary lost`);
@@ -136,12 +135,9 @@ function appended(state: PrimaryState, event: PrimaryEvent & { type: "appended" 
   backup.sentCount = Math.max(backup.sentCount, backup.ackedCount);
 }
 
-/**
- * What was not acknowledged for a while is sent again. The time in which we did not run is nobody's
- * silence.
- */
+/** Retransmits unacknowledged entries. Time during which this process was paused does not count. */
 function resend(state: PrimaryState, { lateMs }: Tick, nowMs: number): void {
-  if (state.plant === "primary-never-resends") return;
+  if (state.injectedBug === "primary-never-resends") return;
   for (const backup of state.backups) {
     backup.sentMs += lateMs;
     if (nowMs - backup.sentMs >= RESEND_MS) backup.sentCount = backup.ackedCount;
@@ -149,12 +145,12 @@ function resend(state: PrimaryState, { lateMs }: Tick, nowMs: number): void {
 }
 
 function replicate(state: PrimaryState, nowMs: number, effects: Effects): void {
-  const isEarly = state.plant === "primary-replicates-early";
+  const isEarly = state.injectedBug === "primary-replicates-early";
   const readyCount = isEarly ? state.entries.length : state.durableCount;
   for (const backup of state.backups) {
     const after = backup.sentCount;
     if (after >= readyCount) continue;
-    const end = Math.min(readyCount, after + APPEND_ENTRIES_MAX);
+    const end = Math.min(readyCount, after + MAX_APPEND_ENTRIES);
     const entries = state.entries.slice(after, end);
     effects.push({ type: "send", to: backup.name, message: { type: "append", after, entries } });
     backup.sentCount = end;
@@ -162,9 +158,9 @@ function replicate(state: PrimaryState, nowMs: number, effects: Effects): void {
   }
 }
 
-function answer(state: PrimaryState, effects: Effects): void {
+function replyToCommitted(state: PrimaryState, effects: Effects): void {
   if (state.waiting.length === 0) return;
-  const committedCount = committedCountOf(state);
+  const committedCount = countCommitted(state);
   if (!state.waiting.some(({ count }) => count <= committedCount)) return;
   for (const { call, count } of state.waiting) {
     if (count <= committedCount) effects.push({ type: "reply", call, count });
@@ -172,8 +168,8 @@ function answer(state: PrimaryState, effects: Effects): void {
   state.waiting = state.waiting.filter(({ count }) => count > committedCount);
 }
 
-function committedCountOf({ entries, durableCount, backups, plant }: PrimaryState): number {
-  if (plant === "primary-answers-early") return entries.length;
+function countCommitted({ entries, durableCount, backups, injectedBug }: PrimaryState): number {
+  if (injectedBug === "primary-answers-early") return entries.length;
   let committedCount = durableCount;
   for (const { ackedCount } of backups) committedCount = Math.min(committedCount, ackedCount);
   return committedCount;

@@ -1,18 +1,14 @@
 /**
- * The shells of primary and backup: they recover, run a core in the real loop, and turn its effects
- * into messages.
+ * Boots a primary or a backup: recovers its log and runs its state machine in the production Loop.
  */
 import { assert, unreachable } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import type { Outgoing } from "../../../cluster/net/transport.ts";
+import type { OutboundMessage } from "../../../cluster/net/transport.ts";
 import { Loop } from "../../../cluster/runtime/loop.ts";
-import type { SimEnv } from "../process.ts";
+import type { SimEnv } from "../engine/process.ts";
 import { type BackupEffect, type BackupEvent, type BackupState, stepBackup } from "./backup.ts";
 import type { CounterHistory } from "./counter-history.ts";
-import { readEntries } from "./entry-log.ts";
-import type { CounterMessage } from "./messages.ts";
-import type { Plant } from "./plant.ts";
 import {
   createPrimary,
   type PrimaryEffect,
@@ -20,29 +16,31 @@ import {
   type PrimaryState,
   stepPrimary,
 } from "./primary.ts";
+import type { CounterMessage, InjectedBug } from "./protocol.ts";
+import { readEntries } from "./protocol.ts";
 
 type Env = SimEnv<CounterMessage>;
 
 const QUEUE_CAPACITY = 4096;
-/** Calls that wait for their answer; further ones are refused. */
-const CALLS_MAX = 1024;
+/** Maximum requests awaiting a response. Further ones are rejected with OVERLOADED. */
+const MAX_PENDING_CALLS = 1024;
 
 export async function bootPrimary(
   env: Env,
-  options: { backups: readonly PeerName[]; plant: Plant; history: CounterHistory },
+  options: { backups: readonly PeerName[]; injectedBug: InjectedBug; history: CounterHistory },
 ): Promise<PrimaryState> {
   const entries = await readEntries(env.store);
   env.log.info("recovered", { entries: entries.length });
   options.history.recovered(env.name, entries);
   const state = createPrimary({ ...options, entries });
-  const calls = new Calls();
+  const calls = new PendingCalls();
   const transport = env.attach({
     receive({ from, message }) {
       if (message.type === "appended") {
         loop.submit({ type: "appended", from, count: message.count });
       }
     },
-    answer: ({ message }) =>
+    handleRequest: ({ message }) =>
       calls.open((call) => {
         if (message.type === "read") return loop.submit({ type: "read", call });
         if (message.type !== "increment") return false;
@@ -63,7 +61,7 @@ export async function bootPrimary(
         calls.refuse(effect.call);
         return;
       case "persisted":
-        assert(loop.submit(effect), "the queue is longer than all calls together");
+        assert(loop.submit(effect), "event queue overflowed");
         return;
       default:
         unreachable(effect, "effect");
@@ -85,17 +83,18 @@ export async function bootPrimary(
 
 export async function bootBackup(
   env: Env,
-  options: { plant: Plant; history: CounterHistory },
+  options: { injectedBug: InjectedBug; history: CounterHistory },
 ): Promise<BackupState> {
   const entries = await readEntries(env.store);
   env.log.info("recovered", { entries: entries.length });
   options.history.recovered(env.name, entries);
-  const state: BackupState = { entries, plant: options.plant };
+  const state: BackupState = { entries, injectedBug: options.injectedBug };
   const transport = env.attach({
     receive({ from, message }) {
       if (message.type === "append") loop.submit({ ...message, from });
     },
-    answer: () => Promise.reject(new ClusterError("REMOTE_FAILED", "backups answer nobody")),
+    handleRequest: () =>
+      Promise.reject(new ClusterError("REMOTE_FAILED", "backups do not serve requests")),
   });
   const loop = new Loop<BackupState, BackupEvent, BackupEffect>({
     state,
@@ -110,16 +109,17 @@ export async function bootBackup(
   return state;
 }
 
-/** Requests whose answer the core will give, by number. */
-class Calls {
-  readonly #waiting = new Map<number, Waiting>();
+/** Requests that wait for a response from the state machine, by call number. */
+class PendingCalls {
+  readonly #waiting = new Map<number, PendingCall>();
   #lastCall = 0;
 
-  /** `submit` gives the call to the core, and says whether there was room. */
-  open(submit: (call: number) => boolean): Promise<Outgoing<CounterMessage>> {
+  /** `submit` passes the call to the state machine, and returns false if its queue is full. */
+  open(submit: (call: number) => boolean): Promise<OutboundMessage<CounterMessage>> {
     return new Promise((resolve, reject) => {
       this.#lastCall += 1;
-      if (this.#waiting.size >= CALLS_MAX || !submit(this.#lastCall)) reject(overloaded());
+      if (this.#waiting.size >= MAX_PENDING_CALLS || !submit(this.#lastCall))
+        reject(overloadedError());
       else this.#waiting.set(this.#lastCall, { resolve, reject });
     });
   }
@@ -130,16 +130,16 @@ class Calls {
   }
 
   refuse(call: number): void {
-    this.#waiting.get(call)?.reject(overloaded());
+    this.#waiting.get(call)?.reject(overloadedError());
     this.#waiting.delete(call);
   }
 }
 
-interface Waiting {
-  resolve(outgoing: Outgoing<CounterMessage>): void;
+interface PendingCall {
+  resolve(outgoing: OutboundMessage<CounterMessage>): void;
   reject(error: ClusterError): void;
 }
 
-function overloaded(): ClusterError {
-  return new ClusterError("OVERLOADED", "the counter takes no more calls");
+function overloadedError(): ClusterError {
+  return new ClusterError("OVERLOADED", "the counter is overloaded");
 }

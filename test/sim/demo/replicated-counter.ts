@@ -1,38 +1,39 @@
 /**
- * The simulator's own test, and an example of how to write a scenario: a counter on a primary and
- * backups that all log every increment, clients that count, and any of the faults that stay within
- * what such a log can bear.
+ * A primary-backup replicated counter. This scenario tests the simulator itself, and is an example
+ * of how to write one.
  */
 import { peerName } from "../../../cluster/base/ids.ts";
-import type { Scenario, Simulation, Workload } from "../simulation.ts";
-import { FAULTS, type Fault } from "../swarm.ts";
+import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
+import { FAULTS, type Fault } from "../engine/swarm.ts";
 import { runClient } from "./client.ts";
 import { CounterHistory } from "./counter-history.ts";
-import { counterRegistry, type Entry } from "./messages.ts";
-import type { Plant } from "./plant.ts";
+import type { InjectedBug } from "./protocol.ts";
+import { counterRegistry, type Entry } from "./protocol.ts";
 import { bootBackup, bootPrimary } from "./replica.ts";
 
-/** The log's rows have no checksums, and a row that vanished cannot be fetched from elsewhere. */
-const NOT_TOLERATED: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
+/** The log has no checksums and no repair, so it cannot tolerate corruption. */
+const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
 
-export function replicatedCounter(plant: Plant = "none"): Scenario {
+export function replicatedCounter(injectedBug: InjectedBug = "none"): Scenario {
   return {
-    name: plant === "none" ? "counter" : `counter-${plant}`,
-    about:
-      plant === "none" ? "a counter on a primary and its backups" : `the same with a bug: ${plant}`,
-    tolerates: FAULTS.filter((fault) => !NOT_TOLERATED.includes(fault)),
-    build: (simulation) => build(simulation, plant),
+    name: injectedBug === "none" ? "counter" : `counter-${injectedBug}`,
+    description:
+      injectedBug === "none"
+        ? "a counter on a primary and its backups"
+        : `the counter with the bug ${injectedBug}`,
+    tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
+    build: (simulation) => build(simulation, injectedBug),
   };
 }
 
-function build(simulation: Simulation, plant: Plant): Workload {
+function build(simulation: Simulation, injectedBug: InjectedBug): Workload {
   const network = simulation.network(counterRegistry);
   const primary = peerName("counter.0");
   const backups = namesOf("counter", 1, simulation.choose("backups", 1, 3));
   const clients = namesOf("client", 0, simulation.choose("clients", 1, 5));
   const thinkMsMean = simulation.choose("think ms", 1, 40);
-  const history = new CounterHistory((reason) => simulation.violated(reason));
-  /** Logs of the replicas that run, the primary's first. */
+  const history = new CounterHistory((reason) => simulation.reportViolation(reason));
+  /** The logs of the running replicas. */
   const logs = new Map<string, readonly Entry[]>();
   const finished = new Set<string>();
   let isOver = false;
@@ -42,7 +43,7 @@ function build(simulation: Simulation, plant: Plant): Workload {
     network,
     boot: async (env) => {
       logs.delete(env.name);
-      const state = await bootPrimary(env, { backups, plant, history });
+      const state = await bootPrimary(env, { backups, injectedBug, history });
       logs.set(env.name, state.entries);
     },
   });
@@ -52,7 +53,7 @@ function build(simulation: Simulation, plant: Plant): Workload {
       network,
       boot: async (env) => {
         logs.delete(env.name);
-        const state = await bootBackup(env, { plant, history });
+        const state = await bootBackup(env, { injectedBug, history });
         logs.set(env.name, state.entries);
       },
     });

@@ -1,33 +1,37 @@
 /** Compares the cluster with the reference model through the S3 API, in zero simulated time. */
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { mendSplit } from "../../../gateway/store/splitter.ts";
-import { assembleGateway, callerTo, usersNamed } from "../../gateway/http/assembled-gateway.ts";
-import { type ToyGateway, VERSIONED } from "../../gateway/s3/handlers/gateway-fixture.ts";
+import { recoverSplit } from "../../../gateway/store/splitter.ts";
+import {
+  assembleGateway,
+  callerTo,
+  createUserIndex,
+} from "../../gateway/http/assembled-gateway.ts";
+import { ENABLE_VERSIONING, type TestGateway } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import {
   DATA_POOL,
+  FakeClient,
+  FakeClock,
+  type FakeCluster,
   INDEX_POOL,
-  ToyClient,
-  ToyClock,
-  type ToyCluster,
-} from "../../gateway/store/toy-cluster.ts";
+} from "../../gateway/store/fake-cluster.ts";
 import { ANONYMOUS, type BucketModel, USERS, type Version } from "./access-model.ts";
 
 export const POOLS = { index: INDEX_POOL, data: DATA_POOL };
 const SETTINGS_CACHE_MS = 1_000;
 
 export function createUsers() {
-  return usersNamed(Object.fromEntries(USERS.map((user) => [user, ""])));
+  return createUserIndex(Object.fromEntries(USERS.map((user) => [user, ""])));
 }
 
 export class Auditor {
-  readonly #clock = new ToyClock();
-  readonly #gateway: ToyGateway;
-  readonly #violated: (reason: string) => void;
+  readonly #clock = new FakeClock();
+  readonly #gateway: TestGateway;
+  readonly #reportViolation: (reason: string) => void;
 
-  constructor(cluster: ToyCluster, violated: (reason: string) => void) {
-    this.#violated = violated;
+  constructor(cluster: FakeCluster, reportViolation: (reason: string) => void) {
+    this.#reportViolation = reportViolation;
     this.#gateway = assembleGateway({
-      client: new ToyClient(cluster),
+      client: new FakeClient(cluster),
       clock: this.#clock,
       log: SILENT_LOG,
       pools: POOLS,
@@ -39,7 +43,7 @@ export class Auditor {
   async createBucket({ spec: { name, owner, isVersioned } }: BucketModel): Promise<void> {
     const caller = callerTo(this.#gateway, owner);
     await caller.put(`/${name}`);
-    if (isVersioned) await caller.put(`/${name}?versioning`, VERSIONED);
+    if (isVersioned) await caller.put(`/${name}?versioning`, ENABLE_VERSIONING);
   }
 
   /** Returns the key's version IDs, newest first. Also reloads the bucket's settings. */
@@ -48,21 +52,25 @@ export class Auditor {
     key: string,
   ): Promise<readonly string[]> {
     const { buckets, client } = this.#gateway;
-    this.#clock.pass(SETTINGS_CACHE_MS);
-    // The auditor cannot wait for a split's last step, so it takes that step, as any gateway may.
+    this.#clock.advance(SETTINGS_CACHE_MS);
+    // The auditor cannot wait for a split to finish, so it finishes the split itself, as any
+    // gateway may.
     const { id: bucket, index } = await buckets.get({ tenant: "", name });
     for await (const { object, header } of index.shards()) {
-      if (header.state === "filling") await mendSplit({ client, pool: INDEX_POOL, bucket }, object);
+      if (header.state === "filling")
+        await recoverSplit({ client, pool: INDEX_POOL, bucket }, object);
     }
     const listed = await callerTo(this.#gateway, owner).get(`/${name}?versions&prefix=${key}`);
-    if (listed.status !== 200) this.#violated(`listing ${name} failed: ${listed.outcome}`);
+    if (listed.status !== 200) this.#reportViolation(`listing ${name} failed: ${listed.outcome}`);
     return listed.all("VersionId");
   }
 
   checkVersions(bucket: BucketModel, key: string, ids: readonly string[]): void {
     const expected = bucket.versionsOf(key).map(({ id }) => id);
     if (ids.join() === expected.join()) return;
-    this.#violated(`${bucket.spec.name}/${key} has versions [${ids}], expected [${expected}]`);
+    this.#reportViolation(
+      `${bucket.spec.name}/${key} has versions [${ids}], expected [${expected}]`,
+    );
   }
 
   /** Exactly the users whom the model allows can read the version, and they get its content. */
@@ -74,11 +82,11 @@ export class Auditor {
     if (version?.body === undefined) return;
     const path = `/${bucket.spec.name}/${key}?versionId=${version.id}`;
     for (const user of [ANONYMOUS, ...USERS]) {
-      const answer = await callerTo(this.#gateway, user).get(path);
-      const actual = answer.status === 200 ? answer.text : answer.outcome;
+      const response = await callerTo(this.#gateway, user).get(path);
+      const actual = response.status === 200 ? response.text : response.outcome;
       const expected = bucket.mayRead(user, version) ? version.body : "403 AccessDenied";
       if (actual !== expected)
-        this.#violated(`GET ${path} as "${user}" returned ${actual}, expected ${expected}`);
+        this.#reportViolation(`GET ${path} as "${user}" returned ${actual}, expected ${expected}`);
     }
   }
 }

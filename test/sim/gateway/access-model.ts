@@ -54,7 +54,7 @@ export interface Version {
   readonly owner: string;
   /** Undefined for a delete marker. */
   readonly body: string | undefined;
-  /** Lower bound of the true time of the write. */
+  /** Lower bound on the time of the write, without clock skew. */
   readonly writtenMs: number;
   isPublic: boolean;
   isTagged: boolean;
@@ -65,7 +65,7 @@ export interface Commit {
   readonly key: string;
   /** The key's version IDs after the commit, newest first. Supplies the ID of a new version. */
   readonly ids: readonly string[];
-  /** A true time at which the gateway had not yet sent the commit. */
+  /** A time, without clock skew, at which the gateway had not yet sent the commit. */
   readonly sinceMs: number;
 }
 
@@ -78,15 +78,15 @@ export interface BucketSpec {
 
 export class BucketModel {
   readonly spec: BucketSpec;
-  readonly #violated: (reason: string) => void;
+  readonly #reportViolation: (reason: string) => void;
   readonly #versions = new Map<string, readonly Version[]>();
   #settings: Settings = { writers: [], policy: [], rules: [] };
   /** Older settings stay in effect for writes until the change that replaced them is acknowledged. */
   readonly #replaced: { readonly settings: Settings; readonly by: Mutation }[] = [];
 
-  constructor(spec: BucketSpec, violated: (reason: string) => void) {
+  constructor(spec: BucketSpec, reportViolation: (reason: string) => void) {
     this.spec = spec;
-    this.#violated = (reason) => violated(`bucket ${spec.name}: ${reason}`);
+    this.#reportViolation = (reason) => reportViolation(`bucket ${spec.name}: ${reason}`);
   }
 
   /** Newest first. */
@@ -108,7 +108,9 @@ export class BucketModel {
     const target = this.versionsOf(key).find(({ id }) => "id" in mutation && id === mutation.id);
     const candidates = mutation.action === "configure" ? [this.#settings] : this.#inEffect();
     if (!candidates.some((settings) => this.#permits(settings, user, mutation, target))) {
-      this.#violated(`${user} committed ${JSON.stringify(mutation)} on ${key} without permission`);
+      this.#reportViolation(
+        `${user} committed ${JSON.stringify(mutation)} on ${key} without permission`,
+      );
     }
     switch (mutation.action) {
       case "put":
@@ -132,7 +134,10 @@ export class BucketModel {
     }
   }
 
-  /** Explains a difference between `commit.ids` and the model by a rule, and returns its type. */
+  /**
+   * Finds the lifecycle rule that explains the difference between `commit.ids` and the model, and
+   * returns its type.
+   */
   expire(commit: Commit, nowMs: number): Rule["type"] | undefined {
     const { key, ids } = commit;
     const versions = this.versionsOf(key);
@@ -143,7 +148,7 @@ export class BucketModel {
       .flatMap(({ rules }) => rules)
       .find((rule) => isDue(rule, versions, version, nowMs));
     if (rule === undefined)
-      this.#violated(`lifecycle expired ineligible version ${version.id} of ${key}`);
+      this.#reportViolation(`lifecycle expired ineligible version ${version.id} of ${key}`);
     if (version === versions[0] && version.body !== undefined) this.#delete(commit);
     else this.#remove(key, version);
     return rule?.type;
@@ -189,7 +194,8 @@ export class BucketModel {
     const bytes = [...this.#versions.values()]
       .flat()
       .reduce((sum, { body = "" }) => sum + body.length, 0);
-    if (bytes > quotaBytes) this.#violated(`${bytes} bytes exceed the quota of ${quotaBytes}`);
+    if (bytes > quotaBytes)
+      this.#reportViolation(`${bytes} bytes exceed the quota of ${quotaBytes}`);
   }
 
   #delete(commit: Commit): void {

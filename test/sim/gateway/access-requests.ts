@@ -7,7 +7,7 @@ import {
   randomChance,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import type { S3Answer, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
+import type { ClientResponse, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
 import {
   type Action,
   type BucketModel,
@@ -100,7 +100,7 @@ export function sendRequest(
   prng: Prng,
   caller: S3Caller,
   request: AccessRequest,
-): Promise<S3Answer> {
+): Promise<ClientResponse> {
   const { bucket, key, mutation } = request;
   const { name } = bucket.spec;
   const path = `/${name}/${key}`;
@@ -134,7 +134,7 @@ function sendSettings(
   caller: S3Caller,
   { spec: { name, owner } }: BucketModel,
   { writers, policy, rules = [] }: Partial<Settings>,
-): Promise<S3Answer> {
+): Promise<ClientResponse> {
   if (writers !== undefined) {
     const grantees = [owner, ...writers].map((user) => `id=${user}`).join(",");
     return caller.put(`/${name}?acl`, "", { "x-amz-grant-write": grantees });

@@ -8,7 +8,7 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { assert, present } from "../../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import {
@@ -25,11 +25,11 @@ import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import type { User } from "../../../gateway/users/user.ts";
 import { assembleGateway, slowCallerTo } from "../../gateway/http/assembled-gateway.ts";
-import { ToyClient, ToyCluster } from "../../gateway/store/toy-cluster.ts";
-import { pause } from "../controller/daemon.ts";
-import { WALL_START_MS } from "../incarnation.ts";
-import type { SimEnv } from "../process.ts";
-import type { Scenario, Simulation, Workload } from "../simulation.ts";
+import { FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
+import { sleep } from "../controller/daemons.ts";
+import { WALL_START_MS } from "../engine/incarnation.ts";
+import type { SimEnv } from "../engine/process.ts";
+import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
 import { Auditor, createUsers, POOLS } from "./access-auditor.ts";
 import { BucketModel, type BucketSpec, DAY_MS } from "./access-model.ts";
 import {
@@ -39,8 +39,8 @@ import {
   randomRequest,
   sendRequest,
 } from "./access-requests.ts";
-import { tried } from "./gateway-seat.ts";
-import type { ObjectPools } from "./ground.ts";
+import type { ObjectPools } from "./backend.ts";
+import { tryAction } from "./gateway-node.ts";
 
 const QUOTA_BYTES = 1.5 * MAX_BODY_BYTES;
 const BUCKETS: readonly BucketSpec[] = [
@@ -65,7 +65,7 @@ const MEAN_MS = {
 interface Origin {
   /** Undefined for a lifecycle run. */
   readonly request?: AccessRequest;
-  /** When it started, or when the request body arrived. */
+  /** When the request or lifecycle run started, or when the request body arrived. */
   sinceMs: number;
   commits: number;
 }
@@ -73,7 +73,7 @@ interface Origin {
 export function gatewayAccess(): Scenario {
   return {
     name: "gateway-access",
-    about: "permissions, quotas and lifecycle against a reference model",
+    description: "permissions, quotas and lifecycle against a reference model",
     tolerates: ["crash", "pause", "clock-drift"],
     faultyMs: { min: 8_000, max: 12_000 },
     intervalMs: { min: 4_000, max: 20_000 },
@@ -83,7 +83,7 @@ export function gatewayAccess(): Scenario {
 
 class AccessWorkload implements Workload {
   readonly #simulation: Simulation;
-  readonly #cluster: ToyCluster;
+  readonly #cluster: FakeCluster;
   readonly #auditor: Auditor;
   readonly #buckets: readonly BucketModel[];
   readonly #users = createUsers();
@@ -98,12 +98,12 @@ class AccessWorkload implements Workload {
 
   constructor(simulation: Simulation) {
     this.#simulation = simulation;
-    const violated = (reason: string): void => simulation.violated(reason);
-    this.#cluster = new ToyCluster({
+    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
+    this.#cluster = new FakeCluster({
       wallMs: () => WALL_START_MS + this.#nowMs + this.#osdOffsetMs,
     });
-    this.#auditor = new Auditor(this.#cluster, violated);
-    this.#buckets = BUCKETS.map((spec) => new BucketModel(spec, violated));
+    this.#auditor = new Auditor(this.#cluster, reportViolation);
+    this.#buckets = BUCKETS.map((spec) => new BucketModel(spec, reportViolation));
     this.#queue = Promise.all(this.#buckets.map((bucket) => this.#auditor.createBucket(bucket)));
     this.#changeUser("carol", { quota: { bytesMax: QUOTA_BYTES } });
     const clientCount = simulation.choose("clients of each gateway", 6, 10);
@@ -117,13 +117,14 @@ class AccessWorkload implements Workload {
         boot: (env) => this.#runGateway(env, buckets, clientCount),
       });
     });
-    // Lifecycle tolerates a few seconds of skew, which would be many of this scenario's days.
-    for (const gateway of gateways) gateway.jumpWall(0);
+    // Lifecycle tolerates a few seconds of clock skew, which would be many lifecycle days (DAY_MS)
+    // here.
+    for (const gateway of gateways) gateway.jumpWallClock(0);
     const skewed = gateways[simulation.choose("gateway with a bad clock (0: the OSD)", 0, 2) - 1];
     this.#every(MEAN_MS.clockJump, () => {
       const offsetMs = randomPick(simulation.prng, [0, 0, 0, -HOUR_MS, -HOUR_MS, HOUR_MS]);
       if (skewed === undefined) this.#osdOffsetMs = offsetMs;
-      else skewed.jumpWall(offsetMs);
+      else skewed.jumpWallClock(offsetMs);
     });
     this.#every(MEAN_MS.suspension, () => {
       const isSuspended = !this.#suspendedSinceMs.delete("bob");
@@ -160,10 +161,10 @@ class AccessWorkload implements Workload {
     const name = toHex(randomBytes(prng, 4));
     const assembly = { client, clock, log, name, pools: POOLS, users: this.#users };
     const gateway = { ...assembleGateway(assembly), dayMs: DAY_MS };
-    const repeat = async (meanMs: number, act: () => Promise<unknown>): Promise<void> => {
+    const repeat = async (meanMs: number, action: () => Promise<unknown>): Promise<void> => {
       while (!this.#isOver) {
-        await pause(env, Math.min(randomExponential(prng, meanMs), 4 * meanMs));
-        await act();
+        await sleep(env, Math.min(randomExponential(prng, meanMs), 4 * meanMs));
+        await action();
       }
     };
     const split = async (): Promise<void> => {
@@ -175,7 +176,7 @@ class AccessWorkload implements Workload {
     await Promise.all([
       ...Array.from({ length: clientCount }, () => repeat(MEAN_MS.request, send)),
       repeat(MEAN_MS.lifecycleRun, () => this.#runLifecycle(gateway, client)),
-      repeat(MEAN_MS.split, () => tried(env, split)),
+      repeat(MEAN_MS.split, () => tryAction(env, split)),
     ]);
     this.#activeGateways.delete(env.name);
   }
@@ -185,17 +186,17 @@ class AccessWorkload implements Workload {
     const origin = { request, sinceMs: this.#nowMs, commits: 0 };
     const caller = slowCallerTo(gateway, user, async () => {
       if (randomChance(env.prng, 0.25))
-        await pause(env, randomExponential(env.prng, MEAN_MS.slowBody));
+        await sleep(env, randomExponential(env.prng, MEAN_MS.slowBody));
       origin.sinceMs = this.#nowMs;
     });
-    const answer = await this.#origin.run(origin, () => sendRequest(env.prng, caller, request));
+    const response = await this.#origin.run(origin, () => sendRequest(env.prng, caller, request));
     // DeleteObjects reports an error in the body of a 200 response.
-    const error = answer.one("Code");
+    const error = response.one("Code");
     this.#count(error || mutation.action);
     if (error === "") bucket.acknowledge(mutation);
-    if ([400, 500].includes(answer.status) || origin.commits !== (error === "" ? 1 : 0)) {
-      this.#simulation.violated(
-        `${mutation.action} returned ${answer.outcome} after ${origin.commits} commits`,
+    if ([400, 500].includes(response.status) || origin.commits !== (error === "" ? 1 : 0)) {
+      this.#simulation.reportViolation(
+        `${mutation.action} returned ${response.outcome} after ${origin.commits} commits`,
       );
     }
   }
@@ -210,8 +211,8 @@ class AccessWorkload implements Workload {
   }
 
   #connect(env: SimEnv<never>): ObjectPools["client"] {
-    const client = new ToyClient(this.#cluster);
-    const travel = (meanMs: number) => pause(env, randomExponential(env.prng, meanMs));
+    const client = new FakeClient(this.#cluster);
+    const travel = (meanMs: number) => sleep(env, randomExponential(env.prng, meanMs));
     return {
       list: (...query) => client.list(...query),
       operate: async (at, steps, options) => {
@@ -243,7 +244,7 @@ class AccessWorkload implements Workload {
       `${bucket.spec.name}/${key} ${JSON.stringify(mutation)}`,
     );
     if ((this.#suspendedSinceMs.get(user) ?? Infinity) < sinceMs) {
-      this.#simulation.violated(`${user} committed ${mutation.action} while suspended`);
+      this.#simulation.reportViolation(`${user} committed ${mutation.action} while suspended`);
     }
     const ids = await this.#auditor.listVersions(bucket, key);
     bucket.apply(mutation, { user, key, ids, sinceMs });
@@ -267,7 +268,7 @@ class AccessWorkload implements Workload {
   }
 
   #changeUser(name: string, changes: Partial<User>): void {
-    const user = present(this.#users.byId(name), `user ${name}`);
+    const user = assertDefined(this.#users.byId(name), `user ${name}`);
     this.#users.update(new Map([[name, { ...user, ...changes }]]));
   }
 
@@ -275,12 +276,12 @@ class AccessWorkload implements Workload {
     this.#counts.set(what, (this.#counts.get(what) ?? 0) + 1);
   }
 
-  #every(meanMs: number, act: () => void): void {
+  #every(meanMs: number, action: () => void): void {
     const { scheduler, prng } = this.#simulation;
     scheduler.after(randomExponential(prng, meanMs), () => {
       if (this.#isOver) return;
-      act();
-      this.#every(meanMs, act);
+      action();
+      this.#every(meanMs, action);
     });
   }
 }

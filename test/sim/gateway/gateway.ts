@@ -1,10 +1,11 @@
 /**
- * Gateways of S3 over a whole cluster, while gateways and OSDs die and come back, their users want different things of the same few
- * keys, and the shards of the index are split all the time. What must hold:
+ * The `gateway` and `gateway-memory` scenarios. S3 clients contend for a few keys while gateways
+ * and OSDs crash, index shards split, and garbage collection runs. They check that:
  *
- * - each key's history is linearizable: reads and listings agree with what was acknowledged, and of two conditional writes that
- *   exclude each other one wins (key-history.ts);
- * - in the end every version can be read, counters are exact, and no stripe is left that nobody refers to (inventory.ts).
+ * - the history of each key is linearizable, including listings and conditional writes
+ *   (key-history.ts);
+ * - at the end, every version is readable, usage counters are exact, and no stripe has leaked
+ *   (audit.ts).
  */
 import { peerName } from "../../../cluster/base/ids.ts";
 import {
@@ -13,44 +14,51 @@ import {
   randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import type { SimEnv, Victim } from "../process.ts";
-import type { Scenario, Simulation, Workload } from "../simulation.ts";
-import type { SimStreamNetwork } from "../stream-network.ts";
-import { FAULTS, type Fault } from "../swarm.ts";
-import { runGateway, VERSIONED_BUCKET } from "./gateway-seat.ts";
-import { type Ground, MemoryCluster, WholeCluster } from "./ground.ts";
-import { takeInventory } from "./inventory.ts";
+import type { SimEnv, SimNode } from "../engine/process.ts";
+import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
+import { FAULTS, type Fault } from "../engine/swarm.ts";
+import { runAudit } from "./audit.ts";
+import { type Backend, FullCluster, MemoryCluster } from "./backend.ts";
+import { runGateway, VERSIONED_BUCKET } from "./gateway-node.ts";
 import { KeyHistory } from "./key-history.ts";
-import { FLEETING_BUCKET, type Shared } from "./user.ts";
+import { TRANSIENT_BUCKET, type WorkloadContext } from "./workload.ts";
 
-/** Damage of disks is for other scenarios. Clocks on walls may differ by a minute at most (G7), but all of them leap here. */
-const NOT_TOLERATED: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record", "wall-jump"];
+/**
+ * Other scenarios cover disk corruption. Wall clocks may differ by at most a minute (invariant G7),
+ * so this scenario moves them all together.
+ */
+const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record", "wall-jump"];
 const SCALE = {
-  tolerates: FAULTS.filter((fault) => !NOT_TOLERATED.includes(fault)),
+  tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
   faultyMs: { min: 10_000, max: 18_000 },
   intervalMs: { min: 4_000, max: 20_000 },
   driftPpm: [100, 1_000, 10_000],
 } as const;
-const PIECE_BYTES_MAX = 64 << 10;
+const MAX_SEGMENT_BYTES = 64 << 10;
 const MINUTE_MS = 60_000;
-const DEATH_MS_MEAN = 2_500;
-const AWAY_MS_MEAN = 1_500;
-const LEAP_MS_MEAN = 2_500;
-/** Longer than a gateway may be silent about what it uploads. */
-const LONG_MS = 25 * MINUTE_MS;
+const GATEWAY_FAULT_MS_MEAN = 2_500;
+const DOWNTIME_MS_MEAN = 1_500;
+const CLOCK_JUMP_MS_MEAN = 2_500;
 /**
- * Of all leaps together. An hour after the first time, stripes that were given up are deleted for good, and no gateway still writes
- * then: its clock says how long it stood still. Here no more than seconds have passed for it.
+ * Length of a long pause: more than the interval at which an upload must renew its intent (the
+ * record of an uncommitted upload).
  */
-const LEAPT_MS_MAX = 58 * MINUTE_MS;
+const LONG_PAUSE_MS = 25 * MINUTE_MS;
+/**
+ * Limit on the sum of all clock jumps. Abandoned stripes are deleted a second and last time after
+ * an hour. A real gateway would have stopped writing by then, but the jumps do not advance its
+ * monotonic clock.
+ */
+const MAX_CLOCK_OFFSET_MS = 58 * MINUTE_MS;
 
 export function gateway(): Scenario {
   return {
     ...SCALE,
     name: "gateway",
-    about: "gateways of S3 over whole clusters",
+    description: "S3 gateways on a full cluster",
     build: (simulation) =>
-      new Gateways(simulation, (streams) => new WholeCluster(simulation, streams)),
+      new GatewayWorkload(simulation, (streams) => new FullCluster(simulation, streams)),
   };
 }
 
@@ -58,45 +66,45 @@ export function gatewayInMemory(): Scenario {
   return {
     ...SCALE,
     name: "gateway-memory",
-    about: "S3 gateways on a fault-free in-memory cluster",
-    build: (simulation) => new Gateways(simulation, () => new MemoryCluster(simulation)),
+    description: "S3 gateways on a fault-free in-memory cluster",
+    build: (simulation) => new GatewayWorkload(simulation, () => new MemoryCluster(simulation)),
   };
 }
 
-class Gateways implements Workload {
+class GatewayWorkload implements Workload {
   readonly #simulation: Simulation;
   readonly #streams: SimStreamNetwork;
-  readonly #shared: Shared;
-  readonly #ground: Ground;
-  readonly #gateways: readonly Victim[];
-  readonly #inventory: Victim;
-  /** Who still changes something. */
+  readonly #context: WorkloadContext;
+  readonly #backend: Backend;
+  readonly #gateways: readonly SimNode[];
+  readonly #auditor: SimNode;
+  /** Gateways that are still issuing requests. */
   readonly #busy = new Set<string>();
-  #leaptMs = 0;
-  #isStruck = false;
+  #clockOffsetMs = 0;
+  #hasStartedFaults = false;
   #isOver = false;
   #isDone = false;
 
-  constructor(simulation: Simulation, groundOn: (streams: SimStreamNetwork) => Ground) {
+  constructor(simulation: Simulation, createBackend: (streams: SimStreamNetwork) => Backend) {
     this.#simulation = simulation;
-    const violated = (reason: string): void => simulation.violated(reason);
+    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
     this.#streams = simulation.streamNetwork({
-      pieceBytesMax: PIECE_BYTES_MAX,
-      resetsOnReturn: true,
+      maxSegmentBytes: MAX_SEGMENT_BYTES,
+      resetsOnReboot: true,
     });
-    this.#ground = groundOn(this.#streams);
+    this.#backend = createBackend(this.#streams);
     const keyCount = simulation.choose("keys", 3, 12);
-    this.#shared = {
-      buckets: ["plain", VERSIONED_BUCKET, FLEETING_BUCKET].slice(
+    this.#context = {
+      buckets: ["plain", VERSIONED_BUCKET, TRANSIENT_BUCKET].slice(
         0,
         simulation.choose("buckets", 1, 3),
       ),
       keys: Array.from({ length: keyCount }, (_, index) => `key${String.fromCharCode(97 + index)}`),
-      history: new KeyHistory(violated),
-      violated,
+      history: new KeyHistory(reportViolation),
+      reportViolation,
     };
     this.#gateways = this.#startGateways();
-    this.#inventory = this.#startInventory();
+    this.#auditor = this.#startAudit();
   }
 
   finish(): void {
@@ -108,47 +116,47 @@ class Gateways implements Workload {
   }
 
   check(): void {
-    const { history } = this.#shared;
-    const problem = history.problem();
-    if (problem !== undefined) this.#simulation.violated(problem);
+    const { history } = this.#context;
+    const problem = history.findViolation();
+    if (problem !== undefined) this.#simulation.reportViolation(problem);
     const { scheduler, trace } = this.#simulation;
     const done = Array.from(history.counts, ([what, count]) => `${count} ${what}`).join(", ");
     trace.record(scheduler.nowMs, "sim", "done", done);
   }
 
-  #startGateways(): readonly Victim[] {
+  #startGateways(): readonly SimNode[] {
     const simulation = this.#simulation;
     const gatewayCount = simulation.choose("gateways", 2, 4);
-    const userCount = simulation.choose("users of each", 2, 6);
+    const clientCount = simulation.choose("clients per gateway", 2, 6);
     const perSecond = simulation.choose("requests / s", 20, 80);
     const options = {
-      ...this.#shared,
-      ground: this.#ground,
-      userCount,
-      thinkMsMean: (1_000 * gatewayCount * userCount) / perSecond,
+      ...this.#context,
+      backend: this.#backend,
+      clientCount,
+      thinkMsMean: (1_000 * gatewayCount * clientCount) / perSecond,
       collectMsMean: 10_000 / simulation.choose("collections / 10 s", 2, 20),
       splitMsMean: 10_000 / simulation.choose("splits / 10 s", 2, 20),
-      serves: () => this.#startHardships(),
+      onReady: () => this.#startFaults(),
       isOver: () => this.#isOver,
     };
     return Array.from({ length: gatewayCount }, (_, index) =>
-      this.#start(`client.gateway${index + 1}`, (env, rests) =>
-        runGateway(env, { ...options, rests }),
+      this.#start(`client.gateway${index + 1}`, (env, onFinished) =>
+        runGateway(env, { ...options, onFinished }),
       ),
     );
   }
 
-  #startInventory(): Victim {
+  #startAudit(): SimNode {
     const boot = (env: SimEnv<never>): Promise<void> =>
-      takeInventory(env, {
-        ...this.#shared,
-        ground: this.#ground,
-        whyNotYet: () => {
-          if (!this.#isOver) return "the faults go on";
+      runAudit(env, {
+        ...this.#context,
+        backend: this.#backend,
+        whyBusy: () => {
+          if (!this.#isOver) return "faults are still being injected";
           const [busy] = this.#busy;
           return busy && `${busy} has not finished`;
         },
-        leap: (durationMs) => this.#leap(durationMs),
+        jumpClocks: (durationMs) => this.#jumpClocks(durationMs),
         done: () => {
           this.#isDone = true;
         },
@@ -157,59 +165,62 @@ class Gateways implements Workload {
     return this.#simulation.process<never>({ name, streams: this.#streams, boot });
   }
 
-  /** When there is something to lose. */
-  #startHardships(): void {
-    if (this.#isStruck) return;
-    this.#isStruck = true;
-    this.#later(DEATH_MS_MEAN, this.#strikeGateway);
-    this.#later(LEAP_MS_MEAN, this.#leapSomewhere);
+  /** Starts this scenario's own faults, once the buckets exist. */
+  #startFaults(): void {
+    if (this.#hasStartedFaults) return;
+    this.#hasStartedFaults = true;
+    this.#afterRandomDelay(GATEWAY_FAULT_MS_MEAN, this.#injectGatewayFault);
+    this.#afterRandomDelay(CLOCK_JUMP_MS_MEAN, this.#injectClockJump);
     const names = this.#gateways.map(({ name }) => name);
-    this.#ground.strike(names, () => this.#isOver);
+    this.#backend.startFaults(names, () => this.#isOver);
   }
 
-  /** It dies, or stands still and goes on as if nothing had been. */
-  readonly #strikeGateway = (): void => {
+  /** Crashes or pauses a random gateway. */
+  readonly #injectGatewayFault = (): void => {
     const { prng, scheduler } = this.#simulation;
-    const victim = randomPick(prng, this.#gateways);
-    const isDeath = randomChance(prng, 0.6);
-    if (isDeath) victim.crash(randomChance(prng, 0.5) ? "reset" : "silence");
+    const node = randomPick(prng, this.#gateways);
+    const isCrash = randomChance(prng, 0.6);
+    if (isCrash) node.crash(randomChance(prng, 0.5) ? "reset" : "silence");
     else {
-      victim.stop();
-      // It was stopped for longer than anybody waits for it.
-      if (randomChance(prng, 0.5)) this.#leapAhead(LONG_MS);
+      node.stop();
+      // Make the pause long enough for the intents of the gateway's uploads to expire.
+      if (randomChance(prng, 0.5)) this.#jumpClocksWithinLimit(LONG_PAUSE_MS);
     }
-    scheduler.after(randomExponential(prng, AWAY_MS_MEAN), () => {
-      if (isDeath) victim.start();
-      else victim.resume();
+    scheduler.after(randomExponential(prng, DOWNTIME_MS_MEAN), () => {
+      if (isCrash) node.start();
+      else node.resume();
     });
-    this.#later(DEATH_MS_MEAN, this.#strikeGateway);
+    this.#afterRandomDelay(GATEWAY_FAULT_MS_MEAN, this.#injectGatewayFault);
   };
 
-  /** So that what takes minutes happens: uploads are given up, splits, and what was deleted. */
-  readonly #leapSomewhere = (): void => {
-    this.#leapAhead(randomBetween(this.#simulation.prng, 1, 15) * MINUTE_MS);
-    this.#later(LEAP_MS_MEAN, this.#leapSomewhere);
+  /** Advances wall time, to trigger the timeouts for uploads, splits and deferred deletes. */
+  readonly #injectClockJump = (): void => {
+    this.#jumpClocksWithinLimit(randomBetween(this.#simulation.prng, 1, 15) * MINUTE_MS);
+    this.#afterRandomDelay(CLOCK_JUMP_MS_MEAN, this.#injectClockJump);
   };
 
-  #leapAhead(durationMs: number): void {
-    if (this.#leaptMs + durationMs <= LEAPT_MS_MAX) this.#leap(durationMs);
+  #jumpClocksWithinLimit(durationMs: number): void {
+    if (this.#clockOffsetMs + durationMs <= MAX_CLOCK_OFFSET_MS) this.#jumpClocks(durationMs);
   }
 
-  #leap(durationMs: number): void {
-    this.#leaptMs += durationMs;
-    this.#ground.setWall(this.#leaptMs);
-    for (const victim of [...this.#gateways, this.#inventory]) victim.jumpWall(this.#leaptMs);
+  #jumpClocks(durationMs: number): void {
+    this.#clockOffsetMs += durationMs;
+    this.#backend.setClockOffset(this.#clockOffsetMs);
+    for (const node of [...this.#gateways, this.#auditor]) node.jumpWallClock(this.#clockOffsetMs);
   }
 
-  #later(meanMs: number, callback: () => void): void {
+  #afterRandomDelay(meanMs: number, callback: () => void): void {
     const { scheduler, prng } = this.#simulation;
     scheduler.after(randomExponential(prng, meanMs), () => {
       if (!this.#isOver) callback();
     });
   }
 
-  /** A process that the end has to wait for. */
-  #start(text: string, run: (env: SimEnv<never>, rests: () => void) => Promise<void>): Victim {
+  /** Starts a process that must finish before the audit begins. */
+  #start(
+    text: string,
+    run: (env: SimEnv<never>, onFinished: () => void) => Promise<void>,
+  ): SimNode {
     const name = peerName(text);
     this.#busy.add(name);
     const boot = async (env: SimEnv<never>): Promise<void> => {

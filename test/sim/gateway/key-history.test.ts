@@ -21,26 +21,26 @@ const found = (name: string, etag = `of ${name}`): KeyOutcome => ({
   write: name,
 });
 
-/** What is asked at once, each with its outcome, or undefined if there was none. */
+/** Concurrent operations with their outcomes. Undefined means that the outcome is unknown. */
 type Group = readonly (readonly [KeyOperation, KeyOutcome | undefined])[];
 
-function problemIn(groups: readonly Group[]): string | undefined {
+function findViolation(groups: readonly Group[]): string | undefined {
   const violations: string[] = [];
   const history = new KeyHistory((reason) => violations.push(reason));
   for (const group of groups) {
-    const calls = group.map(([operation], at) => history.called(`${at}`, "/bucket/key", operation));
+    const calls = group.map(([operation], at) => history.invoke(`${at}`, "/bucket/key", operation));
     for (const [at, [operation, outcome]] of group.entries()) {
-      if (operation.type === "write") history.wrote(operation.write, `of ${operation.write}`);
-      if (outcome === undefined) history.lost(calls[at] as number);
-      else history.answered(calls[at] as number, outcome);
+      if (operation.type === "write") history.recordEtag(operation.write, `of ${operation.write}`);
+      if (outcome === undefined) history.unknown(calls[at] as number);
+      else history.complete(calls[at] as number, outcome);
     }
   }
-  return violations[0] ?? history.problem();
+  return violations[0] ?? history.findViolation();
 }
 
-const POSSIBLE: readonly (readonly [string, readonly Group[]])[] = [
+const VALID: readonly (readonly [string, readonly Group[]])[] = [
   [
-    "one of two new objects",
+    "two concurrent creates with one winner",
     [
       [
         [writeNew("a"), DONE],
@@ -49,17 +49,17 @@ const POSSIBLE: readonly (readonly [string, readonly Group[]])[] = [
       [[READ, found("a")]],
     ],
   ],
-  ["a write without an answer that happened", [[[write("a"), undefined]], [[READ, found("a")]]]],
-  ["a write without an answer that did not", [[[write("a"), undefined]], [[READ, NOTHING]]]],
+  ["an unknown write that took effect", [[[write("a"), undefined]], [[READ, found("a")]]]],
+  ["an unknown write that did not take effect", [[[write("a"), undefined]], [[READ, NOTHING]]]],
 ];
 
-test.each(POSSIBLE)("%s can be", (_, groups) => {
-  expect(problemIn(groups)).toBeUndefined();
+test.each(VALID)("accepts %s", (_, groups) => {
+  expect(findViolation(groups)).toBeUndefined();
 });
 
-const IMPOSSIBLE: readonly (readonly [string, readonly Group[]])[] = [
+const INVALID: readonly (readonly [string, readonly Group[]])[] = [
   [
-    "two new objects at once",
+    "two concurrent creates that both succeed",
     [
       [
         [writeNew("a"), DONE],
@@ -67,12 +67,12 @@ const IMPOSSIBLE: readonly (readonly [string, readonly Group[]])[] = [
       ],
     ],
   ],
-  ["a refusal where nothing was", [[[writeNew("a"), REFUSED]]]],
-  ["an acknowledged write that is not there", [[[write("a"), DONE]], [[READ, NOTHING]]]],
-  ["what was replaced", [[[write("a"), DONE]], [[write("b"), DONE]], [[READ, found("a")]]]],
-  ["an object with other bytes", [[[write("a"), DONE]], [[READ, found("a", "of b")]]]],
+  ["a create that fails although the key is absent", [[[writeNew("a"), REFUSED]]]],
+  ["a lost acknowledged write", [[[write("a"), DONE]], [[READ, NOTHING]]]],
+  ["a stale read", [[[write("a"), DONE]], [[write("b"), DONE]], [[READ, found("a")]]]],
+  ["an object with the wrong ETag", [[[write("a"), DONE]], [[READ, found("a", "of b")]]]],
 ];
 
-test.each(IMPOSSIBLE)("%s cannot be", (_, groups) => {
-  expect(problemIn(groups)).toBeDefined();
+test.each(INVALID)("rejects %s", (_, groups) => {
+  expect(findViolation(groups)).toBeDefined();
 });

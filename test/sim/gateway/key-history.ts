@@ -1,17 +1,17 @@
 /**
- * What users of S3 asked of keys and were told, and whether it can be true: each key's history is linearizable. So of two who
- * write under one condition one wins, what was acknowledged is there, and reads and listings agree with it.
+ * Records S3 operations and checks that the history of each key is linearizable, including listings
+ * and conditional writes.
  *
- * Each write has a name of its own, which the object carries. Of a copy that nobody was told of, only a later read says what bytes it
- * has.
+ * Each write has a unique ID, which is stored in the object's metadata. If a copy's response is
+ * lost, its ETag is unknown until a later read returns it.
  */
 import { checkLinearizable, History, type Model } from "../checker/linearizability.ts";
 
-/** Histories that can be explained need some per operation. */
-const CONFIGURATIONS_MAX = 100_000;
+/** Search limit. Valid histories need only a few configurations per operation. */
+const MAX_CONFIGURATIONS = 100_000;
 
 export interface KeyCondition {
-  /** "*": there must be no object. */
+  /** "absent" is `If-None-Match: *`, and "match" is `If-Match`. */
   readonly type: "absent" | "match";
   readonly etag: string;
 }
@@ -21,12 +21,12 @@ export type KeyOperation =
   | { readonly type: "delete" }
   | { readonly type: "read" };
 
-type Refusal = "404 NoSuchKey" | "412 PreconditionFailed";
+type ConditionError = "404 NoSuchKey" | "412 PreconditionFailed";
 
 export type KeyOutcome =
   | { readonly type: "done" }
-  | { readonly type: "refused"; readonly outcome: Refusal }
-  /** A listing shows no more than the etag; who copied it heard that of the copy. */
+  | { readonly type: "refused"; readonly outcome: ConditionError }
+  /** Listings return only the ETag. With `isCopied`, it is the ETag that CopyObject returned. */
   | {
       readonly type: "found";
       readonly etag: string;
@@ -35,58 +35,61 @@ export type KeyOutcome =
     }
   | { readonly type: "nothing" };
 
-const NOTHING = "";
+const ABSENT = "";
 
 export class KeyHistory {
   readonly #history = new History<KeyOperation, KeyOutcome>();
-  /** By the name of the write. */
+  /** ETags by write ID. */
   readonly #etags = new Map<string, string>();
-  /** Of copies, where that is another one: they are whole, whatever parts the object came in. */
+  /**
+   * The ETag of a copy, where it differs from the source's: a copy of a multipart object has a
+   * single part.
+   */
   readonly #copiedEtags = new Map<string, string>();
   readonly #versions = new Map<string, string[]>();
-  readonly #violated: (reason: string) => void;
+  readonly #reportViolation: (reason: string) => void;
   readonly counts = new Map<string, number>();
 
-  constructor(violated: (reason: string) => void) {
-    this.#violated = violated;
+  constructor(reportViolation: (reason: string) => void) {
+    this.#reportViolation = reportViolation;
   }
 
-  called(client: string, key: string, operation: KeyOperation): number {
+  invoke(client: string, key: string, operation: KeyOperation): number {
     this.count(operation.type);
     return this.#history.invoke({ client, key, operation });
   }
 
-  answered(call: number, outcome: KeyOutcome): void {
+  complete(call: number, outcome: KeyOutcome): void {
     if (outcome.type === "refused") this.count(outcome.outcome);
     if (outcome.type === "found" && outcome.write !== undefined) {
-      this.wrote(outcome.write, outcome.etag);
+      this.recordEtag(outcome.write, outcome.etag);
     }
     this.#history.complete(call, outcome);
   }
 
-  /** It may have happened, or still happen. */
-  lost(call: number): void {
+  /** Ends an operation that may take effect at any later time, or never. */
+  unknown(call: number): void {
     this.count("unknown");
     this.#history.unknown(call);
   }
 
-  /** It changed nothing, and says nothing. */
-  failed(call: number): void {
+  /** Removes an operation that had no effect and returned no information. */
+  discard(call: number): void {
     this.#history.discard(call);
   }
 
-  /** What its bytes are, and what a copy of them has for an etag. */
-  wrote(write: string, etag: string, copied = etag): void {
+  /** Records the ETag of a write, and the ETag that a copy of it would have. */
+  recordEtag(write: string, etag: string, copied = etag): void {
     if (copied !== etag) this.#copiedEtags.set(write, copied);
     const known = this.#etags.get(write);
     if (known !== undefined && known !== etag) {
-      this.#violated(`the object of ${write} was ${known}, and is ${etag}`);
+      this.#reportViolation(`the ETag of write ${write} changed from ${known} to ${etag}`);
     }
     this.#etags.set(write, etag);
   }
 
-  /** A version that will never be deleted was acknowledged. */
-  made(bucket: string, version: string): void {
+  /** Records an acknowledged version, which must still exist at the end. */
+  recordVersion(bucket: string, version: string): void {
     const versions = this.#versions.get(bucket) ?? [];
     this.#versions.set(bucket, versions);
     versions.push(version);
@@ -100,19 +103,19 @@ export class KeyHistory {
     this.counts.set(what, (this.counts.get(what) ?? 0) + 1);
   }
 
-  problem(): string | undefined {
-    const verdict = checkLinearizable(this.#history, this.#model, CONFIGURATIONS_MAX);
+  findViolation(): string | undefined {
+    const verdict = checkLinearizable(this.#history, this.#model, MAX_CONFIGURATIONS);
     return verdict.ok ? undefined : `${verdict.code}: ${verdict.explanation}`;
   }
 
   readonly #model: Model<string, KeyOperation, KeyOutcome> = {
-    initial: NOTHING,
+    initial: ABSENT,
     step: (state, operation, outcome) => {
-      if (operation.type === "delete") return [NOTHING];
-      if (operation.type === "read") return this.#isSeen(state, outcome) ? [state] : [];
-      const refusal = this.#refusalOf(state, operation.condition);
-      if (outcome?.type === "refused") return refusal.includes(outcome.outcome) ? [state] : [];
-      return refusal.includes(undefined) ? [operation.write] : [];
+      if (operation.type === "delete") return [ABSENT];
+      if (operation.type === "read") return this.#matchesRead(state, outcome) ? [state] : [];
+      const errors = this.#conditionErrors(state, operation.condition);
+      if (outcome?.type === "refused") return errors.includes(outcome.outcome) ? [state] : [];
+      return errors.includes(undefined) ? [operation.write] : [];
     },
     isReadOnly: ({ type }, outcome) => type === "read" || outcome?.type === "refused",
     stateKey: (state) => state,
@@ -124,24 +127,27 @@ export class KeyHistory {
     describeOutcome: (outcome) => Object.values(outcome).join(" "),
   };
 
-  #isSeen(state: string, outcome: KeyOutcome | undefined): boolean {
-    if (outcome?.type !== "found") return state === NOTHING;
+  #matchesRead(state: string, outcome: KeyOutcome | undefined): boolean {
+    if (outcome?.type !== "found") return state === ABSENT;
     const { etag, write = state, isCopied } = outcome;
     if (isCopied && this.#copiedEtags.has(state)) return this.#copiedEtags.get(state) === etag;
-    return state !== NOTHING && write === state && this.#mayBe(state, etag);
+    return state !== ABSENT && write === state && this.#mayHaveEtag(state, etag);
   }
 
-  /** Undefined: it is done. */
-  #refusalOf(state: string, condition: KeyCondition | undefined): readonly (Refusal | undefined)[] {
+  /** Returns the possible errors of a conditional write. Undefined stands for success. */
+  #conditionErrors(
+    state: string,
+    condition: KeyCondition | undefined,
+  ): readonly (ConditionError | undefined)[] {
     if (condition === undefined) return [undefined];
     if (condition.type === "absent")
-      return [state === NOTHING ? undefined : "412 PreconditionFailed"];
-    if (state === NOTHING) return ["404 NoSuchKey"];
+      return [state === ABSENT ? undefined : "412 PreconditionFailed"];
+    if (state === ABSENT) return ["404 NoSuchKey"];
     if (!this.#etags.has(state)) return [undefined, "412 PreconditionFailed"];
-    return [this.#mayBe(state, condition.etag) ? undefined : "412 PreconditionFailed"];
+    return [this.#mayHaveEtag(state, condition.etag) ? undefined : "412 PreconditionFailed"];
   }
 
-  #mayBe(write: string, etag: string): boolean {
+  #mayHaveEtag(write: string, etag: string): boolean {
     return (this.#etags.get(write) ?? etag) === etag;
   }
 }

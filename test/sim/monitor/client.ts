@@ -1,6 +1,6 @@
 /**
- * A client of the simulated ensemble: session after session, each with a few random requests at a time. It writes down
- * what it asked for and what it was told; the checkers of the scenario judge that.
+ * Workload of the `monitors` scenario. A client opens a series of sessions, runs concurrent random
+ * operations in each, and records the results for the checkers.
  */
 import { isClusterError } from "../../../cluster/base/error.ts";
 import {
@@ -12,85 +12,89 @@ import {
 } from "../../../cluster/base/prng.ts";
 import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { StatusListener } from "../../../cluster/zookeeper/client/status-feed.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/zookeeper-error.ts";
-import type { SimEnv } from "../process.ts";
-import { ACTS, type Act, DIRECTORIES } from "./acts.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
+import type { SimEnv } from "../engine/process.ts";
+import type { ClientHistory } from "./client-history.ts";
 import { MAX_SESSION_TIMEOUT_MS, MIN_SESSION_TIMEOUT_MS } from "./member.ts";
-import { Promises } from "./promises.ts";
-import type { Visit } from "./visit.ts";
+import type { ClientSession } from "./operations.ts";
+import { DIRECTORIES, OPERATIONS, type Operation } from "./operations.ts";
+import { WatchChecker } from "./watch-checker.ts";
 import { WireTap } from "./wire-tap.ts";
-import type { Witness } from "./witness.ts";
 
 export interface ClientOptions {
   readonly servers: string;
   readonly thinkMsMean: number;
   readonly workers: number;
-  readonly witness: Witness;
+  readonly history: ClientHistory;
   readonly isOver: () => boolean;
-  /** Its session is to stay, and it is at rest. */
-  readonly rests: (client: ZooKeeperClient) => void;
+  /** Called when the client has finished. Its last session stays open. */
+  readonly onFinished: (client: ZooKeeperClient) => void;
 }
 
-const VISIT_MS_MEAN = 4_000;
+const SESSION_MS_MEAN = 4_000;
 
 export async function runClient(env: SimEnv<never>, options: ClientOptions): Promise<void> {
-  const { witness, isOver } = options;
-  const life = randomU32(env.prng);
+  const { history, isOver } = options;
+  const incarnation = randomU32(env.prng);
   for (let number = 1; ; number++) {
-    const name = `${env.name}.${life.toString(36)}.${number}`;
-    const promises = new Promises(name, witness.journal, witness.violated);
-    const tap = new WireTap(env.streams, promises);
+    const name = `${env.name}.${incarnation.toString(36)}.${number}`;
+    const watchChecker = new WatchChecker(name, history.appliedLog, history.reportViolation);
+    const tap = new WireTap(env.streams, watchChecker);
     const client = new ZooKeeperClient({
       servers: options.servers,
       network: tap,
       clock: env.clock,
       seed: randomU32(env.prng),
       sessionTimeoutMs: randomBetween(env.prng, MIN_SESSION_TIMEOUT_MS, MAX_SESSION_TIMEOUT_MS),
-      onStatus: traced(env),
+      onStatus: logStatus(env),
     });
-    const visit = makeVisit(env, { client, tap, witness, name });
-    await work(visit, options);
-    witness.eventCount += promises.eventCount;
+    const session = createSession(env, { client, tap, history, name });
+    await runWorker(session, options);
+    history.eventCount += watchChecker.eventCount;
     if (isOver() && client.status === "connected") {
-      options.rests(client);
+      options.onFinished(client);
       return;
     }
-    await leave(visit);
+    await endSession(session);
   }
 }
 
-async function work(visit: Visit, { workers, thinkMsMean, isOver }: ClientOptions): Promise<void> {
-  const { env, client } = visit;
-  let isLeaving = false;
-  const timer = env.clock.after(randomExponential(env.prng, VISIT_MS_MEAN), () => {
-    isLeaving = true;
+async function runWorker(
+  session: ClientSession,
+  { workers, thinkMsMean, isOver }: ClientOptions,
+): Promise<void> {
+  const { env, client } = session;
+  let isEnding = false;
+  const timer = env.clock.after(randomExponential(env.prng, SESSION_MS_MEAN), () => {
+    isEnding = true;
   });
-  const isDone = (): boolean => isLeaving || isOver() || isEnded(client);
+  const isDone = (): boolean => isEnding || isOver() || isEnded(client);
   const loop = async (): Promise<void> => {
     while (!isDone()) {
-      await attempt(visit, randomPick(env.prng, ACTS));
-      await visit.sleep(thinkMsMean);
+      await tryOperation(session, randomPick(env.prng, OPERATIONS));
+      await session.sleep(thinkMsMean);
     }
   };
-  await attempt(visit, makeDirectories);
+  await tryOperation(session, makeDirectories);
   await Promise.all(Array.from({ length: workers }, loop));
   timer.cancel();
   if (!isOver()) return;
-  // A session in doubt is known again when something is answered, or it is over.
-  while (!isEnded(client) && !(await attempt(visit, confirmEphemerals))) await visit.sleep(50);
+  // Retry until a response confirms the session or it expires.
+  while (!isEnded(client) && !(await tryOperation(session, confirmEphemerals)))
+    await session.sleep(50);
 }
 
-/** Most sessions are closed; some clients just go, and their sessions have to expire. */
-async function leave({ env, client, tap, witness, name }: Visit): Promise<void> {
-  witness.lock.released(name);
-  if (!isEnded(client) && randomChance(env.prng, 0.4)) tap.shut();
+/** Closes the session, or abandons it so that it has to expire. */
+async function endSession({ env, client, tap, history, name }: ClientSession): Promise<void> {
+  history.lock.released(name);
+  if (!isEnded(client) && randomChance(env.prng, 0.4)) tap.abandon();
   await client.close();
 }
 
-/** False if it came to nothing, for a reason that may pass. */
-async function attempt(visit: Visit, act: Act): Promise<boolean> {
+/** Returns false if the operation failed with a cluster or ZooKeeper error. */
+async function tryOperation(session: ClientSession, operation: Operation): Promise<boolean> {
   try {
-    await act(visit);
+    await operation(session);
     return true;
   } catch (error) {
     if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
@@ -98,7 +102,7 @@ async function attempt(visit: Visit, act: Act): Promise<boolean> {
   }
 }
 
-async function makeDirectories({ client }: Visit): Promise<void> {
+async function makeDirectories({ client }: ClientSession): Promise<void> {
   for (const path of DIRECTORIES) {
     try {
       await client.create(path);
@@ -108,11 +112,12 @@ async function makeDirectories({ client }: Visit): Promise<void> {
   }
 }
 
-/** Every node that it was told it has, it has. */
-async function confirmEphemerals({ client, witness, name }: Visit): Promise<void> {
+/** Checks that every ephemeral znode acknowledged to this session still exists. */
+async function confirmEphemerals({ client, history, name }: ClientSession): Promise<void> {
   const present = new Set(await client.getEphemerals("/eph"));
-  for (const path of witness.ephemeralsOf(name)) {
-    if (!present.has(path)) witness.violated(`${name} has a session, and ${path} is gone`);
+  for (const path of history.ephemeralsOf(name)) {
+    if (!present.has(path))
+      history.reportViolation(`${path} is gone although the session of ${name} is alive`);
   }
 }
 
@@ -120,14 +125,14 @@ function isEnded({ status }: ZooKeeperClient): boolean {
   return status === "expired" || status === "closed" || status === "authFailed";
 }
 
-function traced(env: SimEnv<never>): StatusListener {
+function logStatus(env: SimEnv<never>): StatusListener {
   return ({ status, reason }) => env.log.debug(status, { reason });
 }
 
-function makeVisit(
+function createSession(
   env: SimEnv<never>,
-  rest: Pick<Visit, "client" | "tap" | "witness" | "name">,
-): Visit {
+  rest: Pick<ClientSession, "client" | "tap" | "history" | "name">,
+): ClientSession {
   let count = 0;
   return {
     env,

@@ -1,21 +1,21 @@
 /**
- * Members lose their disks, one at a time, as M1 allows: a disk is replaced by an empty one, or a bit on it turns and the
- * member, which then refuses to start, is emptied as `kelp monitor rejoin` does. The next one may lose its own when all
- * others have heard that the last is an acceptor again.
+ * Destroys monitor disks one at a time, within the limits of invariant M1. A disk is either wiped
+ * or corrupted. If the monitor detects the corruption, its store is wiped, as `kelp monitor rejoin`
+ * does. The next fault waits until all peers know that the member is an acceptor again.
  */
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
 import type { MonitorState } from "../../../monitor/core/monitor-state.ts";
 import type { NodeId } from "../../../monitor/paxos/state.ts";
-import type { Victim } from "../process.ts";
-import type { Simulation } from "../simulation.ts";
+import type { SimNode } from "../engine/process.ts";
+import type { Simulation } from "../engine/simulation.ts";
 
 const LOSS_MS_MEAN = 1_500;
 const REPLACEMENT_MS_MEAN = 300;
 
-export class DiskLoss {
+export class DiskLossNemesis {
   readonly #simulation: Simulation;
-  readonly #members: ReadonlyMap<NodeId, Victim>;
+  readonly #members: ReadonlyMap<NodeId, SimNode>;
   readonly #stateOf: (node: NodeId) => MonitorState | undefined;
   readonly #isOver: () => boolean;
   readonly #crashed: (node: NodeId) => void;
@@ -24,7 +24,7 @@ export class DiskLoss {
 
   constructor(options: {
     readonly simulation: Simulation;
-    readonly members: ReadonlyMap<NodeId, Victim>;
+    readonly members: ReadonlyMap<NodeId, SimNode>;
     readonly stateOf: (node: NodeId) => MonitorState | undefined;
     readonly isOver: () => boolean;
     readonly crashed: (node: NodeId) => void;
@@ -38,70 +38,75 @@ export class DiskLoss {
     this.#wiped = options.wiped;
   }
 
-  plan(): void {
+  schedule(): void {
     const { prng, scheduler } = this.#simulation;
     scheduler.after(randomExponential(prng, LOSS_MS_MEAN), () => {
       if (this.#isOver()) return;
-      this.#strike(randomPick(prng, [...this.#members.keys()]));
-      this.plan();
+      this.#inject(randomPick(prng, [...this.#members.keys()]));
+      this.schedule();
     });
   }
 
-  /** Its store is damaged and it will not start: the operator empties it. Nobody else's may be. */
-  refused(node: NodeId, error: unknown): void {
+  /** Wipes a store that failed its checksums. Corruption on any other member is a violation. */
+  onCorruptStore(node: NodeId, error: unknown): void {
     if (this.#lost !== node) {
       const reason = error instanceof Error ? error.message : String(error);
-      this.#simulation.violated(`mon.${node} refuses a disk that nobody damaged: ${reason}`);
+      this.#simulation.reportViolation(
+        `mon.${node} reports corruption on a healthy disk: ${reason}`,
+      );
     }
-    this.#empty(node);
+    this.#wipe(node);
   }
 
-  #strike(node: NodeId): void {
+  #inject(node: NodeId): void {
     const nodes = [...this.#members.keys()];
     const isAllowed =
       this.#lost === undefined
-        ? nodes.every((each) => this.#isKnown(each))
-        : this.#isKnown(this.#lost);
+        ? nodes.every((each) => this.#isKnownAcceptor(each))
+        : this.#isKnownAcceptor(this.#lost);
     if (!isAllowed) return;
     this.#lost = node;
-    const victim = this.#processOf(node);
-    const turnsBit = randomChance(this.#simulation.prng, 0.5) && victim.disk.rotValue();
-    if (turnsBit) {
-      victim.crash("reset");
+    const process = this.#processOf(node);
+    const isCorrupted = randomChance(this.#simulation.prng, 0.5) && process.disk.rotValue();
+    if (isCorrupted) {
+      process.crash("reset");
       this.#crashed(node);
-      this.#startLater(victim);
+      this.#startLater(process);
     } else {
-      this.#empty(node);
+      this.#wipe(node);
     }
   }
 
-  #empty(node: NodeId): void {
-    const victim = this.#processOf(node);
-    victim.crash("reset");
+  #wipe(node: NodeId): void {
+    const process = this.#processOf(node);
+    process.crash("reset");
     this.#crashed(node);
-    victim.disk.wipe();
+    process.disk.wipe();
     this.#wiped(node);
-    this.#startLater(victim);
+    this.#startLater(process);
   }
 
-  #startLater(victim: Victim): void {
+  #startLater(process: SimNode): void {
     const { prng, scheduler } = this.#simulation;
-    scheduler.after(randomExponential(prng, REPLACEMENT_MS_MEAN), () => victim.start());
+    scheduler.after(randomExponential(prng, REPLACEMENT_MS_MEAN), () => process.start());
   }
 
-  #processOf(node: NodeId): Victim {
-    return present(this.#members.get(node), "a member");
+  #processOf(node: NodeId): SimNode {
+    return assertDefined(this.#members.get(node), "a member");
   }
 
-  /** All others have heard from its present life that it is an acceptor, so that is durable. */
-  #isKnown(node: NodeId): boolean {
+  /**
+   * True once all peers know that this incarnation is an acceptor, which implies that the state is
+   * durable.
+   */
+  #isKnownAcceptor(node: NodeId): boolean {
     const state = this.#stateOf(node);
     if (state === undefined) return false;
-    const { life } = state.replica.consensus;
+    const { incarnation } = state.replica.consensus;
     return [...this.#members.keys()].every((other) => {
       if (other === node) return true;
-      const heard = this.#stateOf(other)?.replica.consensus.heard.get(node);
-      return heard?.life === life && heard.standing === "acceptor";
+      const peer = this.#stateOf(other)?.replica.consensus.peers.get(node);
+      return peer?.incarnation === incarnation && peer.memberState === "acceptor";
     });
   }
 }

@@ -1,33 +1,39 @@
-/** A whole monitor of a simulation: the production shell, client port and sealed store, in a simulated process. */
-import { present } from "../../../cluster/base/assert.ts";
+/**
+ * Runs a production monitor, with its client port and checksummed store, in a simulated process.
+ */
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import { randomBytes, randomInt } from "../../../cluster/base/prng.ts";
-import { openSealedStore } from "../../../cluster/kv/checksummed-store.ts";
-import { withoutSeal } from "../../../cluster/kv/row-checksum.ts";
+import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
+import { stripChecksum } from "../../../cluster/kv/row-checksum.ts";
 import type { Transport } from "../../../cluster/net/transport.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MonitorState } from "../../../monitor/core/monitor-state.ts";
 import { ClientPort } from "../../../monitor/daemon/client-port.ts";
-import { Monitor, nameOf, REJOIN } from "../../../monitor/daemon/monitor.ts";
+import { Monitor, monitorName } from "../../../monitor/daemon/monitor.ts";
 import type { MonitorMessage } from "../../../monitor/message/registry.ts";
 import type { NodeId } from "../../../monitor/paxos/state.ts";
-import { META_KEY, metaRow } from "../../../monitor/tree/rows.ts";
+import { REJOIN_HINT } from "../../../monitor/replica/storage.ts";
+import { META_KEY, metaRecord } from "../../../monitor/tree/snapshot.ts";
 import type { ServerState } from "../../../monitor/zookeeper/server-state.ts";
+import type { SimEnv } from "../engine/process.ts";
 import type { DiskFormat } from "../paxos/acceptor-disk.ts";
-import type { SimEnv } from "../process.ts";
-import type { Journal } from "./journal.ts";
+import type { AppliedLog } from "./applied-log.ts";
 
-export const CLIENT_PORT = 2181;
-/** Short, so that sessions end within a simulation; a third of it is longer than an election takes. */
+const CLIENT_PORT = 2181;
+/**
+ * Minimum session timeout. It is short enough for sessions to expire within a run, while a third of
+ * it (the quorum lease) still exceeds the election time.
+ */
 export const MIN_SESSION_TIMEOUT_MS = 1_500;
 export const MAX_SESSION_TIMEOUT_MS = 6_000;
 const RANDOM_BOUND = 2 ** 52;
 
 export const MONITOR_FORMAT: DiskFormat = {
-  unwrap: withoutSeal,
+  unwrap: stripChecksum,
   snapshotKey: META_KEY,
-  snapshotSlot: (row) => decode(metaRow, row).appliedSlot,
+  snapshotSlot: (value) => decode(metaRecord, value).appliedSlot,
 };
 
 export interface Member {
@@ -40,16 +46,19 @@ export interface Member {
 export interface MemberOptions {
   readonly self: NodeId;
   readonly members: readonly NodeId[];
-  readonly journal: Journal;
+  readonly appliedLog: AppliedLog;
   readonly logSlotsKept?: number;
   readonly minSessionTimeoutMs?: number;
 }
 
 export async function bootMember(
   env: SimEnv<MonitorMessage>,
-  { self, members, journal, logSlotsKept, ...rest }: MemberOptions,
+  { self, members, appliedLog, logSlotsKept, ...rest }: MemberOptions,
 ): Promise<Member> {
-  const store = await openSealedStore(env.store, { name: `${env.name}'s store`, remedy: REJOIN });
+  const store = await openChecksummedStore(env.store, {
+    name: `${env.name}'s store`,
+    remedy: REJOIN_HINT,
+  });
   let transport: Transport<MonitorMessage> | undefined;
   let port: ClientPort | undefined;
   const monitor = await Monitor.start({
@@ -67,7 +76,7 @@ export async function bootMember(
     server: {
       minSessionTimeoutMs: rest.minSessionTimeoutMs ?? MIN_SESSION_TIMEOUT_MS,
       maxSessionTimeoutMs: MAX_SESSION_TIMEOUT_MS,
-      wordsWhitelist: new Set(),
+      commandWhitelist: new Set(),
     },
     settings: {
       superDigest: "",
@@ -79,22 +88,22 @@ export async function bootMember(
     fail: env.exit,
     ...(logSlotsKept !== undefined && { logSlotsKept }),
   });
-  journal.follow(env.name, monitor.state);
+  appliedLog.instrument(env.name, monitor.state);
   const others = members.filter((member) => member !== self);
   for (const other of others) {
-    present(transport, "the transport").route(nameOf(other), nameOf(other));
+    assertDefined(transport, "the transport").route(monitorName(other), monitorName(other));
   }
   port = new ClientPort({
     network: env.streams,
     clock: env.clock,
     log: env.log,
     juteMaxBuffer: 0xfffff,
-    connectionsPerAddressMax: 0,
-    connectionsMax: 0,
+    maxConnectionsPerAddress: 0,
+    maxConnections: 0,
     submit: (event) => monitor.submit(event),
-    room: () => monitor.room(),
-    facts: () => {
-      throw new Error("no client of a simulation asks in words");
+    waitForCapacity: () => monitor.waitForCapacity(),
+    serverInfo: () => {
+      throw new Error("simulated clients do not send four-letter commands");
     },
     randomBytes: (size) => randomBytes(env.prng, size),
   });
@@ -104,5 +113,5 @@ export async function bootMember(
 }
 
 export function addressOf(node: NodeId): string {
-  return `${nameOf(node)}:${CLIENT_PORT}`;
+  return `${monitorName(node)}:${CLIENT_PORT}`;
 }

@@ -1,79 +1,83 @@
 /**
- * Three or five whole monitors under every fault that networks, clocks, processes and disks that keep their word can
- * have, and clients that do what clients of ZooKeeper do. What must hold is said by the checkers: journal.ts (one log,
- * equal trees), promises.ts (what one client is shown), session-rules.ts, lock-rule.ts, register-model.ts
- * (linearizability), and witness.ts (what was acknowledged). After the healing everything comes to rest.
+ * The `monitors` scenario: three or five monitors and their ZooKeeper clients, under network,
+ * clock, process and disk faults. The checkers are:
+ *
+ * - applied-log.ts: all members apply the same log and reach the same state;
+ * - watch-checker.ts: each session sees monotonic zxids and misses no watch event;
+ * - session-checker.ts and expiry-checker.ts: sessions and ephemeral znodes end only when they
+ *   should;
+ * - lock-checker.ts: the lock recipe is mutually exclusive;
+ * - client-history.ts: acknowledged writes were applied, and registers are linearizable.
  */
 
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { nameOf } from "../../../monitor/daemon/monitor.ts";
+import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import type { MonitorMessage } from "../../../monitor/message/registry.ts";
 import { monitorRegistry } from "../../../monitor/message/registry.ts";
 import { checkLinearizable } from "../checker/linearizability.ts";
+import type { SimEnv, SimNode } from "../engine/process.ts";
+import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
+import { FAULTS, type Fault } from "../engine/swarm.ts";
 import { AcceptorDisk } from "../paxos/acceptor-disk.ts";
 import { LeaderDuels } from "../paxos/leader-duels.ts";
 import { tapMessages } from "../paxos/message-tap.ts";
 import { PaxosChecker } from "../paxos/paxos-checker.ts";
-import type { SimEnv, Victim } from "../process.ts";
-import type { Scenario, Simulation, Workload } from "../simulation.ts";
-import type { SimStreamNetwork } from "../stream-network.ts";
-import { FAULTS, type Fault } from "../swarm.ts";
+import { AppliedLog } from "./applied-log.ts";
 import { runClient } from "./client.ts";
-import { DiskLoss } from "./disk-loss.ts";
-import { ExpiryRule } from "./expiry-rule.ts";
-import { Journal } from "./journal.ts";
-import { LockRule } from "./lock-rule.ts";
+import { ClientHistory, registerModel } from "./client-history.ts";
+import { DiskLossNemesis } from "./disk-loss.ts";
+import { ExpiryChecker } from "./expiry-checker.ts";
+import { LockChecker } from "./lock-checker.ts";
 import { addressOf, bootMember, type Member, MONITOR_FORMAT } from "./member.ts";
-import { registerModel } from "./register-model.ts";
-import { SessionRules } from "./session-rules.ts";
-import { Witness } from "./witness.ts";
+import { SessionChecker } from "./session-checker.ts";
 
-/** Whoever finds these refuses its store, and what then has to happen is an operator's to do. */
-const NOT_TOLERATED: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
-const PIECE_BYTES_MAX = 4_096;
+/** A monitor with a corrupt store needs an operator. disk-loss.ts injects that case separately. */
+const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
+const MAX_SEGMENT_BYTES = 4_096;
 
 export function monitors(): Scenario {
   return {
     name: "monitors",
-    about: "whole monitors and their clients",
-    tolerates: FAULTS.filter((fault) => !NOT_TOLERATED.includes(fault)),
+    description: "monitors with ZooKeeper clients",
+    tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
     build: (simulation) => new Ensemble(simulation),
   };
 }
 
 class Ensemble implements Workload {
   readonly #simulation: Simulation;
-  readonly #numbers: readonly number[];
+  readonly #nodeIds: readonly number[];
   readonly #clientCount: number;
   readonly #running = new Map<number, Member>();
-  readonly #resting = new Map<string, ZooKeeperClient>();
-  readonly #journal: Journal;
-  readonly #sessions: SessionRules;
-  readonly #expiry: ExpiryRule;
-  readonly #witness: Witness;
+  readonly #finished = new Map<string, ZooKeeperClient>();
+  readonly #appliedLog: AppliedLog;
+  readonly #sessions: SessionChecker;
+  readonly #expiry: ExpiryChecker;
+  readonly #history: ClientHistory;
   #isOver = false;
 
   constructor(simulation: Simulation) {
     this.#simulation = simulation;
-    const violated = (reason: string): void => simulation.violated(reason);
+    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
     const { scheduler } = simulation;
-    this.#numbers = simulation.choose("members / 2", 1, 2) === 1 ? [1, 2, 3] : [1, 2, 3, 4, 5];
+    this.#nodeIds = simulation.choose("members / 2", 1, 2) === 1 ? [1, 2, 3] : [1, 2, 3, 4, 5];
     this.#clientCount = simulation.choose("clients", 2, 5);
-    this.#journal = new Journal(violated);
-    this.#sessions = new SessionRules(violated);
-    this.#expiry = new ExpiryRule(() => this.#running.values(), violated);
-    this.#journal.onApplied((entry, outcome) => this.#sessions.note(entry, outcome));
-    if (!simulation.has("loss")) {
-      this.#journal.onApplied((...applied) => this.#expiry.applied(...applied));
+    this.#appliedLog = new AppliedLog(reportViolation);
+    this.#sessions = new SessionChecker(reportViolation);
+    this.#expiry = new ExpiryChecker(() => this.#running.values(), reportViolation);
+    this.#appliedLog.onApplied((entry, outcome) => this.#sessions.applied(entry, outcome));
+    if (!simulation.hasFault("loss")) {
+      this.#appliedLog.onApplied((...applied) => this.#expiry.applied(...applied));
     }
-    const lock = new LockRule({
-      violated,
+    const lock = new LockChecker({
+      reportViolation,
       trueMs: () => scheduler.nowMs,
       later: (delayMs, callback) => scheduler.after(delayMs, callback),
     });
-    this.#witness = new Witness(this.#journal, lock, violated);
+    this.#history = new ClientHistory(this.#appliedLog, lock, reportViolation);
     this.#startClients(this.#startMembers());
   }
 
@@ -82,14 +86,14 @@ class Ensemble implements Workload {
   }
 
   isConverged(): boolean {
-    if (this.#resting.size < this.#clientCount || this.#running.size < this.#numbers.length) {
+    if (this.#finished.size < this.#clientCount || this.#running.size < this.#nodeIds.length) {
       return false;
     }
-    const { lastSlot } = this.#journal;
+    const { lastSlot } = this.#appliedLog;
     for (const { state } of this.#running.values()) {
       if (!state.isServing || state.replica.applied !== lastSlot) return false;
     }
-    const clients = [...this.#resting.values()];
+    const clients = [...this.#finished.values()];
     const { live } = this.#sessions;
     if (live.size !== clients.length) return false;
     return clients.every(
@@ -99,14 +103,14 @@ class Ensemble implements Workload {
 
   check(): void {
     for (const [self, { state }] of this.#running) {
-      this.#sessions.check(nameOf(self), state.machine.tree);
+      this.#sessions.check(monitorName(self), state.stateMachine.tree);
     }
-    this.#witness.check();
-    const verdict = checkLinearizable(this.#witness.registers, registerModel);
-    if (!verdict.ok) this.#simulation.violated(verdict.explanation);
-    const { lock, acknowledgedCount, eventCount } = this.#witness;
+    this.#history.check();
+    const verdict = checkLinearizable(this.#history.registers, registerModel);
+    if (!verdict.ok) this.#simulation.reportViolation(verdict.explanation);
+    const { lock, acknowledgedCount, eventCount } = this.#history;
     const { scheduler, trace } = this.#simulation;
-    const done = `${this.#journal.lastSlot} slots, ${acknowledgedCount} writes, ${eventCount} events`;
+    const done = `${this.#appliedLog.lastSlot} slots, ${acknowledgedCount} writes, ${eventCount} events`;
     const { expiredCount, closedCount } = this.#sessions;
     const ends = `${lock.acquiredCount} locks, ${expiredCount} expired, ${closedCount} closed`;
     trace.record(scheduler.nowMs, "sim", "done", `${done}, ${ends}`);
@@ -114,16 +118,16 @@ class Ensemble implements Workload {
 
   #startMembers(): SimStreamNetwork {
     const simulation = this.#simulation;
-    const members = this.#numbers;
+    const members = this.#nodeIds;
     const network = simulation.network(monitorRegistry);
-    const streams = simulation.streamNetwork({ pieceBytesMax: PIECE_BYTES_MAX });
-    // Small, so that rows have to be sent.
+    const streams = simulation.streamNetwork({ maxSegmentBytes: MAX_SEGMENT_BYTES });
+    // A short log forces snapshot transfers.
     const logSlotsKept = simulation.choose("log slots kept", 1, 100);
-    const paxos = new PaxosChecker((reason) => simulation.violated(reason));
+    const paxos = new PaxosChecker((reason) => simulation.reportViolation(reason));
     const duels = new LeaderDuels({ simulation, network, members, isOver: () => this.#isOver });
-    this.#journal.onApplying((...slot) => paxos.applying(...slot));
-    const processes = new Map<number, Victim>();
-    const diskLoss = new DiskLoss({
+    this.#appliedLog.onApplying((...slot) => paxos.applying(...slot));
+    const processes = new Map<number, SimNode>();
+    const diskLoss = new DiskLossNemesis({
       simulation,
       members: processes,
       stateOf: (node) => this.#running.get(node)?.state,
@@ -132,37 +136,37 @@ class Ensemble implements Workload {
       crashed: (node) => this.#running.delete(node),
     });
     for (const self of members) {
-      const name = nameOf(self);
+      const name = monitorName(self);
       const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
         this.#running.delete(self);
-        const { journal } = this.#witness;
-        const options = { self, members, journal, logSlotsKept };
+        const { appliedLog } = this.#history;
+        const options = { self, members, appliedLog, logSlotsKept };
         const exit = (reason: unknown): void => {
-          if (isClusterError(reason, "STORE_CORRUPT")) diskLoss.refused(self, reason);
+          if (isClusterError(reason, "STORE_CORRUPT")) diskLoss.onCorruptStore(self, reason);
           else env.exit(reason);
         };
         try {
           const attach = tapMessages(env, [paxos, duels]);
-          const seen = { ...env, streams: env.streams, exit, attach };
-          const member = await bootMember(seen, options);
+          const memberEnv = { ...env, streams: env.streams, exit, attach };
+          const member = await bootMember(memberEnv, options);
           paxos.restarted(self, member.state.replica.consensus);
-          this.#expiry.follow(member);
+          this.#expiry.instrument(member);
           this.#running.set(self, member);
         } catch (error) {
           exit(error);
         }
       };
-      const victim = simulation.process({ name, network, streams, boot });
-      processes.set(self, victim);
-      paxos.addMember(self, new AcceptorDisk(victim.disk.platter, MONITOR_FORMAT));
+      const process = simulation.process({ name, network, streams, boot });
+      processes.set(self, process);
+      paxos.addMember(self, new AcceptorDisk(process.disk.image, MONITOR_FORMAT));
     }
-    if (simulation.choose("loses disks", 0, 1) === 1) diskLoss.plan();
+    if (simulation.choose("loses disks", 0, 1) === 1) diskLoss.schedule();
     return streams;
   }
 
   #startClients(streams: SimStreamNetwork): void {
     const simulation = this.#simulation;
-    const members = this.#numbers;
+    const members = this.#nodeIds;
     const thinkMsMean = simulation.choose("think ms", 2, 40);
     const workers = simulation.choose("workers", 1, 4);
     for (let number = 1; number <= this.#clientCount; number++) {
@@ -171,14 +175,14 @@ class Ensemble implements Workload {
         name,
         streams,
         boot: async (env) => {
-          this.#resting.delete(name);
+          this.#finished.delete(name);
           await runClient(env, {
             servers: members.map(addressOf).join(","),
             thinkMsMean,
             workers,
-            witness: this.#witness,
+            history: this.#history,
             isOver: () => this.#isOver,
-            rests: (client) => this.#resting.set(name, client),
+            onFinished: (client) => this.#finished.set(name, client),
           });
         },
       });

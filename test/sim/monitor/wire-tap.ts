@@ -1,22 +1,21 @@
 /**
- * What passes between a client and its servers, as packets: requests that are sent and replies and events that arrive,
- * each in the order of the wire. It also cuts connections, for clients that are to lose or to leave their servers.
+ * Decodes a ZooKeeper client's traffic and reports requests, replies and watch events in wire
+ * order. It can also break the client's connection.
  */
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import type { ByteStream, StreamNetwork } from "../../../cluster/net/stream.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
-import {
-  replyHeader,
-  requestHeader,
-  XIDS,
-} from "../../../cluster/zookeeper/protocol/header-records.ts";
-import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packet-decoder.ts";
+import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packets.ts";
 import {
   connectRequest,
   connectResponse,
-} from "../../../cluster/zookeeper/protocol/session-records.ts";
-import { eventTypeOf, watcherEvent } from "../../../cluster/zookeeper/protocol/watch-records.ts";
+  eventTypeOf,
+  replyHeader,
+  requestHeader,
+  watcherEvent,
+  XIDS,
+} from "../../../cluster/zookeeper/protocol/records.ts";
 
 export interface WireRequest {
   readonly xid: number;
@@ -27,53 +26,54 @@ export interface WireRequest {
 export interface WireReply {
   readonly zxid: number;
   readonly error: number;
-  /** Undefined for a ping, or the answer to credentials. */
+  /** Undefined for a ping. */
   readonly request: WireRequest | undefined;
 }
 
 export interface WireListener {
-  /** A connection begins, with what the client says it has seen. */
-  greeted(lastZxid: number): void;
+  /** Called for a connect request, with the last zxid that the client has seen. */
+  connecting(lastZxid: number): void;
   requested(request: WireRequest): void;
-  welcomed(server: string, session: bigint): void;
+  connected(server: string, session: bigint): void;
   replied(reply: WireReply): void;
   notified(type: string, path: string): void;
 }
 
-const PACKET_SIZE_MAX = 1 << 24;
+const MAX_PACKET_SIZE = 1 << 24;
 
 export class WireTap implements StreamNetwork {
   readonly #network: StreamNetwork;
   readonly #listener: WireListener;
   #stream: ByteStream | undefined;
-  #isShut = false;
+  #isAbandoned = false;
 
   constructor(network: StreamNetwork, listener: WireListener) {
     this.#network = network;
     this.#listener = listener;
   }
 
-  /** The client may connect again. */
-  cut(): void {
+  /** Drops the current connection. The client can reconnect. */
+  disconnect(): void {
     this.#stream?.destroy();
     this.#stream = undefined;
   }
 
-  /** It reaches nobody any more: its session will expire. */
-  shut(): void {
-    this.#isShut = true;
-    this.cut();
+  /** Drops the connection and blocks new ones, so that the session expires. */
+  abandon(): void {
+    this.#isAbandoned = true;
+    this.disconnect();
   }
 
   listen(): never {
-    throw new Error("a client listens to nobody");
+    throw new Error("clients do not listen");
   }
 
   async connect(address: string, signal: AbortSignal): Promise<ByteStream> {
-    if (this.#isShut) throw new ClusterError("UNREACHABLE", "this client has left");
+    if (this.#isAbandoned)
+      throw new ClusterError("UNREACHABLE", "the client has abandoned its session");
     const stream = await this.#network.connect(address, signal);
     this.#stream = stream;
-    const conversation = new Conversation(address, this.#listener);
+    const decoder = new ConnectionDecoder(address, this.#listener);
     return {
       get remoteAddress() {
         return stream.remoteAddress;
@@ -85,14 +85,14 @@ export class WireTap implements StreamNetwork {
         stream.start({
           ...handler,
           data: (chunk) => {
-            conversation.hear(chunk);
+            decoder.onReceived(chunk);
             handler.data(chunk);
           },
           drain: () => handler.drain(),
           close: (reason) => handler.close(reason),
         }),
       write: (chunks) => {
-        conversation.say(chunks);
+        decoder.onSent(chunks);
         stream.write(chunks);
       },
       pause: () => stream.pause(),
@@ -103,38 +103,38 @@ export class WireTap implements StreamNetwork {
   }
 }
 
-/** One connection. */
-class Conversation {
+/** Decodes both directions of one connection. */
+class ConnectionDecoder {
   readonly #server: string;
   readonly #listener: WireListener;
-  readonly #said = new PacketDecoder(PACKET_SIZE_MAX);
-  readonly #heard = new PacketDecoder(PACKET_SIZE_MAX);
+  readonly #outbound = new PacketDecoder(MAX_PACKET_SIZE);
+  readonly #inbound = new PacketDecoder(MAX_PACKET_SIZE);
   readonly #waiting: WireRequest[] = [];
-  #hasGreeted = false;
-  #isWelcome = false;
+  #hasSentConnect = false;
+  #isConnected = false;
 
   constructor(server: string, listener: WireListener) {
     this.#server = server;
     this.#listener = listener;
   }
 
-  say(chunks: readonly Uint8Array[]): void {
-    for (const chunk of chunks) this.#said.push(chunk);
-    for (let packet = this.#said.next(); packet !== undefined; packet = this.#said.next()) {
-      if (this.#hasGreeted) this.#noteRequest(packet);
-      else this.#listener.greeted(connectRequest.decode(new Reader(packet)).lastZxidSeen);
-      this.#hasGreeted = true;
+  onSent(chunks: readonly Uint8Array[]): void {
+    for (const chunk of chunks) this.#outbound.push(chunk);
+    for (let packet = this.#outbound.next(); packet !== undefined; packet = this.#outbound.next()) {
+      if (this.#hasSentConnect) this.#decodeRequest(packet);
+      else this.#listener.connecting(connectRequest.decode(new Reader(packet)).lastZxidSeen);
+      this.#hasSentConnect = true;
     }
   }
 
-  hear(chunk: Uint8Array): void {
-    this.#heard.push(chunk);
-    for (let packet = this.#heard.next(); packet !== undefined; packet = this.#heard.next()) {
-      this.#hearPacket(packet);
+  onReceived(chunk: Uint8Array): void {
+    this.#inbound.push(chunk);
+    for (let packet = this.#inbound.next(); packet !== undefined; packet = this.#inbound.next()) {
+      this.#decodeReply(packet);
     }
   }
 
-  #noteRequest(packet: Uint8Array): void {
+  #decodeRequest(packet: Uint8Array): void {
     const input = new Reader(packet);
     const { xid, type } = requestHeader.decode(input);
     if (xid === XIDS.ping || xid === XIDS.auth) return;
@@ -143,11 +143,11 @@ class Conversation {
     this.#listener.requested(request);
   }
 
-  #hearPacket(packet: Uint8Array): void {
+  #decodeReply(packet: Uint8Array): void {
     const input = new Reader(packet);
-    if (!this.#isWelcome) {
-      this.#isWelcome = true;
-      this.#listener.welcomed(this.#server, connectResponse.decode(input).sessionId);
+    if (!this.#isConnected) {
+      this.#isConnected = true;
+      this.#listener.connected(this.#server, connectResponse.decode(input).sessionId);
       return;
     }
     const { xid, zxid, err } = replyHeader.decode(input);
@@ -156,8 +156,8 @@ class Conversation {
       this.#listener.notified(eventTypeOf(type) ?? "none", path);
       return;
     }
-    const isAside = xid === XIDS.ping || xid === XIDS.auth;
-    const request = isAside ? undefined : present(this.#waiting.shift(), "a request");
+    const isUntracked = xid === XIDS.ping || xid === XIDS.auth;
+    const request = isUntracked ? undefined : assertDefined(this.#waiting.shift(), "a request");
     if (xid !== XIDS.auth) this.#listener.replied({ zxid, error: err, request });
   }
 }

@@ -7,54 +7,56 @@ import {
   readPromise,
 } from "../../../monitor/paxos/keys.ts";
 import type { LogEntry } from "../../../monitor/paxos/log.ts";
-import { GENERATION_KEY, readGeneration, rowKey } from "../../../monitor/replica/rows.ts";
-import type { Platter } from "../platter.ts";
+import { GENERATION_KEY, readGeneration, snapshotKey } from "../../../monitor/replica/storage.ts";
+import type { DiskImage } from "../engine/disk-image.ts";
 
 /** The parts of the on-disk format that depend on the store and the state machine. */
 export interface DiskFormat {
   /** Strips the store's framing from a value. */
   unwrap(stored: Uint8Array): Uint8Array;
-  /** Key of the state machine row that records the last applied slot. */
+  /** Key of the state machine entry that records the last applied slot. */
   readonly snapshotKey: Uint8Array;
-  snapshotSlot(row: Uint8Array): number;
+  snapshotSlot(value: Uint8Array): number;
 }
 
 export class AcceptorDisk {
-  readonly #platter: Pick<Platter, "synced">;
+  readonly #image: Pick<DiskImage, "synced">;
   readonly #format: DiskFormat;
 
-  constructor(platter: Pick<Platter, "synced">, format: DiskFormat) {
-    this.#platter = platter;
+  constructor(image: Pick<DiskImage, "synced">, format: DiskFormat) {
+    this.#image = image;
     this.#format = format;
   }
 
   promisedRound(): number {
-    const row = this.#get(PROMISE_KEY);
-    return row === undefined ? 0 : readPromise(row).round;
+    const value = this.#get(PROMISE_KEY);
+    return value === undefined ? 0 : readPromise(value).round;
   }
 
-  /** The last slot that the state machine's rows include. */
+  /** The last slot that the stored snapshot includes. */
   snapshotSlot(): number {
     const stored = this.#get(GENERATION_KEY);
     const generation = stored === undefined ? 0 : readGeneration(stored);
-    const row = this.#get(rowKey(generation, this.#format.snapshotKey));
-    return row === undefined ? 0 : this.#format.snapshotSlot(row);
+    const value = this.#get(snapshotKey(generation, this.#format.snapshotKey));
+    return value === undefined ? 0 : this.#format.snapshotSlot(value);
   }
 
   entry(slot: number): LogEntry | undefined {
     const key = logKey(slot);
-    const row = this.#get(key);
-    return row && readEntry(key, row).entry;
+    const value = this.#get(key);
+    return value && readEntry(key, value).entry;
   }
 
   entriesAfter(slot: number): Map<number, LogEntry> {
-    const rows = this.#platter.synced.entries({ gt: logKey(slot), lt: LOG_KEYS.lt });
-    const decoded = Array.from(rows, ([key, row]) => readEntry(key, this.#format.unwrap(row)));
+    const values = this.#image.synced.entries({ gt: logKey(slot), lt: LOG_KEYS.lt });
+    const decoded = Array.from(values, ([key, value]) =>
+      readEntry(key, this.#format.unwrap(value)),
+    );
     return new Map(decoded.map(({ slot, entry }) => [slot, entry]));
   }
 
   #get(key: Uint8Array): Uint8Array | undefined {
-    const stored = this.#platter.synced.get(key);
+    const stored = this.#image.synced.get(key);
     return stored && this.#format.unwrap(stored);
   }
 }

@@ -1,4 +1,7 @@
-/** A client of the simulated ensemble: enters and reads, at times two entries at once, and asks until it is answered. */
+/**
+ * Workload of the Paxos scenario. It appends and reads, sometimes with two appends in flight, and
+ * retries each request until it succeeds.
+ */
 import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import {
@@ -8,12 +11,12 @@ import {
   randomU32,
 } from "../../../cluster/base/prng.ts";
 import type { CounterHistory } from "../demo/counter-history.ts";
-import type { SimEnv } from "../process.ts";
+import type { SimEnv } from "../engine/process.ts";
 import type { Entry, LedgerMessage } from "./messages.ts";
 
 const REQUEST_TIMEOUT_MS = 1_000;
 const RETRY_MS_MEAN = 30;
-const ENTER_SHARE = 0.7;
+const APPEND_SHARE = 0.7;
 const PAIR_SHARE = 0.4;
 
 export async function runClient(
@@ -23,13 +26,14 @@ export async function runClient(
     readonly thinkMsMean: number;
     readonly history: CounterHistory;
     readonly isOver: () => boolean;
-    readonly answered: () => void;
+    readonly onResponse: () => void;
   },
 ): Promise<void> {
   const { names, history } = options;
   const transport = env.attach({
     receive: () => {},
-    answer: () => Promise.reject(new ClusterError("REMOTE_FAILED", "a client answers nobody")),
+    handleRequest: () =>
+      Promise.reject(new ClusterError("REMOTE_FAILED", "clients do not serve requests")),
   });
   for (const name of names) transport.route(name, name);
   const session = 1 + (randomU32(env.prng) % (2 ** 32 - 1));
@@ -38,15 +42,15 @@ export async function runClient(
       env.clock.after(randomExponential(env.prng, msMean), resolve);
     });
   let target = randomPick(env.prng, names);
-  const askUntilAnswered = async (message: LedgerMessage): Promise<number> => {
+  const requestWithRetry = async (message: LedgerMessage): Promise<number> => {
     for (;;) {
       try {
-        const answer = await transport.request(
+        const response = await transport.request(
           target,
           { message },
           { timeoutMs: REQUEST_TIMEOUT_MS },
         );
-        if (answer.message.type === "place") return answer.message.place;
+        if (response.message.type === "position") return response.message.position;
       } catch (error) {
         if (!isClusterError(error)) throw error;
         target = randomPick(env.prng, names);
@@ -56,24 +60,24 @@ export async function runClient(
   };
   const operate = async (entry: Entry | undefined): Promise<void> => {
     const operation = history.begin(entry);
-    const place = await askUntilAnswered(
-      entry === undefined ? { type: "read" } : { type: "enter", ...entry },
+    const position = await requestWithRetry(
+      entry === undefined ? { type: "read" } : { type: "append", ...entry },
     );
-    env.log.debug(entry === undefined ? "read" : "entered", { place });
-    history.end(operation, place);
-    options.answered();
+    env.log.debug(entry === undefined ? "read" : "appended", { position });
+    history.end(operation, position);
+    options.onResponse();
   };
   let request = 0;
-  const enterNext = (): Promise<void> => {
+  const appendNext = (): Promise<void> => {
     request += 1;
     return operate({ session, request });
   };
   while (!options.isOver()) {
-    if (!randomChance(env.prng, ENTER_SHARE)) await operate(undefined);
-    else if (randomChance(env.prng, PAIR_SHARE)) await Promise.all([enterNext(), enterNext()]);
-    else await enterNext();
+    if (!randomChance(env.prng, APPEND_SHARE)) await operate(undefined);
+    else if (randomChance(env.prng, PAIR_SHARE)) await Promise.all([appendNext(), appendNext()]);
+    else await appendNext();
     await sleep(options.thinkMsMean);
   }
-  // What is healed serves again.
+  // Verify that the ensemble serves requests after healing.
   await operate(undefined);
 }

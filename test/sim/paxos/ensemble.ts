@@ -1,47 +1,48 @@
 /**
- * An ensemble of three or five members under every fault that a network, a clock and a disk that keeps its word can
- * have, and clients that enter and read, two requests at a time now and then. Checked while it runs: no slot is ever
- * applied with two values, places answer as one list would, a session's requests count in their order, and what a
- * member said to hold durably is there when it starts. At the end: everybody has everything that was answered, and
- * new requests are answered within a bound.
+ * The `ensemble` scenarios: three or five Paxos members replicate a list under all faults except
+ * disk corruption.
+ *
+ * During the run, PaxosChecker checks each protocol step, and the client history must be
+ * linearizable and preserve session order. After healing, requests must complete within a deadline
+ * and every member must have every acknowledged entry.
  */
 
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { randomExponential, randomPick } from "../../../cluster/base/prng.ts";
 import { CounterHistory } from "../demo/counter-history.ts";
-import type { Victim } from "../process.ts";
-import type { Scenario, Simulation, Workload } from "../simulation.ts";
-import { FAULTS, type Fault } from "../swarm.ts";
+import type { SimNode } from "../engine/process.ts";
+import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
+import { FAULTS, type Fault } from "../engine/swarm.ts";
 import { AcceptorDisk } from "./acceptor-disk.ts";
 import { runClient } from "./client.ts";
 import { LeaderDuels } from "./leader-duels.ts";
-import { LEDGER_FORMAT, type LedgerWatch } from "./ledger.ts";
+import { LEDGER_FORMAT, type LedgerObserver } from "./ledger.ts";
 import { bootMember, type Member, nameOf } from "./member.ts";
 import { tapMessages } from "./message-tap.ts";
 import { ledgerRegistry } from "./messages.ts";
 import { PaxosChecker } from "./paxos-checker.ts";
 
-/** A store without checksums cannot survive these; the sealed store has simulations of its own. */
-const NOT_TOLERATED: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
+/** These members use a store without checksums. The checksummed store is tested separately. */
+const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
 const DISK_LOSS_MS_MEAN = 1_500;
 const REPLACEMENT_MS_MEAN = 300;
-/** From the healing until a client's next request is answered, at most. */
-const PROGRESS_MS_MAX = 15_000;
+/** Deadline for client requests after healing. */
+const MAX_PROGRESS_MS = 15_000;
 
 export interface EnsembleOptions {
-  /** Now and then a member's disk is replaced by an empty one: one at a time, and the next when it is a member again. */
+  /** Replaces disks with empty ones, one at a time, waiting for each member to rejoin. */
   readonly losesDisks?: boolean;
 }
 
 export function ensemble({ losesDisks = false }: EnsembleOptions = {}): Scenario {
-  const about = losesDisks
-    ? "monitors that agree on a log, and lose disks"
-    : "monitors that agree on a log";
+  const description = losesDisks
+    ? "Multi-Paxos with disk replacement"
+    : "Multi-Paxos log replication";
   return {
     name: losesDisks ? "ensemble-lost-disks" : "ensemble",
-    about,
-    tolerates: FAULTS.filter((fault) => !NOT_TOLERATED.includes(fault)),
+    description,
+    tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
     build: (simulation) => new Ensemble(simulation, losesDisks),
   };
 }
@@ -54,7 +55,7 @@ class Ensemble implements Workload {
   readonly #history: CounterHistory;
   readonly #paxos: PaxosChecker;
   readonly #running = new Map<number, Member>();
-  readonly #processes = new Map<number, Victim>();
+  readonly #processes = new Map<number, SimNode>();
   #finishedCount = 0;
   #healedMs: number | undefined;
   #lost: number | undefined;
@@ -64,12 +65,12 @@ class Ensemble implements Workload {
     this.#members = simulation.choose("members / 2", 1, 2) === 1 ? [1, 2, 3] : [1, 2, 3, 4, 5];
     this.#clients = simulation.choose("clients", 1, 6);
     const thinkMsMean = simulation.choose("think ms", 1, 40);
-    // Small, so that rows have to be sent.
+    // A short log forces snapshot transfers.
     this.#logSlotsKept = simulation.choose("log slots kept", 1, 100);
-    this.#history = new CounterHistory((reason) => simulation.violated(reason));
-    this.#paxos = new PaxosChecker((reason) => simulation.violated(reason));
+    this.#history = new CounterHistory((reason) => simulation.reportViolation(reason));
+    this.#paxos = new PaxosChecker((reason) => simulation.reportViolation(reason));
     this.#build(thinkMsMean);
-    if (losesDisks) this.#planDiskLoss();
+    if (losesDisks) this.#scheduleDiskLoss();
   }
 
   finish(): void {
@@ -83,7 +84,7 @@ class Ensemble implements Workload {
     const [first] = states;
     return states.every(
       ({ replica, ledger }) =>
-        replica.consensus.standing === "acceptor" &&
+        replica.consensus.memberState === "acceptor" &&
         replica.applied === first?.replica.applied &&
         ledger.entries.length === first.ledger.entries.length,
     );
@@ -105,17 +106,17 @@ class Ensemble implements Workload {
       const name = nameOf(self);
       const boot = async (env: Parameters<typeof bootMember>[0]): Promise<void> => {
         this.#running.delete(self);
-        const watch = this.#watch(self);
+        const observer = this.#observer(self);
         const attach = tapMessages(env, [this.#paxos, duels]);
         const logSlotsKept = this.#logSlotsKept;
-        const options = { self, members, logSlotsKept, attach, watch };
+        const options = { self, members, logSlotsKept, attach, observer };
         const member = await bootMember(env, options);
         this.#paxos.restarted(self, member.replica.consensus);
         this.#running.set(self, member);
       };
-      const victim = simulation.process({ name, network, boot });
-      this.#processes.set(self, victim);
-      this.#paxos.addMember(self, new AcceptorDisk(victim.disk.platter, LEDGER_FORMAT));
+      const process = simulation.process({ name, network, boot });
+      this.#processes.set(self, process);
+      this.#paxos.addMember(self, new AcceptorDisk(process.disk.image, LEDGER_FORMAT));
     }
     for (let client = 0; client < this.#clients; client++) {
       simulation.process({
@@ -127,7 +128,7 @@ class Ensemble implements Workload {
             thinkMsMean,
             history: this.#history,
             isOver,
-            answered: () => this.#answeredLate(),
+            onResponse: () => this.#checkProgress(),
           });
           this.#finishedCount += 1;
         },
@@ -135,58 +136,63 @@ class Ensemble implements Workload {
     }
   }
 
-  #watch(self: number): LedgerWatch {
+  #observer(self: number): LedgerObserver {
     const name = nameOf(self);
     const simulation = this.#simulation;
     return {
       applied: (slot, value) => this.#paxos.applying(self, slot, value),
       skipped: ({ session, request }) =>
-        simulation.violated(`${name} counts ${session}/${request}, and not the one before it`),
+        simulation.reportViolation(`${name} applied ${session}/${request} without its predecessor`),
     };
   }
 
-  /** Every request is answered some time after the healing; this says when that is too late. */
-  #answeredLate(): void {
+  /** Called for each response. Fails the run if it comes too long after healing. */
+  #checkProgress(): void {
     const { nowMs } = this.#simulation.scheduler;
-    if (this.#healedMs === undefined || nowMs - this.#healedMs <= PROGRESS_MS_MAX) return;
-    this.#simulation.late(`a request was answered ${nowMs - this.#healedMs} ms after the healing`);
+    if (this.#healedMs === undefined || nowMs - this.#healedMs <= MAX_PROGRESS_MS) return;
+    this.#simulation.reportLivenessFailure(
+      `a request completed ${nowMs - this.#healedMs} ms after healing`,
+    );
   }
 
-  #planDiskLoss(): void {
+  #scheduleDiskLoss(): void {
     const { prng, scheduler } = this.#simulation;
     scheduler.after(randomExponential(prng, DISK_LOSS_MS_MEAN), () => {
       if (this.#healedMs !== undefined) return;
       this.#loseDisk(randomPick(prng, this.#members));
-      this.#planDiskLoss();
+      this.#scheduleDiskLoss();
     });
   }
 
   #loseDisk(self: number): void {
-    const mayLose = this.#lost === undefined ? this.#isFormed() : this.#isKnown(this.#lost);
+    const mayLose = this.#lost === undefined ? this.#isFormed() : this.#isKnownAcceptor(this.#lost);
     if (!mayLose) return;
     this.#lost = self;
-    const victim = present(this.#processes.get(self), "a member");
-    victim.crash("reset");
+    const process = assertDefined(this.#processes.get(self), "a member");
+    process.crash("reset");
     this.#running.delete(self);
-    victim.disk.wipe();
+    process.disk.wipe();
     this.#paxos.diskReplaced(self);
     const { prng, scheduler } = this.#simulation;
-    scheduler.after(randomExponential(prng, REPLACEMENT_MS_MEAN), () => victim.start());
+    scheduler.after(randomExponential(prng, REPLACEMENT_MS_MEAN), () => process.start());
   }
 
   #isFormed(): boolean {
-    return this.#members.every((member) => this.#isKnown(member));
+    return this.#members.every((member) => this.#isKnownAcceptor(member));
   }
 
-  /** All others have heard from its present life that it is an acceptor, so that is durable. */
-  #isKnown(self: number): boolean {
+  /**
+   * True once all peers know that this incarnation is an acceptor, which implies that the state is
+   * durable.
+   */
+  #isKnownAcceptor(self: number): boolean {
     const member = this.#running.get(self);
     if (member === undefined) return false;
-    const { life } = member.replica.consensus;
+    const { incarnation } = member.replica.consensus;
     return this.#members.every((other) => {
       if (other === self) return true;
-      const heard = this.#running.get(other)?.replica.consensus.heard.get(self);
-      return heard?.life === life && heard.standing === "acceptor";
+      const peer = this.#running.get(other)?.replica.consensus.peers.get(self);
+      return peer?.incarnation === incarnation && peer.memberState === "acceptor";
     });
   }
 }

@@ -13,22 +13,22 @@ import {
   randomShuffle,
 } from "../../../cluster/base/prng.ts";
 import type { NodeId } from "../../../monitor/paxos/state.ts";
-import type { Breakable } from "../nemesis.ts";
-import type { Simulation } from "../simulation.ts";
+import type { NetworkControls } from "../engine/nemesis.ts";
+import type { Simulation } from "../engine/simulation.ts";
 import { nameOf } from "./member.ts";
 import type { Envelope, MessageObserver } from "./message-tap.ts";
 
 /** Mean time between duels, during which the ensemble can commit. */
 const QUIET_MS_MEAN = 500;
-const LEADERS_PER_DUEL_MAX = 12;
+const MAX_LEADERS_PER_DUEL = 12;
 /** Mean delays from a proposal to the cut. A longer delay lets more followers receive it. */
 const CUT_DELAY_MS_MEANS = [0.01, 0.01, 0.2, 2];
 /** A cut ends after this time if no new leader appears. */
-const CUT_MS_MAX = 700;
+const MAX_CUT_MS = 700;
 
 interface DuelOptions {
   readonly simulation: Simulation;
-  readonly network: Breakable;
+  readonly network: NetworkControls;
   readonly members: readonly NodeId[];
   /** Whether the fault phase of the run has ended. */
   readonly isOver: () => boolean;
@@ -60,7 +60,7 @@ export class LeaderDuels implements MessageObserver {
   #scheduleDuel(): void {
     const { prng } = this.#options.simulation;
     this.#after(randomExponential(prng, QUIET_MS_MEAN), () => {
-      this.#leadersLeft = randomBetween(prng, 2, LEADERS_PER_DUEL_MAX);
+      this.#leadersLeft = randomBetween(prng, 2, MAX_LEADERS_PER_DUEL);
     });
   }
 
@@ -80,12 +80,12 @@ export class LeaderDuels implements MessageObserver {
         // A reset starts the election at once, while the old leader still believes that it leads.
         network.reset(near, far);
         if (!isDelayed) continue;
-        network.clog(near, far, scheduler.nowMs + CUT_MS_MAX);
-        network.clog(far, near, scheduler.nowMs + CUT_MS_MAX);
+        network.clog(near, far, scheduler.nowMs + MAX_CUT_MS);
+        network.clog(far, near, scheduler.nowMs + MAX_CUT_MS);
       }
     }
     const cut = ++this.#cutCount;
-    this.#after(CUT_MS_MAX, () => {
+    this.#after(MAX_CUT_MS, () => {
       if (cut !== this.#cutCount) return;
       network.heal();
       this.#lastCutRound = 0;

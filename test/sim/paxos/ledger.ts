@@ -1,6 +1,6 @@
 /**
- * The simplest machine worth replicating: a list of entries, each once, in the order in which they were chosen. It keeps
- * to M2 as the znode tree does: a batch that does not follow on its predecessor is void, everywhere.
+ * A minimal replicated state machine: an append-only list without duplicates. Like the znode tree,
+ * it ignores a batch that does not directly follow its predecessor (invariant M2).
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
@@ -8,10 +8,10 @@ import type { KeyValue, Write } from "../../../cluster/kv/store.ts";
 import { decode, encode, list, record, u53 } from "../../../cluster/wire/codec.ts";
 import type {
   BatchHeader,
-  Machine,
-  MachineLoader,
-  Unreadable,
-} from "../../../monitor/replica/machine.ts";
+  DecodeFailure,
+  SnapshotLoader,
+  StateMachine,
+} from "../../../monitor/replica/state-machine.ts";
 import type { DiskFormat } from "./acceptor-disk.ts";
 import { type Entry, entryCodec } from "./messages.ts";
 
@@ -27,37 +27,37 @@ const HEAD_KEY = utf8("t");
 export const LEDGER_FORMAT: DiskFormat = {
   unwrap: (stored) => stored,
   snapshotKey: HEAD_KEY,
-  snapshotSlot: (row) => decode(headCodec, row).slot,
+  snapshotSlot: (value) => decode(headCodec, value).slot,
 };
 
-/** Entries of this session change nothing: reads wait for one to be chosen. */
-export const READER: Entry = { session: 0, request: 0 };
+/** A no-op entry. A read proposes one and waits for it to be applied. */
+export const NO_OP: Entry = { session: 0, request: 0 };
 
-/** Who watches a ledger. */
-export interface LedgerWatch {
+/** Callbacks for checkers. */
+export interface LedgerObserver {
   applied(slot: number, value: Uint8Array): void;
-  /** A session's request counts although the one before it does not. */
+  /** Called if a request is applied without the previous request of its session. */
   skipped(entry: Entry): void;
 }
 
-export class Ledger implements Machine<Entry> {
+export class Ledger implements StateMachine<Entry> {
   entries: Entry[] = [];
-  /** Of each session its latest request. */
+  /** The latest request number of each session. */
   readonly latest = new Map<number, number>();
-  readonly #places = new Map<string, number>();
+  readonly #positions = new Map<string, number>();
   #epoch = 0;
   #index = 0;
   #writtenCount = 0;
   #digest = 0;
-  readonly #watch: LedgerWatch;
+  readonly #observer: LedgerObserver;
 
-  constructor(watch: LedgerWatch) {
-    this.#watch = watch;
+  constructor(observer: LedgerObserver) {
+    this.#observer = observer;
   }
 
-  /** Undefined if it does not count, or not yet. */
-  placeOf({ session, request }: Entry): number | undefined {
-    return this.#places.get(`${session}/${request}`);
+  /** Returns the entry's position, starting at 1, or undefined if it has not been applied. */
+  positionOf({ session, request }: Entry): number | undefined {
+    return this.#positions.get(`${session}/${request}`);
   }
 
   get dirtyCount(): number {
@@ -68,15 +68,15 @@ export class Ledger implements Machine<Entry> {
     return encode(batchCodec, { ...header, entries });
   }
 
-  apply(slot: number, value: Uint8Array): Unreadable | undefined {
-    this.#watch.applied(slot, value);
+  apply(slot: number, value: Uint8Array): DecodeFailure | undefined {
+    this.#observer.applied(slot, value);
     const { epoch, index, entries } = decode(batchCodec, value);
     const follows =
       epoch === this.#epoch ? index === this.#index + 1 : epoch > this.#epoch && index === 0;
     if (!follows) return undefined;
     this.#epoch = epoch;
     this.#index = index;
-    for (const entry of entries) this.#enter(entry);
+    for (const entry of entries) this.#append(entry);
     return undefined;
   }
 
@@ -84,19 +84,19 @@ export class Ledger implements Machine<Entry> {
     return this.#digest;
   }
 
-  takeRows(slot: number): Write[] {
+  takeCheckpoint(slot: number): Write[] {
     const head = { slot, epoch: this.#epoch, index: this.#index, count: this.entries.length };
     const writes: Write[] = [{ type: "put", key: HEAD_KEY, value: encode(headCodec, head) }];
-    for (let place = this.#writtenCount + 1; place <= this.entries.length; place++) {
-      const entry = this.entries[place - 1];
-      assert(entry !== undefined, "places are counted from one");
-      writes.push({ type: "put", key: keyOf(place), value: encode(entryCodec, entry) });
+    for (let position = this.#writtenCount + 1; position <= this.entries.length; position++) {
+      const entry = this.entries[position - 1];
+      assert(entry !== undefined, "position is beyond the end of the ledger");
+      writes.push({ type: "put", key: keyOf(position), value: encode(entryCodec, entry) });
     }
     this.#writtenCount = this.entries.length;
     return writes;
   }
 
-  load(): MachineLoader {
+  load(): SnapshotLoader {
     const entries: Entry[] = [];
     let head = { slot: 0, epoch: 0, index: 0, count: 0 };
     return {
@@ -108,10 +108,10 @@ export class Ledger implements Machine<Entry> {
         else entries.push(decode(entryCodec, value));
       },
       finish: () => {
-        // Rows of different slots, if they ever came together, would not add up (M6).
+        // Detects a snapshot that mixes state from different slots (invariant M6).
         assert(
           entries.length === head.count,
-          `${head.count} entries, and rows of ${entries.length}`,
+          `snapshot header says ${head.count} entries, found ${entries.length}`,
         );
         this.#replace(entries, head);
       },
@@ -121,30 +121,30 @@ export class Ledger implements Machine<Entry> {
   #replace(entries: readonly Entry[], head: { epoch: number; index: number }): void {
     this.entries = [];
     this.latest.clear();
-    this.#places.clear();
+    this.#positions.clear();
     this.#digest = 0;
-    for (const entry of entries) this.#enter(entry);
+    for (const entry of entries) this.#append(entry);
     this.#epoch = head.epoch;
     this.#index = head.index;
     this.#writtenCount = entries.length;
   }
 
-  #enter(entry: Entry): void {
-    if (entry.session === READER.session) return;
+  #append(entry: Entry): void {
+    if (entry.session === NO_OP.session) return;
     const latest = this.latest.get(entry.session) ?? 0;
     if (entry.request <= latest) return;
-    if (entry.request !== latest + 1) this.#watch.skipped(entry);
+    if (entry.request !== latest + 1) this.#observer.skipped(entry);
     this.entries.push(entry);
     this.latest.set(entry.session, entry.request);
-    this.#places.set(`${entry.session}/${entry.request}`, this.entries.length);
+    this.#positions.set(`${entry.session}/${entry.request}`, this.entries.length);
     this.#digest = (this.#digest * 31 + entry.session + entry.request) % 2 ** 32;
   }
 }
 
-/** Behind the head. */
-function keyOf(place: number): Uint8Array {
+/** Entry keys sort after HEAD_KEY. */
+function keyOf(position: number): Uint8Array {
   const key = new Uint8Array(5);
   key[0] = 0x7a;
-  new DataView(key.buffer).setUint32(1, place);
+  new DataView(key.buffer).setUint32(1, position);
   return key;
 }

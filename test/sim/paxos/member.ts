@@ -1,9 +1,12 @@
-/** A member of the simulated ensemble: the production replica in the production loop, with a ledger as its machine. */
-import { present, unreachable } from "../../../cluster/base/assert.ts";
+/**
+ * A member of the simulated ensemble: the production replica and event loop, with a Ledger as the
+ * state machine.
+ */
+import { assertDefined, unreachable } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import { randomU32 } from "../../../cluster/base/prng.ts";
-import type { Outgoing, Received } from "../../../cluster/net/transport.ts";
+import type { InboundMessage, OutboundMessage } from "../../../cluster/net/transport.ts";
 import type { Persist, Tick } from "../../../cluster/runtime/core.ts";
 import { Loop } from "../../../cluster/runtime/loop.ts";
 import { CONSENSUS_MESSAGES } from "../../../monitor/message/paxos.ts";
@@ -12,7 +15,6 @@ import {
   createConsensus,
   type NodeId,
 } from "../../../monitor/paxos/state.ts";
-import { recoverReplica } from "../../../monitor/replica/recover.ts";
 import {
   createReplica,
   isLeader,
@@ -22,10 +24,10 @@ import {
   stepReplica,
   submitEntry,
 } from "../../../monitor/replica/replica.ts";
-import { rowsOf } from "../../../monitor/replica/rows.ts";
-import { sendRows } from "../../../monitor/replica/transfer.ts";
-import type { SimEnv } from "../process.ts";
-import { Ledger, type LedgerWatch, READER } from "./ledger.ts";
+import { sendSnapshot } from "../../../monitor/replica/snapshot-transfer.ts";
+import { recoverReplica, snapshotRange } from "../../../monitor/replica/storage.ts";
+import type { SimEnv } from "../engine/process.ts";
+import { Ledger, type LedgerObserver, NO_OP } from "./ledger.ts";
 import type { Entry, LedgerMessage } from "./messages.ts";
 
 const QUEUE_CAPACITY = 100_000;
@@ -39,7 +41,7 @@ export interface Member {
 interface Call {
   readonly type: "call";
   readonly message: LedgerMessage;
-  readonly resolve: (place: number | undefined) => void;
+  readonly resolve: (position: number | undefined) => void;
 }
 
 type Event = ReplicaEvent | Call;
@@ -52,92 +54,92 @@ export async function bootMember(
     readonly members: readonly NodeId[];
     readonly logSlotsKept: number;
     readonly attach: SimEnv<LedgerMessage>["attach"];
-    readonly watch: LedgerWatch;
+    readonly observer: LedgerObserver;
   },
 ): Promise<Member> {
   const { store, clock, prng } = env;
-  const ledger = new Ledger(options.watch);
+  const ledger = new Ledger(options.observer);
   const recovered = await recoverReplica(store, ledger);
   for (const generation of recovered.staleGenerations) await drop(generation);
   const consensus = createConsensus({
     ...options,
     recovered: recovered.consensus,
-    life: 1 + randomU32(prng),
+    incarnation: 1 + randomU32(prng),
     seed: randomU32(prng),
-    freshEnsemble: 1 + randomU32(prng),
+    newEnsembleId: 1 + randomU32(prng),
     nowMs: clock.nowMs(),
   });
   const wallOffsetMs = clock.wallMs() - clock.nowMs();
   const replica = createReplica({
     ...recovered,
     consensus,
-    machine: ledger,
+    stateMachine: ledger,
     wallOffsetMs,
     logSlotsKept: options.logSlotsKept,
     nowMs: clock.nowMs(),
   });
-  /** Calls that wait until the state as of some moment is chosen. */
+  /** Client calls that are waiting for their entry to be applied. */
   let waiting: { isDone: () => number | undefined; resolve: Call["resolve"]; epoch: number }[] = [];
-  /** By session the latest request that was taken in this leadership. */
-  const taken = new Map<number, number>();
-  let epochOfTaken = 0;
-  const rowCalls = new Map<number, (ok: boolean) => void>();
+  /** The latest request of each session that was proposed in the current epoch. */
+  const proposed = new Map<number, number>();
+  let proposedEpoch = 0;
+  const snapshotCalls = new Map<number, (ok: boolean) => void>();
   let lastCall = 0;
 
   async function drop(generation: number): Promise<void> {
-    for await (const [key] of store.iterate(rowsOf(generation))) {
+    for await (const [key] of store.iterate(snapshotRange(generation))) {
       await store.batch([{ type: "delete", key }], { durable: false });
     }
   }
 
   function step(_: undefined, event: Event | Tick, nowMs: number): (Effect | Persist<Effect>)[] {
     const out: (Effect | Persist<Effect>)[] = [];
-    if (event.type === "call") called(event, out);
+    if (event.type === "call") handleCall(event, out);
     else out.push(...stepReplica(replica, event, nowMs));
-    answer(out);
+    resolveCalls(out);
     return out;
   }
 
-  function called({ message, resolve }: Call, out: (Effect | Persist<Effect>)[]): void {
+  function handleCall({ message, resolve }: Call, out: (Effect | Persist<Effect>)[]): void {
     if (!isLeader(replica)) {
       out.push({ type: "resolve", resolve: () => resolve(undefined) });
       return;
     }
     const { epoch } = replica;
-    if (message.type === "enter") {
+    if (message.type === "append") {
       if (!isNext(message)) {
         out.push({ type: "resolve", resolve: () => resolve(undefined) });
         return;
       }
       submitEntry(replica, { entry: message, bytes: ENTRY_BYTES }, out);
-      const isDone = () => ledger.placeOf(message);
+      const isDone = () => ledger.positionOf(message);
       waiting.push({ isDone, resolve, epoch });
       return;
     }
-    // A read is an entry that changes nothing: when it is applied, so is all that was chosen before the call.
-    submitEntry(replica, { entry: READER, bytes: ENTRY_BYTES }, out);
+    // Once this no-op is applied, so is every entry chosen before the read began.
+    submitEntry(replica, { entry: NO_OP, bytes: ENTRY_BYTES }, out);
     const { last } = replica.consensus.log;
     const isDone = () => (replica.applied > last ? ledger.entries.length : undefined);
     waiting.push({ isDone, resolve, epoch });
   }
 
-  /** A session's requests are taken in their order: one is refused that comes before the one that it follows. */
+  /** Enforces session order: a request is rejected if its predecessor has not been proposed. */
   function isNext({ session, request }: Entry): boolean {
-    if (epochOfTaken !== replica.epoch) taken.clear();
-    epochOfTaken = replica.epoch;
-    const known = Math.max(ledger.latest.get(session) ?? 0, taken.get(session) ?? 0);
+    if (proposedEpoch !== replica.epoch) proposed.clear();
+    proposedEpoch = replica.epoch;
+    const known = Math.max(ledger.latest.get(session) ?? 0, proposed.get(session) ?? 0);
     if (request > known + 1) return false;
-    taken.set(session, Math.max(known, request));
+    proposed.set(session, Math.max(known, request));
     return true;
   }
 
-  /** What is applied may be told: a majority has it on disk. */
-  function answer(out: (Effect | Persist<Effect>)[]): void {
+  /** Responds to calls whose entries are applied, and fails those from an earlier epoch. */
+  function resolveCalls(out: (Effect | Persist<Effect>)[]): void {
     if (waiting.length === 0) return;
     waiting = waiting.filter(({ isDone, resolve, epoch }) => {
-      const place = replica.epoch === epoch ? isDone() : undefined;
-      if (place === undefined && replica.epoch === epoch) return true;
-      out.push({ type: "resolve", resolve: () => resolve(place) });
+      const position = replica.epoch === epoch ? isDone() : undefined;
+      if (position === undefined && replica.epoch === epoch) return true;
+      out.push({ type: "resolve", resolve: () => resolve(position) });
       return false;
     });
   }
@@ -156,11 +158,11 @@ export async function bootMember(
       case "transfer":
         void transferTo(effect.node);
         break;
-      case "rowsTaken":
-        rowCalls.get(effect.call)?.(effect.ok);
-        rowCalls.delete(effect.call);
+      case "ackSnapshotChunk":
+        snapshotCalls.get(effect.callId)?.(effect.ok);
+        snapshotCalls.delete(effect.callId);
         break;
-      case "dropRows":
+      case "deleteSnapshot":
         drop(effect.generation).catch(env.exit);
         break;
       case "log":
@@ -177,21 +179,22 @@ export async function bootMember(
   }
 
   function submit(event: Event): void {
-    if (!loop.submit(event)) env.log.warn("the queue is full, or the loop has ended");
+    if (!loop.submit(event))
+      env.log.warn("event dropped: the queue is full or the loop has stopped");
   }
 
   async function transferTo(node: NodeId): Promise<void> {
-    // The iterator is of now; what is checkpointed while it is read is not in it.
-    const slot = replica.consensus.rowsSlot;
+    // The iterator is a snapshot as of this slot. Later checkpoints do not affect it.
+    const slot = replica.consensus.snapshotSlot;
     try {
-      const ok = await sendRows<LedgerMessage>({
+      const ok = await sendSnapshot<LedgerMessage>({
         store,
-        range: rowsOf(replica.generation),
+        range: snapshotRange(replica.generation),
         transport,
         peer: nameOf(node),
         transfer: 1 + randomU32(prng),
         message: (part) => part,
-        isTaken: (message) => message.type === "rowsTaken" && message.ok,
+        isAccepted: (message) => message.type === "snapshotAck" && message.ok,
         log: env.log,
       });
       submit({ type: "transferEnded", node, slot: ok ? slot : undefined });
@@ -200,37 +203,39 @@ export async function bootMember(
     }
   }
 
-  function place(message: LedgerMessage): Promise<Outgoing<LedgerMessage>> {
+  function handleClientRequest(message: LedgerMessage): Promise<OutboundMessage<LedgerMessage>> {
     return new Promise((resolve, reject) => {
-      const refuse = (): void => reject(new ClusterError("REMOTE_FAILED", "not the leader"));
-      const answered = (found: number | undefined): void => {
-        if (found === undefined) refuse();
-        else resolve({ message: { type: "place", place: found } });
+      const rejectCall = (): void => reject(new ClusterError("REMOTE_FAILED", "not the leader"));
+      const onResult = (found: number | undefined): void => {
+        if (found === undefined) rejectCall();
+        else resolve({ message: { type: "position", position: found } });
       };
-      if (!loop.submit({ type: "call", message, resolve: answered })) refuse();
+      if (!loop.submit({ type: "call", message, resolve: onResult })) rejectCall();
     });
   }
 
-  function takeRows(
+  function receiveSnapshotChunk(
     from: NodeId,
     message: LedgerMessage & { type: "rows" },
     payload: Uint8Array,
-  ): Promise<Outgoing<LedgerMessage>> {
+  ): Promise<OutboundMessage<LedgerMessage>> {
     return new Promise((resolve) => {
       lastCall += 1;
-      const call = lastCall;
-      rowCalls.set(call, (ok) => resolve({ message: { type: "rowsTaken", ok } }));
-      submit({ ...message, type: "rowsReceived", from, payload, call });
+      const callId = lastCall;
+      snapshotCalls.set(callId, (ok) => resolve({ message: { type: "snapshotAck", ok } }));
+      submit({ ...message, type: "snapshotChunk", from, payload, callId });
     });
   }
 
   const transport = options.attach({
-    receive({ from, message, payload }: Received<LedgerMessage>) {
+    receive({ from, message, payload }: InboundMessage<LedgerMessage>) {
       if (!isConsensus(message)) return;
       submit({ type: "received", from: nodeOf(from), message, payload });
     },
-    answer: ({ from, message, payload }) =>
-      message.type === "rows" ? takeRows(nodeOf(from), message, payload) : place(message),
+    handleRequest: ({ from, message, payload }) =>
+      message.type === "rows"
+        ? receiveSnapshotChunk(nodeOf(from), message, payload)
+        : handleClientRequest(message),
     connectionChanged(peer, isUp) {
       if (peer.startsWith("mon.")) submit({ type: "linkChanged", node: nodeOf(peer), isUp });
     },
@@ -254,7 +259,7 @@ export function nameOf(node: NodeId): PeerName {
 }
 
 export function nodeOf(name: PeerName): NodeId {
-  return Number(present(name.split(".")[1], "a member's number"));
+  return Number(assertDefined(name.split(".")[1], "a member's number"));
 }
 
 export function isConsensus(message: { readonly type: string }): message is ConsensusMessage {

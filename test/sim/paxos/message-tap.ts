@@ -1,9 +1,9 @@
 /** Reports a simulated member's consensus messages to an observer, without changing them. */
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import type { Outgoing } from "../../../cluster/net/transport.ts";
+import type { OutboundMessage } from "../../../cluster/net/transport.ts";
 import type { ConsensusMessage, NodeId } from "../../../monitor/paxos/state.ts";
-import type { SimEnv } from "../process.ts";
+import type { SimEnv } from "../engine/process.ts";
 import { isConsensus, nodeOf } from "./member.ts";
 
 export interface Envelope<Type = ConsensusMessage["type"]> {
@@ -26,7 +26,7 @@ export function tapMessages<Message extends { readonly type: string }>(
   function report(
     event: keyof MessageObserver,
     { from, to }: { readonly from: PeerName; readonly to: PeerName },
-    { message, payload = [] }: Outgoing<{ readonly type: string }>,
+    { message, payload = [] }: OutboundMessage<{ readonly type: string }>,
   ): void {
     if (!isConsensus(message)) return;
     const copy = concatBytes(...[payload].flat());

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import { entryWrite, promiseWrite } from "../../../monitor/paxos/keys.ts";
 import { Log } from "../../../monitor/paxos/log.ts";
 import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
-import { applyWrite } from "../platter.ts";
+import { applyWrite } from "../engine/disk-image.ts";
 import { AcceptorDisk } from "./acceptor-disk.ts";
 import { LEDGER_FORMAT } from "./ledger.ts";
 import { PaxosChecker } from "./paxos-checker.ts";
@@ -27,7 +27,7 @@ class History {
 
   prepare(node: number, round: number): this {
     this.#sync(node, promiseWrite({ round, node }));
-    return this.send(node, 0, { type: "prepare", round, life: 1, commit: 0 });
+    return this.send(node, 0, { type: "prepare", round, incarnation: 1, commit: 0 });
   }
 
   promise(node: number, to: number, round: number, held?: [round: number, text: string]): this {
@@ -36,7 +36,7 @@ class History {
     return this.send(
       node,
       to,
-      { type: "promised", round, life: 1, commit: 0, accepted },
+      { type: "promised", round, incarnation: 1, commit: 0, accepted },
       held?.[1],
     );
   }
@@ -51,7 +51,7 @@ class History {
   }
 
   acknowledge(node: number, round: number): this {
-    return this.send(node, 0, { type: "accepted", round, life: 1, to: 1, gap: false });
+    return this.send(node, 0, { type: "accepted", round, incarnation: 1, to: 1, gap: false });
   }
 
   apply(node: number, text: string): this {
@@ -77,7 +77,7 @@ class History {
   }
 
   #sync(node: number, write: Write): void {
-    applyWrite(present(this.#disks.get(node), "a disk"), write);
+    applyWrite(assertDefined(this.#disks.get(node), "a disk"), write);
   }
 }
 

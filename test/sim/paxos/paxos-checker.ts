@@ -4,7 +4,7 @@
  * A protocol bug leads to two values in one slot only if several further faults follow in the right
  * order. Checking the step itself detects the bug the first time it executes.
  */
-import { present } from "../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import type { LogEntry } from "../../../monitor/paxos/log.ts";
 import { type ConsensusState, type NodeId, splitPayload } from "../../../monitor/paxos/state.ts";
@@ -13,7 +13,7 @@ import type { Envelope, MessageObserver } from "./message-tap.ts";
 
 type EntriesBySlot = ReadonlyMap<number, LogEntry>;
 
-/** What a member has told its peers since its disk was last replaced. */
+/** The promises and acknowledgements that a member has sent since its disk was last replaced. */
 interface Member {
   readonly disk: AcceptorDisk;
   /** Highest round that the member has prepared, promised or accepted. */
@@ -32,7 +32,7 @@ interface Election {
   readonly promises: Map<NodeId, EntriesBySlot>;
 }
 
-interface Term extends Election {
+interface LedRound extends Election {
   readonly leader: NodeId;
   readonly proposals: Map<number, Uint8Array>;
   /** Last slot that each follower has acknowledged. */
@@ -40,14 +40,14 @@ interface Term extends Election {
 }
 
 export class PaxosChecker implements MessageObserver {
-  readonly #violated: (reason: string) => void;
+  readonly #reportViolation: (reason: string) => void;
   readonly #members = new Map<NodeId, Member>();
   /** The rounds that have had a leader. */
-  readonly #terms = new Map<number, Term>();
+  readonly #terms = new Map<number, LedRound>();
   readonly #committed = new Map<number, LogEntry>();
 
-  constructor(violated: (reason: string) => void) {
-    this.#violated = violated;
+  constructor(reportViolation: (reason: string) => void) {
+    this.#reportViolation = reportViolation;
   }
 
   addMember(node: NodeId, disk: AcceptorDisk): void {
@@ -176,7 +176,10 @@ export class PaxosChecker implements MessageObserver {
     this.#checkLeader(from, round);
     const term = this.#terms.get(round);
     if (term === undefined) return;
-    for (const [index, value] of present(splitPayload(sizes, payload), "the values").entries()) {
+    for (const [index, value] of assertDefined(
+      splitPayload(sizes, payload),
+      "the values",
+    ).entries()) {
       const slot = prev + 1 + index;
       const problem = this.#proposalProblem(term, slot, { round, value });
       if (problem !== undefined) {
@@ -186,7 +189,7 @@ export class PaxosChecker implements MessageObserver {
     }
   }
 
-  #proposalProblem(term: Term, slot: number, { round, value }: LogEntry): string | undefined {
+  #proposalProblem(term: LedRound, slot: number, { round, value }: LogEntry): string | undefined {
     const earlier = term.proposals.get(slot);
     if (earlier !== undefined) {
       return equalBytes(earlier, value) ? undefined : "differs from its earlier proposal";
@@ -194,8 +197,8 @@ export class PaxosChecker implements MessageObserver {
     if (this.#isCommitted(slot, value)) return undefined;
     const committedRound = this.#committed.get(slot)?.round ?? Number.POSITIVE_INFINITY;
     if (slot <= term.base || committedRound <= round) return "differs from the committed value";
-    // The leader may have used any majority of its promises. One must exist that reports either
-    // nothing for the slot, or this value in its highest round.
+    // The leader may have used any majority of its promises. There must be a majority that reports
+    // either no value for the slot, or this value in the highest round.
     const reports = Array.from(term.promises.values(), (entries) => entries.get(slot));
     const valueRound = Math.max(
       ...reports.map((entry) => (entry && equalBytes(entry.value, value) ? entry.round : 0)),
@@ -217,7 +220,10 @@ export class PaxosChecker implements MessageObserver {
    */
   #isChosen(slot: number, proposal: LogEntry): boolean {
     if (!this.#wasProposed(slot, proposal)) return false;
-    const { acknowledgedTo } = present(this.#terms.get(proposal.round), "the proposal's term");
+    const { acknowledgedTo } = assertDefined(
+      this.#terms.get(proposal.round),
+      "the proposal's term",
+    );
     const voters = [...this.#members].filter(
       ([node, { disk }]) =>
         (acknowledgedTo.get(node) ?? 0) >= slot || disk.entry(slot)?.round === proposal.round,
@@ -240,11 +246,11 @@ export class PaxosChecker implements MessageObserver {
   }
 
   #member(node: NodeId): Member {
-    return present(this.#members.get(node), `member ${node}`);
+    return assertDefined(this.#members.get(node), `member ${node}`);
   }
 
   #fail(node: NodeId, problem: string): void {
-    this.#violated(`mon.${node} ${problem}`);
+    this.#reportViolation(`mon.${node} ${problem}`);
   }
 }
 

@@ -1,6 +1,10 @@
 /**
- * The index of a bucket: which objects it has, and all that is known of them but the bytes of large ones. It is divided into
- * shards by ranges of keys, each an object of the index pool that decides by itself, in one transaction, what a write does.
+ * Declaration of the bucket index class (see osd/class/bucket-index). The index holds a bucket's
+ * object metadata and the data of small objects. It is sharded by key range; each shard is an
+ * object in the index pool and commits a write in a single transaction.
+ *
+ * A row is an omap entry of a shard. An intent is the record of an upload whose stripes (data
+ * objects) are not committed yet. A deferred delete is an entry in the GC queue.
  */
 
 import {
@@ -18,15 +22,18 @@ import {
   union,
 } from "../../../wire/codec.ts";
 import { versioned } from "../../../wire/versioned.ts";
-import { declareClass, shortText } from "../class-method.ts";
-import { id, nothing, PAGE_MAX, position } from "./index-fields.ts";
+import { boundedString, declareClass } from "../class-method.ts";
 import {
+  id,
   indexedVersion,
+  MAX_PAGE_ITEMS,
+  MAX_PARTS,
   newPart,
+  noOutput,
   objectData,
-  PARTS_MAX,
+  position,
+  shardCounts,
   shardHeader,
-  shownVersion,
   startedUpload,
   storedDetails,
   stripes,
@@ -34,45 +41,175 @@ import {
   uploadFields,
   VERSIONING,
   versionDetails,
+  versionSummary,
 } from "./index-rows.ts";
-import { maintenanceMethods } from "./maintenance-methods.ts";
 
-export const KEY_SIZE_MAX = 1_024;
-export const INLINE_BYTES_MAX = 64 << 10;
+const splitFields = { bucket: id, token: id } as const;
+const abortResult = versioned(1, record({ isAborted: bool }));
+/** A row that a split copies. `value` is undefined if the row was deleted. */
+const movedRow = record({ key: bytes, value: optional(bytes) });
+
+const rows = list(bytes, { max: MAX_PAGE_ITEMS });
+/** Pages through rows at least `ageMs` old by the OSD's clock. `from` is the last `cursor`. */
+const agePageFields = { from: optional(bytes), limit: u32, ageMs: u53 } as const;
+
+/** The methods for shard splits and garbage collection. */
+const maintenanceMethods = {
+  // Splitting a shard: see osd/class/bucket-index/splitting.ts.
+  beginSplit: {
+    isMutation: true,
+    /** `written` is the key whose write made the shard too large. */
+    input: versioned(1, record({ ...splitFields, target: id, written: str })),
+    /** The shard is frozen immediately if only a few rows have to move. */
+    output: versioned(1, record({ at: position, isFrozen: bool })),
+  },
+  /** Returns a page of the rows that move to the new shard. */
+  readMoving: {
+    isMutation: false,
+    input: versioned(1, record({ ...splitFields, after: optional(bytes) })),
+    output: versioned(
+      1,
+      record({
+        rows: list(record({ key: bytes, value: bytes }), { max: MAX_PAGE_ITEMS }),
+        after: optional(bytes),
+      }),
+    ),
+  },
+  /** Returns the rows changed during the split, starting after change number `after`. */
+  readChanged: {
+    isMutation: false,
+    input: versioned(1, record({ ...splitFields, after: u32 })),
+    output: versioned(
+      1,
+      record({ rows: list(movedRow, { max: MAX_PAGE_ITEMS }), last: u32, left: u32 }),
+    ),
+  },
+  /** Writes copied rows to the new shard. Keys must be unique within one call. */
+  fill: {
+    isMutation: true,
+    input: versioned(1, record({ ...splitFields, rows: list(movedRow, { max: MAX_PAGE_ITEMS }) })),
+    output: noOutput,
+  },
+  freeze: { isMutation: true, input: versioned(1, record(splitFields)), output: noOutput },
+  closeSplit: {
+    isMutation: true,
+    input: versioned(1, record({ ...splitFields, moved: shardCounts })),
+    output: versioned(1, record({ sequence: u53 })),
+  },
+  openFilled: {
+    isMutation: true,
+    input: versioned(1, record({ ...splitFields, sequence: u53 })),
+    output: noOutput,
+  },
+  /** If this returns `isAborted`, the split can never commit and the new shard was never used. */
+  abortSplit: { isMutation: true, input: versioned(1, record(splitFields)), output: abortResult },
+  trim: {
+    isMutation: true,
+    allowedWhenFull: true,
+    input: versioned(1, record({ bucket: id })),
+    output: versioned(1, record({ isDone: bool })),
+  },
+
+  /** Lists old write intents, whose gateways may have crashed (invariant G4). */
+  oldIntents: {
+    isMutation: false,
+    input: versioned(1, record({ bucket: id, ...agePageFields })),
+    output: versioned(1, record({ intents: rows, cursor: optional(bytes) })),
+  },
+  /** Turns intents into deferred deletes. Their writes can no longer commit. */
+  abandon: {
+    isMutation: true,
+    allowedWhenFull: true,
+    input: versioned(1, record({ bucket: id, intents: rows })),
+    output: noOutput,
+  },
+  /** Aborts up to `limit` multipart uploads of a bucket that is being deleted. */
+  abandonUploads: {
+    isMutation: true,
+    allowedWhenFull: true,
+    input: versioned(1, record({ bucket: id, limit: u32 })),
+    output: versioned(1, record({ isDone: bool })),
+  },
+  /** Removes an empty shard of a deleted bucket. */
+  discard: {
+    isMutation: true,
+    allowedWhenFull: true,
+    input: versioned(1, record({ bucket: id })),
+    output: versioned(1, record({ next: optional(id) })),
+  },
+  /** Lists deferred deletes that are at least `ageMs` old (invariant G7). */
+  oldDeletes: {
+    isMutation: false,
+    input: versioned(1, record({ bucket: id, ...agePageFields })),
+    output: versioned(
+      1,
+      record({
+        deletes: list(
+          record({ row: bytes, stripes: list(stripes, { max: MAX_PARTS }), bytes: u53 }),
+          {
+            max: MAX_PAGE_ITEMS,
+          },
+        ),
+        cursor: optional(bytes),
+      }),
+    ),
+  },
+  /**
+   * Sets an omap entry even if the OSD is full. Used for bookkeeping that is needed to free space:
+   * the records that protect long-running reads from garbage collection, and the owner's entry for
+   * a bucket that is being deleted.
+   */
+  setRowEvenIfFull: {
+    isMutation: true,
+    allowedWhenFull: true,
+    input: versioned(1, record({ key: bytes, value: bytes })),
+    output: noOutput,
+  },
+  /** Completes deferred deletes after their stripes have been removed. */
+  deleted: {
+    isMutation: true,
+    allowedWhenFull: true,
+    input: versioned(1, record({ bucket: id, deletes: rows })),
+    output: noOutput,
+  },
+} as const;
+
+const MAX_KEY_SIZE = 1_024;
+export const MAX_INLINE_BYTES = 64 << 10;
 /** Maximum entity tags in one condition. */
-export const ETAGS_MAX = 100;
+export const MAX_ETAGS = 100;
 
-/** Why a method refuses. */
-export const INDEX_REFUSALS = {
-  /** Nothing was done: look for the shard that has the key now. */
-  ELSEWHERE: "another shard has the key",
+/** The error codes of the methods, with their messages. */
+export const INDEX_ERRORS = {
+  /** Nothing was changed: find the shard that now owns the key and retry. */
+  ELSEWHERE: "the key belongs to another shard",
   CLOSING: "the bucket is being deleted",
-  /** Nothing was done: ask again soon. */
-  BUSY: "the key is about to move to another shard",
-  GONE: "there is no such shard",
-  EXISTS: "there is such a shard",
-  NO_KEY: "there is no such object",
-  NO_VERSION: "there is no such version",
-  NO_UPLOAD: "there is no such upload",
-  NO_PART: "there is no such part, or another one by now",
-  /** The collector was faster: what was written is gone. */
-  NO_INTENT: "the stripes were given up",
-  PRECONDITION: "a condition does not hold",
+  /** Nothing was changed: retry shortly. */
+  BUSY: "the shard is being split or reconfigured",
+  GONE: "no such shard",
+  EXISTS: "shard already exists",
+  NO_KEY: "no such object",
+  NO_VERSION: "no such version",
+  NO_UPLOAD: "no such multipart upload",
+  NO_PART: "part does not exist or was replaced",
+  /** The garbage collector abandoned the write, and its stripes will be deleted. */
+  NO_INTENT: "write intent expired",
+  PRECONDITION: "precondition failed",
   /** Nothing was changed: reload, authorize again and retry. */
   CONFLICT: "the bucket settings or the object changed after the request was authorized",
   CLOCK_SKEW: "the clocks of the gateway and the OSD differ",
-  NOT_EMPTY: "there are versions",
-  TOO_SMALL: "a shard of one key cannot be split",
+  NOT_EMPTY: "shard is not empty",
+  TOO_SMALL: "cannot split a shard with fewer than two keys",
 } as const;
-export type IndexRefusal = keyof typeof INDEX_REFUSALS;
+export type IndexErrorCode = keyof typeof INDEX_ERRORS;
 
-const key = shortText(KEY_SIZE_MAX);
+const key = boundedString(MAX_KEY_SIZE);
 
-const toKey = { bucket: id, key } as const;
+const keyFields = { bucket: id, key } as const;
 
 /** Fields of every mutation that is visible to S3 clients. */
 const mutationFields = {
-  ...toKey,
+  ...keyFields,
   /** Generation of the bucket settings that the mutation was authorized against (invariant G1). */
   generation: u32,
   /** The bucket's versioning state in that generation. */
@@ -83,10 +220,10 @@ const mutationFields = {
 const keyMutation = record(mutationFields);
 export type KeyMutation = TypeOf<typeof keyMutation>;
 
-/** Undefined: any. */
-const etagCondition = record({ etags: optional(list(str, { max: ETAGS_MAX })) });
+/** Undefined `etags` means "*". */
+const etagCondition = record({ etags: optional(list(str, { max: MAX_ETAGS })) });
 
-/** Of the current version, or of the one that is to be removed. */
+/** Preconditions on the current version, or on the version being deleted. */
 const condition = record({
   ifMatch: optional(etagCondition),
   ifNoneMatch: optional(etagCondition),
@@ -95,14 +232,14 @@ const condition = record({
 });
 export type IndexCondition = TypeOf<typeof condition>;
 
-const whichVersion = union({
+const versionSelector = union({
   current: { id: 0, body: record({}) },
   null: { id: 1, body: record({}) },
   sequence: { id: 2, body: record({ sequence: u53 }) },
 });
-export type WhichVersion = TypeOf<typeof whichVersion>;
+export type VersionSelector = TypeOf<typeof versionSelector>;
 
-/** The position among its key's versions that makes a version eligible for expiration. */
+/** The state that a version must still be in for its expiration to apply. */
 const versionRole = union({
   current: { id: 0, body: record({}) },
   /** A delete marker that is the only version of its key. */
@@ -112,91 +249,104 @@ const versionRole = union({
 });
 export type VersionRole = TypeOf<typeof versionRole>;
 
-/** The id of a version as clients see it, or what there is of one. */
-const namedVersion = record({ sequence: u53, isNull: bool, isDeleteMarker: bool });
-export type NamedVersion = TypeOf<typeof namedVersion>;
+/** The fields from which the gateway derives an S3 version ID. */
+const versionRef = record({ sequence: u53, isNull: bool, isDeleteMarker: bool });
+export type VersionRef = TypeOf<typeof versionRef>;
 
-/** `isLarge`: the shard should be split. */
-const made = versioned(1, record({ version: namedVersion, modifiedMs: u53, isLarge: bool }));
+/** The result of a write. `isLarge` means that the shard should be split. */
+const writeResult = versioned(1, record({ version: versionRef, modifiedMs: u53, isLarge: bool }));
 
-const page = {
+const pageFields = {
   bucket: id,
-  /** Where to begin (index-keys.ts). */
+  /** The position at which the page starts (index-keys.ts). */
   from: position,
   prefix: key,
-  /** Keys that have it behind the prefix are shown as one group, which ends with it. Empty: none are. */
+  /** Keys that contain it after the prefix are rolled up into a common prefix. May be empty. */
   delimiter: key,
   limit: u32,
 } as const;
 
-/** Where to go on here; undefined: there is no more of that prefix in this shard. What there is from `to` on, the next one has. */
-const pageEnd = { end: optional(position), to: optional(position), next: optional(id) } as const;
+/**
+ * `end` is where the next page starts in this shard, or undefined if the shard has no more matching
+ * keys. Keys from `to` onwards are in the shard `next`.
+ */
+const pageEndFields = {
+  end: optional(position),
+  to: optional(position),
+  next: optional(id),
+} as const;
 
 export const indexClass = declareClass("bucket-index", {
-  /** Makes a shard. */
+  /** Creates a shard. */
   create: {
     isMutation: true,
     input: versioned(1, record({ header: shardHeader })),
-    output: nothing,
+    output: noOutput,
   },
   header: {
     isMutation: false,
     input: versioned(1, record({})),
     output: versioned(1, record({ header: shardHeader })),
   },
-  /** What writes mean: said to every shard before it counts, and of two changes the later one wins (G1). Opens it if it was closed. */
+  /**
+   * Updates the bucket settings that affect writes, and reopens a closing shard. The highest
+   * generation wins. A change is acknowledged only once every shard has it (invariant G1).
+   */
   configure: {
     isMutation: true,
     input: versioned(1, record({ bucket: id, generation: u32, versioning: oneOf(...VERSIONING) })),
-    output: nothing,
+    output: noOutput,
   },
-  /** Refuses if there is any version, and whoever is so late that the shard was opened again. */
+  /** Closes the shard for DeleteBucket. Fails if it has any version or a newer generation. */
   close: {
     isMutation: true,
     input: versioned(1, record({ bucket: id, generation: u32 })),
-    output: nothing,
+    output: noOutput,
   },
 
   get: {
     isMutation: false,
-    input: versioned(1, record({ ...toKey, which: whichVersion })),
+    input: versioned(1, record({ ...keyFields, which: versionSelector })),
     output: versioned(
       1,
       record({ version: indexedVersion, isCurrent: bool, stored: optional(storedDetails) }),
     ),
   },
-  /** A new version. Its stripes, if it has any, were announced by an intent, which ends here (G4). */
+  /** Adds a version and consumes the intents of its stripes (invariant G4). */
   put: {
     isMutation: true,
     input: versioned(
       1,
       record({
         ...mutationFields,
-        shown: shownVersion,
+        summary: versionSummary,
         details: versionDetails,
         data: objectData,
         condition: optional(condition),
       }),
     ),
-    output: made,
+    output: writeResult,
   },
-  /** A version, or what is current: a bucket with versions gets a delete marker instead. Undefined: there was nothing. */
+  /**
+   * Deletes a version. Deleting "current" in a versioned bucket adds a delete marker instead.
+   * Returns no version if there was nothing to delete.
+   */
   remove: {
     isMutation: true,
-    isFreeing: true,
+    allowedWhenFull: true,
     input: versioned(
       1,
       record({
         ...mutationFields,
-        which: whichVersion,
+        which: versionSelector,
         condition: optional(condition),
-        /** Of the delete marker, if there will be one. */
+        /** Owner of the new delete marker. */
         owner: str,
       }),
     ),
-    output: versioned(1, record({ version: optional(namedVersion) })),
+    output: versioned(1, record({ version: optional(versionRef) })),
   },
-  /** Replaces the access list, the tags, or both. */
+  /** Replaces the ACL, the tags, or both. */
   amend: {
     isMutation: true,
     input: versioned(
@@ -210,23 +360,23 @@ export const indexClass = declareClass("bucket-index", {
         tags: optional(bytes),
       }),
     ),
-    output: versioned(1, record({ version: namedVersion })),
+    output: versioned(1, record({ version: versionRef })),
   },
   list: {
     isMutation: false,
-    input: versioned(1, record(page)),
+    input: versioned(1, record(pageFields)),
     output: versioned(
       1,
       record({
         /** See listed-items.ts. */
         items: bytes,
-        ...pageEnd,
+        ...pageEndFields,
       }),
     ),
   },
   listVersions: {
     isMutation: false,
-    input: versioned(1, record(page)),
+    input: versioned(1, record(pageFields)),
     output: versioned(
       1,
       record({
@@ -238,18 +388,21 @@ export const indexClass = declareClass("bucket-index", {
               body: record({ key: str, version: indexedVersion, isCurrent: bool }),
             },
           }),
-          { max: PAGE_MAX },
+          { max: MAX_PAGE_ITEMS },
         ),
-        ...pageEnd,
+        ...pageEndFields,
       }),
     ),
   },
 
-  /** Stripes are going to be written. Who goes on for long says so again, also with more of them, before the collector looks. */
+  /**
+   * Records an intent to write stripes. A long upload renews the intent (`isRenewal`), possibly
+   * with a higher stripe count, so that the garbage collector does not abandon it.
+   */
   intend: {
     isMutation: true,
-    input: versioned(1, record({ ...toKey, stripes, isAgain: bool })),
-    output: nothing,
+    input: versioned(1, record({ ...keyFields, stripes, isRenewal: bool })),
+    output: noOutput,
   },
   beginUpload: {
     isMutation: true,
@@ -258,10 +411,10 @@ export const indexClass = declareClass("bucket-index", {
   },
   getUpload: {
     isMutation: false,
-    input: versioned(1, record({ ...toKey, upload: id })),
+    input: versioned(1, record({ ...keyFields, upload: id })),
     output: versioned(1, record({ upload: startedUpload })),
   },
-  /** Ends the intent of its stripes, and replaces the part of that number. */
+  /** Adds or replaces a part, and consumes the intent of its stripes. */
   putPart: {
     isMutation: true,
     input: versioned(1, record({ ...mutationFields, upload: id, number: u16, part: newPart })),
@@ -269,18 +422,18 @@ export const indexClass = declareClass("bucket-index", {
   },
   listParts: {
     isMutation: false,
-    input: versioned(1, record({ ...toKey, upload: id, after: u16, limit: u32 })),
+    input: versioned(1, record({ ...keyFields, upload: id, after: u16, limit: u32 })),
     output: versioned(
       1,
       record({
-        parts: list(record({ number: u16, uploaded: uploadedPart }), { max: PAGE_MAX }),
+        parts: list(record({ number: u16, uploaded: uploadedPart }), { max: MAX_PAGE_ITEMS }),
         isComplete: bool,
       }),
     ),
   },
   listUploads: {
     isMutation: false,
-    input: versioned(1, record(page)),
+    input: versioned(1, record(pageFields)),
     output: versioned(
       1,
       record({
@@ -289,13 +442,16 @@ export const indexClass = declareClass("bucket-index", {
             group: { id: 0, body: record({ prefix: str }) },
             upload: { id: 1, body: record({ key: str, upload: id, started: startedUpload }) },
           }),
-          { max: PAGE_MAX },
+          { max: MAX_PAGE_ITEMS },
         ),
-        ...pageEnd,
+        ...pageEndFields,
       }),
     ),
   },
-  /** Makes a version of parts, which must still be those that the caller saw. The others go, as does the upload. */
+  /**
+   * Creates a version from the listed parts and removes the upload and its other parts. Fails if a
+   * listed part has been replaced.
+   */
   completeUpload: {
     isMutation: true,
     input: versioned(
@@ -303,25 +459,25 @@ export const indexClass = declareClass("bucket-index", {
       record({
         ...mutationFields,
         upload: id,
-        parts: list(record({ number: u16, stripes: str }), { max: PARTS_MAX }),
-        shown: shownVersion,
+        parts: list(record({ number: u16, stripes: str }), { max: MAX_PARTS }),
+        summary: versionSummary,
         details: versionDetails,
         condition: optional(condition),
       }),
     ),
-    output: made,
+    output: writeResult,
   },
   abortUpload: {
     isMutation: true,
-    isFreeing: true,
+    allowedWhenFull: true,
     input: versioned(1, record({ ...mutationFields, upload: id })),
-    output: nothing,
+    output: noOutput,
   },
 
   /** Lifecycle expiration. In a versioned bucket, a current version gets a delete marker. */
   expireVersion: {
     isMutation: true,
-    isFreeing: true,
+    allowedWhenFull: true,
     input: versioned(
       1,
       record({
@@ -334,14 +490,14 @@ export const indexClass = declareClass("bucket-index", {
         owner: str,
       }),
     ),
-    output: nothing,
+    output: noOutput,
   },
-  /** Like `abortUpload`, but refused if the clocks of the gateway and the OSD differ. */
+  /** Like `abortUpload`, but fails if the clocks of the gateway and the OSD differ. */
   expireUpload: {
     isMutation: true,
-    isFreeing: true,
+    allowedWhenFull: true,
     input: versioned(1, record({ ...mutationFields, upload: id })),
-    output: nothing,
+    output: noOutput,
   },
 
   ...maintenanceMethods,

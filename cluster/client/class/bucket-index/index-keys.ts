@@ -1,82 +1,83 @@
 /**
- * Rows of a shard of a bucket's index. A row begins with its kind; what follows is in the order of the objects' keys, as bytes:
+ * Omap key layout of a bucket index shard (invariant G2). Each omap entry is called a row. Its key
+ * is one letter for its kind, followed by a position:
  *
- *   e key                    the current version
- *   v key, sequence          an older version, the newest first
- *   d key, sequence          what listings do not show of a version, and the bytes of a small one
- *   m key, upload id         an upload in parts
- *   p key, upload id, part   a part of it
- *   i key, stripes' id       stripes that are being written
- *   x key, sequence          stripes that nobody refers to any more
- *   ~ sequence               a row that was changed while the shard is being split
+ *   e key                    entry: the current version
+ *   v key, sequence          noncurrent version, newest first
+ *   d key, sequence          details of a version: headers, ACL, tags, inline data or manifest
+ *   m key, upload ID         multipart upload
+ *   p key, upload ID, part   part of a multipart upload
+ *   i key, stripe ID         intent: stripes that are being written
+ *   x key, sequence          deferred delete: unreferenced stripes
+ *   ~ sequence               change log of a split
  *
- * A key ends with two zeros, and a zero in it is followed by 0xFF: so no key's rows stand between those of another one, and a
- * range of keys is a range of each kind. A position is what stands behind the kind.
+ * The S3 key is encoded as UTF-8 with 00 escaped as 00 FF, and terminated by 00 00. The rows of
+ * different keys therefore never interleave, and a range of keys is one range of rows in each kind.
  */
-import { concatBytes, prefixEnd, successorOf, textOf, utf8 } from "../../../base/bytes.ts";
+import { concatBytes, decodeUtf8, prefixEnd, successorOf, utf8 } from "../../../base/bytes.ts";
 
-/** In the order of their rows. */
+/** In sort order. */
 export const ROW_KINDS = ["d", "e", "i", "m", "p", "v", "x"] as const;
 export type RowKind = (typeof ROW_KINDS)[number];
 
-/** Behind the rows of all kinds. */
-export const CHANGED_ROWS = utf8("~");
+/** Prefix of a split's change log. Sorts after all row kinds. */
+export const SPLIT_LOG_PREFIX = utf8("~");
 
-/** In the order of keys. */
+/** A row key without its kind. Positions sort like the S3 keys that they encode. */
 export type IndexPosition = Uint8Array;
 
 const KEY_END = new Uint8Array(2);
 const ZERO = 0;
 const ESCAPED = 0xff;
-const SEQUENCE_MAX = Number.MAX_SAFE_INTEGER;
+const MAX_SEQUENCE = Number.MAX_SAFE_INTEGER;
 
-/** Where the rows of a key begin. */
+/** The position of a key's first row. */
 export function positionOfKey(key: string): IndexPosition {
   return concatBytes(positionOfPrefix(key), KEY_END);
 }
 
-/** Before all keys that begin so. */
+/** The position before all keys with this prefix. */
 export function positionOfPrefix(prefix: string): IndexPosition {
   const bytes = utf8(prefix);
-  return bytes.includes(ZERO) ? escaped(bytes) : bytes;
+  return bytes.includes(ZERO) ? escapeZeros(bytes) : bytes;
 }
 
-/** Behind all keys that begin so; undefined if nothing can be there. */
+/** The position after all keys with this prefix, or undefined if no key can follow them. */
 export function positionAfterPrefix(prefix: string): IndexPosition | undefined {
   return prefixEnd(positionOfPrefix(prefix));
 }
 
-/** Behind the rows of a key. */
+/** The position after all rows of a key. */
 export function positionAfterKey(key: string): IndexPosition {
-  // The last byte of a key's end is a zero.
+  // Increment the last byte of the terminator.
   const position = positionOfKey(key);
   position[position.byteLength - 1] = 1;
   return position;
 }
 
-/** Behind a version of a key, before its older ones. */
+/** The position between a version and the next older one. */
 export function positionAfterVersion(key: string, sequence: number): IndexPosition {
-  return successorOf(concatBytes(positionOfKey(key), olderSuffix(sequence)));
+  return successorOf(concatBytes(positionOfKey(key), noncurrentSuffix(sequence)));
 }
 
-/** Behind an upload of a key. */
+/** The position just after a multipart upload. */
 export function positionAfterUpload(key: string, upload: string): IndexPosition {
   return successorOf(concatBytes(positionOfKey(key), utf8(upload)));
 }
 
-/** Of which key there may be more rows at that position and behind it; undefined if it stands between two keys. */
-export function keyAround(position: IndexPosition): string | undefined {
+/** Returns the key within whose rows a position lies, or undefined if it lies between two keys. */
+export function keyContaining(position: IndexPosition): string | undefined {
   const row = rowKey("e", position);
-  return restOfRow(row).byteLength > 0 ? keyOfRow(row) : undefined;
+  return suffixOfRow(row).byteLength > 0 ? keyOfRow(row) : undefined;
 }
 
 export function rowKey(kind: RowKind, position: IndexPosition, ...rest: Uint8Array[]): Uint8Array {
   return concatBytes(utf8(kind), position, ...rest);
 }
 
-/** Of an older version: the newest comes first. */
-export function olderSuffix(sequence: number): Uint8Array {
-  return sequenceSuffix(SEQUENCE_MAX - sequence);
+/** Row key suffix of a noncurrent version. Inverted, so that the newest sorts first. */
+export function noncurrentSuffix(sequence: number): Uint8Array {
+  return sequenceSuffix(MAX_SEQUENCE - sequence);
 }
 
 export function sequenceSuffix(sequence: number): Uint8Array {
@@ -86,18 +87,18 @@ export function sequenceSuffix(sequence: number): Uint8Array {
 }
 
 export function keyOfRow(row: Uint8Array): string {
-  return textOf(keyBytesOfRow(row));
+  return decodeUtf8(keyBytesOfRow(row));
 }
 
-/** In UTF-8. */
+/** Returns a row's S3 key as UTF-8. */
 export function keyBytesOfRow(row: Uint8Array): Uint8Array {
   const end = endOfKey(row);
   const bytes = row.subarray(1, end);
-  return row.indexOf(ZERO, 1) < end ? unescaped(bytes) : bytes;
+  return row.indexOf(ZERO, 1) < end ? unescapeZeros(bytes) : bytes;
 }
 
-/** What stands behind the key. */
-export function restOfRow(row: Uint8Array): Uint8Array {
+/** Returns the part of a row key that follows the S3 key. */
+export function suffixOfRow(row: Uint8Array): Uint8Array {
   return row.subarray(endOfKey(row) + KEY_END.byteLength);
 }
 
@@ -114,17 +115,17 @@ function endOfKey(row: Uint8Array): number {
   return row.byteLength;
 }
 
-function escaped(bytes: Uint8Array): Uint8Array {
+function escapeZeros(bytes: Uint8Array): Uint8Array {
   return Uint8Array.from(
     Array.from(bytes).flatMap((byte) => (byte === ZERO ? [ZERO, ESCAPED] : [byte])),
   );
 }
 
-function unescaped(bytes: Uint8Array): Uint8Array {
+function unescapeZeros(bytes: Uint8Array): Uint8Array {
   return bytes.filter((_, index) => index === 0 || bytes[index - 1] !== ZERO);
 }
 
-/** The rows of a kind at positions from `from` on and before `until`. */
+/** Returns the omap key range of the rows of one kind at positions in [from, until). */
 export function rangeOfKind(
   kind: RowKind,
   { from, until }: { readonly from: IndexPosition; readonly until: IndexPosition | undefined },

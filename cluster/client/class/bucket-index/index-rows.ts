@@ -1,4 +1,4 @@
-/** What the rows of a bucket's index hold. Of headers, tags and access lists the OSDs know no more than that they are bytes. */
+/** The omap values ("rows") of a bucket index shard. The OSD does not parse headers or ACLs. */
 import {
   bool,
   bytes,
@@ -13,12 +13,17 @@ import {
   u53,
   union,
 } from "../../../wire/codec.ts";
+import { versioned } from "../../../wire/versioned.ts";
+import { boundedString } from "../class-method.ts";
 
-/** Objects that are too large for the index are in pieces of this size, each an object of the data pool: `<id>.0`, `<id>.1` ... */
+/**
+ * Data that is not inline is striped over objects of this size in the data pool: `<id>.0`,
+ * `<id>.1`...
+ */
 export const STRIPE_BYTES = 4 << 20;
-export const PARTS_MAX = 10_000;
+export const MAX_PARTS = 10_000;
 
-/** So many stripes under one id. No id is used twice. */
+/** The stripes `<id>.0` to `<id>.<count - 1>`. An ID is never reused. */
 export const stripes = record({ id: str, count: u32 });
 export type Stripes = TypeOf<typeof stripes>;
 
@@ -26,54 +31,54 @@ export function stripeCount(size: number): number {
   return Math.ceil(size / STRIPE_BYTES);
 }
 
-/** What an object is made of, from its beginning. `part` is its number in an upload in parts, else 0. */
-export const segment = record({ stripes: str, size: u53, part: u16 });
+/** One element of an object's manifest. `part` is the multipart part number, or 0. */
+const segment = record({ stripes: str, size: u53, part: u16 });
 export type Segment = TypeOf<typeof segment>;
 
 export const objectData = union({
   inline: { id: 0, body: record({ bytes }) },
-  striped: { id: 1, body: record({ segments: list(segment, { max: PARTS_MAX }) }) },
+  striped: { id: 1, body: record({ segments: list(segment, { max: MAX_PARTS }) }) },
 });
 export type ObjectData = TypeOf<typeof objectData>;
 
-/** What listings show of a version, besides what the index knows itself. */
-export const shownVersion = record({
+/** The gateway-supplied fields of a version that appear in listings. */
+export const versionSummary = record({
   size: u53,
-  /** Without quotes. */
+  /** The ETag, without quotes. */
   etag: str,
-  /** A user's id. */
+  /** The owner's user ID. */
   owner: str,
   storageClass: str,
-  /** What listings say of its checksum; empty if it has none. */
+  /** The checksum information that listings show, or empty. */
   checksum: str,
 });
-export type ShownVersion = TypeOf<typeof shownVersion>;
+export type VersionSummary = TypeOf<typeof versionSummary>;
 
 export const indexedVersion = record({
-  shown: shownVersion,
-  /** A later version of a key has a larger one. */
+  summary: versionSummary,
+  /** Increases with each version of a key. */
   sequence: u53,
   modifiedMs: u53,
-  /** Made while the bucket kept no versions. A key has one such version at most, whose id is "null". */
+  /** Written while versioning was off or suspended. A key has at most one null version. */
   isNull: bool,
   isDeleteMarker: bool,
   isStriped: bool,
-  /** Of the row with its details. */
+  /** Size of the version's details row. */
   detailsSize: u32,
 });
 export type IndexedVersion = TypeOf<typeof indexedVersion>;
 
-/** The current version of a key, and what else there is. */
+/** The entry row of a key: its current version and a summary of the noncurrent ones. */
 export const keyEntry = record({
   version: indexedVersion,
-  olderCount: u53,
-  /** Of the null version, if it is one of the older ones. */
+  noncurrentCount: u53,
+  /** Set if the null version is noncurrent. */
   nullSequence: optional(u53),
 });
 export type KeyEntry = TypeOf<typeof keyEntry>;
 
-/** Written whole by whoever makes the version; tags and the access list can be replaced later. */
-export const versionDetails = record({ about: bytes, acl: bytes, tags: bytes });
+/** Object metadata, ACL and tags. The ACL and tags can be replaced later. */
+export const versionDetails = record({ metadata: bytes, acl: bytes, tags: bytes });
 export type VersionDetails = TypeOf<typeof versionDetails>;
 
 /** A delete marker has neither details nor data. */
@@ -83,7 +88,7 @@ export type StoredDetails = TypeOf<typeof storedDetails>;
 export const uploadFields = {
   owner: str,
   storageClass: str,
-  /** What the object is to have. */
+  /** The details that the completed object will have. */
   details: versionDetails,
 } as const;
 export const startedUpload = record({ ...uploadFields, createdMs: u53 });
@@ -92,42 +97,40 @@ export type StartedUpload = TypeOf<typeof startedUpload>;
 export const newPart = record({
   size: u53,
   etag: str,
-  /** Of its checksum no more is known here than that it is bytes. */
+  /** Opaque to the OSD. */
   checksum: bytes,
   stripes: str,
 });
-export type NewPart = TypeOf<typeof newPart>;
 const uploadedFields = { part: newPart, modifiedMs: u53 } as const;
 export const uploadedPart = record(uploadedFields);
 export type UploadedPart = TypeOf<typeof uploadedPart>;
-/** Builds that did not count parts have left some that are in no shard's counters. */
+/** `isCounted` is false for parts from older releases, which did not count them in the shard. */
 export const storedPart = record({ ...uploadedFields, isCounted: bool });
 export type StoredPart = TypeOf<typeof storedPart>;
 
+/** The record of an uncommitted upload: its number of stripes, and when it was last renewed. */
 export const intent = record({ count: u32, sinceMs: u53 });
-export type Intent = TypeOf<typeof intent>;
 
 const deferredFields = {
-  stripes: list(stripes, { max: PARTS_MAX }),
+  stripes: list(stripes, { max: MAX_PARTS }),
   sinceMs: u53,
-  /** Whoever wrote them may still be doing so: they are deleted once more an hour later. */
-  repeats: bool,
+  /** Delete the stripes again an hour later, because their writer may still be running. */
+  needsSecondPass: bool,
 } as const;
 export const deferredDeleteV1 = record(deferredFields);
 /** `bytes` is the size of the stripes, or an upper bound if their upload never finished. */
 export const deferredDelete = record({ ...deferredFields, bytes: u53 });
-export type DeferredDelete = TypeOf<typeof deferredDelete>;
 
 export const VERSIONING = ["off", "enabled", "suspended"] as const;
 export type IndexVersioning = (typeof VERSIONING)[number];
 
-/** What of a shard a split moves, and what quotas count. */
+/** Shard statistics, used for quotas and to decide when to split. */
 export const shardCounts = record({
-  /** With at least one version. */
+  /** Keys with at least one version. */
   keys: u53,
-  /** Versions that are no delete markers. */
+  /** Versions other than delete markers. */
   objects: u53,
-  /** Of their data, and of the parts of unfinished uploads. */
+  /** Size of all versions and of the parts of incomplete uploads. */
   bytes: u53,
   rows: u53,
   rowBytes: u53,
@@ -136,38 +139,51 @@ export type ShardCounts = TypeOf<typeof shardCounts>;
 
 export const NO_COUNTS: ShardCounts = { keys: 0, objects: 0, bytes: 0, rows: 0, rowBytes: 0 };
 
-/** The upper part of a shard is on its way to another one (G3). */
+/** The state of a split in progress, kept by its source shard (invariant G3). */
 const shardSplit = record({
   token: str,
-  /** Keys from here on move, to that shard. */
+  /** Keys at or after this position move to the shard `target`. */
   at: bytes,
   target: str,
-  /** Frozen: they cannot change any more. */
+  /** Whether writes to the moving keys are rejected. */
   isFrozen: bool,
   sinceMs: u53,
-  /** Rows that were changed since, each as often as it was. */
+  /** Length of the change log. */
   changes: u32,
 });
 
-/** An attribute of the shard's object. Every method looks at it first: only shards say who has a key (G3). */
+/**
+ * Stored in an xattr of the shard. The header is the only authority on which keys the shard owns
+ * (invariant G3).
+ */
 export const shardHeader = record({
-  /** The bucket's id. */
+  /** Bucket ID. */
   bucket: str,
-  /** Of the settings that change what a write means, and of whether it is closing. */
+  /** Generation of the bucket settings that `versioning` and `state` reflect (invariant G1). */
   generation: u32,
   versioning: oneOf(...VERSIONING),
-  /** `filling`: another shard gives it its rows. `closing`: the bucket is being deleted. */
+  /**
+   * `filling`: the shard is the target of an unfinished split. `closing`: the bucket is being
+   * deleted.
+   */
   state: oneOf("open", "filling", "closing"),
-  /** Who fills it. */
+  /** Token of the split that is filling this shard. */
   token: str,
   from: bytes,
-  /** Undefined: it has all keys from `from` on. */
+  /** The shard owns the positions in [from, to). Undefined for the last shard. */
   to: optional(bytes),
-  /** The shard behind it. */
+  /** ID of the shard that starts at `to`. */
   next: optional(str),
-  /** The last that was given to a version or a row. */
+  /** The last sequence number assigned to a version or a deferred delete. */
   sequence: u53,
   counts: shardCounts,
   split: optional(shardSplit),
 });
 export type ShardHeader = TypeOf<typeof shardHeader>;
+
+export const MAX_PAGE_ITEMS = 1_000;
+export const MAX_ID_SIZE = 64;
+
+export const id = boundedString(MAX_ID_SIZE);
+export const position = bytes;
+export const noOutput = versioned(1, record({}));

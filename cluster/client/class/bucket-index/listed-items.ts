@@ -1,31 +1,31 @@
 /**
- * A page of objects on its way from a shard to a gateway. It has up to a thousand, and a codec that makes every field by itself costs
- * more than all else that a listing takes. So an OSD copies what the rows begin with, and a gateway cuts its texts out of a single one:
+ * Encoding of a page of ListObjects results. With up to 1,000 items, the generic codec would
+ * dominate the cost of a listing. Instead, the OSD copies the leading bytes of each key's omap
+ * value verbatim, and the gateway decodes the page into one string and slices the fields out of it.
  *
- *   | u32 count |, then for each item
- *   | u8 0 | str prefix |                                                of a group of keys, or
- *   | u8 1 | str key | shown version | u53 sequence | u53 modifiedMs |   of an object
+ *   | u32 count |, then for each item either
+ *   | u8 0 | str prefix |                                          a common prefix, or
+ *   | u8 1 | str key | summary | u53 sequence | u53 modifiedMs |   an object
  */
 import { list, record, str, type TypeOf, u53, union } from "../../../wire/codec.ts";
 import { Reader } from "../../../wire/reader.ts";
 import { Writer } from "../../../wire/writer.ts";
-import { PAGE_MAX } from "./index-fields.ts";
-import { shownVersion } from "./index-rows.ts";
+import { MAX_PAGE_ITEMS, versionSummary } from "./index-rows.ts";
 
-/** What both functions below do in a shorter way. */
+/** The reference codec, to which `encodeListedItems` and `decodeListedItems` are equivalent. */
 export const listedItems = list(
   union({
     group: { id: 0, body: record({ prefix: str }) },
     object: {
       id: 1,
-      body: record({ key: str, shown: shownVersion, sequence: u53, modifiedMs: u53 }),
+      body: record({ key: str, summary: versionSummary, sequence: u53, modifiedMs: u53 }),
     },
   }),
-  { max: PAGE_MAX },
+  { max: MAX_PAGE_ITEMS },
 );
 export type ListedItem = TypeOf<typeof listedItems>[number];
 
-/** An object as its shard has it: the key in UTF-8, and the encoded version as far as listings show it. */
+/** An object as stored in the shard: its key in UTF-8 and the encoded fields that listings show. */
 export interface EncodedObject {
   readonly type: "object";
   readonly key: Uint8Array;
@@ -33,10 +33,10 @@ export interface EncodedObject {
 }
 type Group = Extract<ListedItem, { readonly type: "group" }>;
 
-/** What an object takes, more or less. */
+/** Typical encoded size of an object. */
 const ITEM_SIZE = 160;
 
-export function encodeListed(items: readonly (EncodedObject | Group)[]): Uint8Array {
+export function encodeListedItems(items: readonly (EncodedObject | Group)[]): Uint8Array {
   const out = new Writer(ITEM_SIZE * (items.length + 1));
   out.u32(items.length);
   for (const item of items) {
@@ -52,35 +52,35 @@ export function encodeListed(items: readonly (EncodedObject | Group)[]): Uint8Ar
   return out.finish();
 }
 
-const BEYOND_ASCII = /[^\0-\x7f]/;
+const NON_ASCII = /[^\0-\x7f]/;
 
-export function decodeListed(bytes: Uint8Array): readonly ListedItem[] {
+export function decodeListedItems(bytes: Uint8Array): readonly ListedItem[] {
   const input = new Reader(bytes);
   const { buffer, byteOffset, byteLength } = bytes;
   const all = Buffer.from(buffer, byteOffset, byteLength).toString("latin1");
-  const text = (): string => {
+  const readString = (): string => {
     const at = input.offset;
     input.skip(input.u32());
-    const piece = all.slice(at + 4, input.offset);
-    return BEYOND_ASCII.test(piece) ? new Reader(bytes.subarray(at)).str() : piece;
+    const text = all.slice(at + 4, input.offset);
+    return NON_ASCII.test(text) ? new Reader(bytes.subarray(at)).str() : text;
   };
   const items: ListedItem[] = [];
   for (let left = input.u32(); left > 0; left--) {
     const type = input.u8();
-    if (type > 1) throw input.fail("UNKNOWN_TYPE", `no item has the number ${type}`, 1);
-    if (type === 0) items.push({ type: "group", prefix: text() });
+    if (type > 1) throw input.fail("UNKNOWN_TYPE", `unknown listing item type ${type}`, 1);
+    if (type === 0) items.push({ type: "group", prefix: readString() });
     else {
-      const key = text();
-      const shown = {
+      const key = readString();
+      const summary = {
         size: input.u53(),
-        etag: text(),
-        owner: text(),
-        storageClass: text(),
-        checksum: text(),
+        etag: readString(),
+        owner: readString(),
+        storageClass: readString(),
+        checksum: readString(),
       };
-      items.push({ type: "object", key, shown, sequence: input.u53(), modifiedMs: input.u53() });
+      items.push({ type: "object", key, summary, sequence: input.u53(), modifiedMs: input.u53() });
     }
   }
-  if (input.remaining > 0) throw input.fail("TRAILING", `${input.remaining} bytes after the end`);
+  if (input.remaining > 0) throw input.fail("TRAILING", `${input.remaining} trailing bytes`);
   return items;
 }

@@ -7,15 +7,17 @@ beforeAll(async () => {
 }, 30_000);
 afterAll(() => cluster.stop());
 
-test("clients are shut out for a while", async () => {
+test("adds, lists and removes blocklist entries", async () => {
   expect(await cluster.out("blocklist", "add", "10.0.0.7:1", "--for", "2h")).toContain(
     "for 7200 s",
   );
   await cluster.out("blocklist", "add", "10.0.0.8:1");
   expect(await cluster.out("blocklist", "ls")).toMatch(
-    /^ADDRESS {5}STILL FOR\n10\.0\.0\.8:1 {2}59m \d+s\n10\.0\.0\.7:1 {2}1h 59m\n$/,
+    /^ADDRESS {5}EXPIRES IN\n10\.0\.0\.8:1 {2}59m \d+s\n10\.0\.0\.7:1 {2}1h 59m\n$/,
   );
   expect(await cluster.json("blocklist", "ls")).toMatchObject([{ address: "10.0.0.8:1" }, {}]);
-  expect(await cluster.out("blocklist", "rm", "10.0.0.8:1")).toContain("take 10.0.0.8:1 off");
+  expect(await cluster.out("blocklist", "rm", "10.0.0.8:1")).toContain(
+    "removed 10.0.0.8:1 from the blocklist",
+  );
   expect(await cluster.json("blocklist", "ls")).toHaveLength(1);
 });

@@ -1,10 +1,10 @@
 import { existsSync } from "node:fs";
-import { mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { treeIdentity } from "../../../../cluster/coordination/identity.ts";
+import { deriveCoordinatorIdentity } from "../../../../cluster/coordination/identity.ts";
 import { createKeyFile, readClusterKey } from "../../../../cluster/coordination/key-file.ts";
+import { temporaryDirectory } from "../../../support/temporary-directory.ts";
 import { KelpCommand, type Outcome } from "../../kelp-command.ts";
 
 let kelp: KelpCommand;
@@ -12,32 +12,31 @@ let directory: string;
 let keyFile: string;
 beforeEach(async () => {
   kelp = await KelpCommand.start();
-  directory = await mkdtemp(join(tmpdir(), "kelp-cluster-command-"));
+  directory = temporaryDirectory();
   keyFile = join(directory, "key");
 });
 afterEach(async () => {
   await kelp.stop();
-  await rm(directory, { recursive: true });
 });
 
-const cluster = (name: string, ...words: string[]): Promise<Outcome> =>
-  kelp.run("cluster", name, "--coordinator", kelp.address, "--key-file", keyFile, ...words);
+const cluster = (name: string, ...args: string[]): Promise<Outcome> =>
+  kelp.run("cluster", name, "--coordinator", kelp.address, "--key-file", keyFile, ...args);
 
 describe("kelp cluster init", () => {
-  test("makes the key and the cluster, and says what to do next", async () => {
+  test("creates the key and the cluster and prints the next steps", async () => {
     const { out, err, exitCode } = await cluster("init");
     expect({ err, exitCode }).toEqual({ err: "", exitCode: 0 });
     expect(out).toMatch(/^cluster {3}[0-9a-f-]{36}\n/);
-    expect(out).toContain(`key file  ${keyFile}, made just now\n`);
+    expect(out).toContain(`key file  ${keyFile} (created)\n`);
     expect(out).toContain(`export KELP_COORDINATOR=${kelp.address}\n`);
     expect(out).toContain(`export KELP_KEY_FILE=${keyFile}\n`);
     expect((await stat(keyFile)).mode & 0o777).toBe(0o600);
-    const { acl } = treeIdentity(await readClusterKey(keyFile));
+    const { acl } = deriveCoordinatorIdentity(await readClusterKey(keyFile));
     expect(kelp.server.nodes.get("/kelp/cluster")?.acl).toEqual(acl);
     expect(out).not.toContain((await readFile(keyFile, "utf8")).trim());
   });
 
-  test("takes a key that is there, also of an attempt that failed", async () => {
+  test("reuses an existing key file", async () => {
     const key = await createKeyFile(keyFile);
     const { out, exitCode } = await cluster("init", "--json");
     expect(exitCode).toBe(0);
@@ -45,29 +44,29 @@ describe("kelp cluster init", () => {
     expect(Buffer.from(await readClusterKey(keyFile)).equals(key)).toBe(true);
   });
 
-  test("refuses where there is a cluster, with its key or without, and makes no key", async () => {
+  test("fails without creating a key if a cluster exists", async () => {
     await cluster("init");
     const { zxid } = kelp.server;
     for (const file of [keyFile, join(directory, "another")]) {
       keyFile = file;
       const { out, err, exitCode } = await cluster("init");
       expect({ out, exitCode }).toEqual({ out: "", exitCode: 1 });
-      expect(err).toContain("there is a cluster at");
+      expect(err).toContain("a cluster already exists at");
       expect(err).toContain("--coordinator host:port/node");
     }
     expect(existsSync(keyFile)).toBe(false);
     expect([...kelp.server.nodes.values()].every(({ mzxid }) => mzxid <= zxid)).toBe(true);
   });
 
-  test("refuses a key that others may read, or that is none, before it connects", async () => {
+  test("rejects a world-readable key file before connecting", async () => {
     await writeFile(keyFile, "x", { mode: 0o644 });
     const { err, exitCode } = await cluster("init");
     expect(exitCode).toBe(1);
     expect(err).toContain(`chmod 600 ${keyFile}`);
-    expect(kelp.server.helloCount).toBe(0);
+    expect(kelp.server.connectCount).toBe(0);
   });
 
-  test("makes no key where nobody answers", async () => {
+  test("creates no key if the coordinator is unreachable", async () => {
     await kelp.stop();
     const { err, exitCode } = await cluster("init");
     expect(exitCode).toBe(1);
@@ -77,7 +76,7 @@ describe("kelp cluster init", () => {
 });
 
 describe("kelp cluster info", () => {
-  test("says which cluster it is", async () => {
+  test("prints the cluster's identity", async () => {
     const made = JSON.parse((await cluster("init", "--json")).out);
     const { out, exitCode } = await cluster("info");
     expect(exitCode).toBe(0);
@@ -102,11 +101,11 @@ describe("kelp cluster info", () => {
     });
   });
 
-  test("says what is missing", async () => {
+  test("reports a missing coordinator or cluster", async () => {
     const { err, exitCode } = await kelp.run("cluster", "info");
     expect(exitCode).toBe(2);
-    expect(err).toMatch(/^kelp: say where the coordinator is/);
+    expect(err).toMatch(/^kelp: no coordinator specified/);
     await createKeyFile(keyFile);
-    expect((await cluster("info")).err).toContain("make one with kelp cluster init");
+    expect((await cluster("info")).err).toContain("create one with kelp cluster init");
   });
 });

@@ -1,17 +1,23 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import {
+  formatEffectiveSettings,
+  formatEntries,
+  formatSettingHelp,
+  formatSettingList,
+} from "../../../../cli/commands/cluster/config.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 let cluster: KelpCluster;
 beforeEach(async () => {
-  // The tree is all that it takes.
+  // These commands need only ZooKeeper.
   cluster = await KelpCluster.start({ withController: false });
 }, 30_000);
 afterEach(() => cluster.stop());
 
 describe("kelp config", () => {
-  test("sets, shows and takes back what daemons are told", async () => {
+  test("sets, shows and removes a setting", async () => {
     expect(await cluster.out("config", "set", "controller", "downOutInterval", "5m")).toBe(
-      "controller: down-out-interval is 5m from now on\n",
+      "controller: set down-out-interval to 5m\n",
     );
     expect(await cluster.out("config", "get", "controller.a", "down-out-interval")).toBe("5m\n");
     expect(await cluster.json("config", "get", "global", "down-out-interval")).toEqual({
@@ -27,28 +33,28 @@ describe("kelp config", () => {
       /down-out-interval +5m +controller\n/,
     );
     expect(await cluster.out("config", "rm", "controller", "down-out-interval")).toBe(
-      "controller: down-out-interval is taken back; 10m (default) counts\n",
+      "controller: down-out-interval removed; effective value: 10m (default)\n",
     );
     expect(await cluster.json("config", "rm", "controller", "down-out-interval")).toMatchObject({
       isRemoved: false,
     });
   });
 
-  test("says who does not hear it", async () => {
+  test("notes more specific settings that override the new value", async () => {
     await cluster.out("config", "set", "controller.a", "balancer", "off");
     expect(await cluster.out("config", "set", "global", "balancer", "on")).toBe(
-      "global: balancer is on from now on\nbut controller.a is told off, which counts there\n",
+      "global: set balancer to on\nnote: controller.a overrides it with off\n",
     );
   });
 
-  test("explains every setting", async () => {
+  test("ls describes the settings", async () => {
     expect(await cluster.out("config", "ls")).toContain(
       "controller  balancer  (default on)\n    Whether ",
     );
     expect(await cluster.json("config", "ls", "balancer")).toMatchObject([
       { expects: "one of on, off" },
     ]);
-    expect(await cluster.out("config", "ls", "balancer")).toContain("takes effect  at once\n");
+    expect(await cluster.out("config", "ls", "balancer")).toContain("takes effect  immediately\n");
   });
 
   test.each([
@@ -58,10 +64,53 @@ describe("kelp config", () => {
     [["get", "controller", "balancr"], 2, "did you mean balancer?"],
     [["get", "controler", "balancer"], 2, "did you mean controller?"],
     [["ls", "balancr"], 2, "did you mean balancer?"],
-  ])("%j is refused with what was meant", async (words, exitCode, message) => {
-    const outcome = await cluster.run("config", ...words);
+  ])("rejects %j with a hint", async (args, exitCode, message) => {
+    const outcome = await cluster.run("config", ...args);
     expect(outcome).toMatchObject({ out: "", exitCode });
     expect(outcome.err).toContain(message);
     expect(await cluster.json("config", "show")).toEqual([]);
   });
+});
+
+const HELP = {
+  kind: "controller",
+  name: "balancer",
+  default: "on",
+  expects: "one of on, off",
+  about: "Whether PGs are evened out.",
+  isRuntime: true,
+};
+
+test("formats settings as a table with their source", () => {
+  expect(formatEntries([{ who: "global", name: "balancer", text: "on" }])[1]).toBe(
+    "global  balancer  on\n",
+  );
+  const settings = [
+    { name: "balancer", value: "off", source: "controller" },
+    { name: "other", value: "", source: "default" },
+  ];
+  expect(formatEffectiveSettings(settings)).toEqual([
+    "NAME      VALUE  SOURCE\n",
+    "balancer  off    controller\n",
+    "other     -      default\n",
+  ]);
+});
+
+test("describes one setting in full and a list in three lines each", () => {
+  expect(
+    formatSettingHelp({ ...HELP, default: "", isRuntime: false }).join(""),
+  ).toMatchInlineSnapshot(`
+    "name          balancer
+    daemon        controller
+    description   Whether PGs are evened out.
+    expects       one of on, off
+    default       -
+    takes effect  after a restart
+    "
+  `);
+  expect(formatSettingList([HELP])).toEqual([
+    "controller  balancer  (default on)\n",
+    "    Whether PGs are evened out.\n",
+    "    expects one of on, off\n",
+  ]);
 });

@@ -1,33 +1,30 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { failureOf } from "../../../../cli/args/failure.ts";
-import { createProgram } from "../../../../cli/program.ts";
+import { type Outcome, runInProcess } from "../../kelp-command.ts";
 
 afterEach(() => {
   vi.unstubAllEnvs();
 });
 
-async function kelp(...words: string[]): Promise<{ text: string; exitCode: number }> {
+async function kelp(...args: string[]): Promise<Outcome> {
   vi.stubEnv("KELP_COORDINATOR", undefined);
   vi.stubEnv("KELP_KEY_FILE", undefined);
-  return await createProgram("1.2.3", { writeErr: () => {} })
-    .parseAsync(["controller", ...words], { from: "user" })
-    .then(() => ({ text: "", exitCode: 0 }), failureOf);
+  return await runInProcess(["controller", ...args]);
 }
 
-const PLACE = ["--coordinator", "127.0.0.1:1", "--key-file", "/nowhere/key"];
+const CLUSTER_ARGS = ["--coordinator", "127.0.0.1:1", "--key-file", "/nowhere/key"];
 
 test.each([
-  ["without a place", [], /where the coordinator is[\s\S]*which key/],
-  ["with a name that cannot be one", [...PLACE, "--name", "A b"], /"A b" is no name/],
-  ["with a duration that is none", [...PLACE, "--session-timeout", "4"], /"4" is not a duration/],
-])("%s it does not start, and says why", async (_, words, problem) => {
-  const { text, exitCode } = await kelp(...words);
-  expect(text).toMatch(problem);
+  ["no coordinator", [], /no coordinator specified[\s\S]*no cluster key/],
+  ["an invalid name", [...CLUSTER_ARGS, "--name", "A b"], /invalid controller name "A b"/],
+  ["an invalid duration", [...CLUSTER_ARGS, "--session-timeout", "4"], /"4" is not a duration/],
+])("fails with a usage error for %s", async (_, args, problem) => {
+  const { err, exitCode } = await kelp(...args);
+  expect(err).toMatch(problem);
   expect(exitCode).toBe(2);
 });
 
-test("without the key file it does not start", async () => {
-  const { text, exitCode } = await kelp(...PLACE, "--name", "a");
-  expect(text).toMatch(/cannot read the cluster key/);
+test("fails if the key file is missing", async () => {
+  const { err, exitCode } = await kelp(...CLUSTER_ARGS, "--name", "a");
+  expect(err).toMatch(/cannot read the cluster key/);
   expect(exitCode).not.toBe(0);
 });

@@ -7,13 +7,13 @@ beforeAll(async () => {
 }, 30_000);
 afterAll(() => cluster.stop());
 
-test("flags are set and taken back, and explained", async () => {
+test("sets, lists and clears flags", async () => {
   expect(await cluster.out("flag", "set", "noout", "norebalance")).toMatch(
     /: set noout, norebalance\n$/,
   );
   expect(await cluster.json("flag", "ls")).toEqual(["noout", "norebalance"]);
   expect(await cluster.out("flag", "ls")).toContain(
-    "noout         set  no OSD that is down is marked out: its data waits for it\n",
+    "noout         set  do not automatically mark OSDs out\n",
   );
   expect(await cluster.out("flag", "unset", "noout")).toMatch(/: unset noout\n$/);
   expect(await cluster.out("flag", "ls")).toContain("noout         -    ");

@@ -1,4 +1,4 @@
-/** What `kelp crush export` writes, as Ceph's own osdmaptool understands it. */
+/** Checks the output of `kelp crush export` with Ceph's osdmaptool. */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -25,13 +25,13 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("an exported 
     rmSync(folder, { recursive: true });
   });
 
-  const osdmaptool = (...words: string[]): string =>
-    execFileSync("osdmaptool", [join(folder, "osdmap"), ...words], {
+  const osdmaptool = (...args: string[]): string =>
+    execFileSync("osdmaptool", [join(folder, "osdmap"), ...args], {
       encoding: "utf8",
       stdio: ["ignore", "pipe", "ignore"],
     });
 
-  test("is printed with what it has", () => {
+  test("osdmaptool prints its pools, OSDs and flags", () => {
     const printed = osdmaptool("--print");
     expect(printed).toContain(`fsid ${CLUSTER_ID}\n`);
     expect(printed).toContain(`epoch ${cluster.map.epoch}\n`);
@@ -41,7 +41,7 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("an exported 
     expect(printed).toMatch(/^osd\.3 up {3}out weight 0 /m);
   });
 
-  test("places every PG where kelp pg map says", async () => {
+  test("osdmaptool maps every PG like kelp pg map", async () => {
     const dumped = osdmaptool("--test-map-pgs-dump", "--pool", "1");
     const rows = [...dumped.matchAll(/^1\.([0-9a-f]+)\t\[([\d,]*)\]/gm)];
     expect(rows).toHaveLength(32);

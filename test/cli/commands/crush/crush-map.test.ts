@@ -18,14 +18,14 @@ afterAll(async () => {
   await rm(folder, { recursive: true });
 });
 
-const crush = (...words: string[]): Promise<string> => cluster.out("crush", ...words);
+const crush = (...args: string[]): Promise<string> => cluster.out("crush", ...args);
 const namesIn = async (bucket: string): Promise<string[]> =>
   (await cluster.json("crush", "ls", bucket)).map(({ name }: { name: string }) => name);
 
 describe("kelp crush, on the cluster's map", () => {
-  test("moves buckets about and lists them", async () => {
+  test("adds, moves, links and removes buckets", async () => {
     expect(await crush("add-bucket", "r1", "rack", "default")).toContain(
-      'add rack "r1" to "default"',
+      'added rack "r1" to "default"',
     );
     await crush("add-bucket", "r2", "rack");
     await crush("move", "h0", "rack=r1");
@@ -44,7 +44,7 @@ describe("kelp crush, on the cluster's map", () => {
     expect(await namesIn("default")).toEqual(expect.arrayContaining(["h0", "h1", "h2"]));
   });
 
-  test("weighs and classifies devices", async () => {
+  test("sets device weights and classes", async () => {
     await crush("reweight", "h1", "2");
     expect(await cluster.json("crush", "ls", "h1")).toMatchObject([{ name: "osd.1", weight: 2 }]);
     await crush("rm-device-class", "0", "1");
@@ -57,7 +57,7 @@ describe("kelp crush, on the cluster's map", () => {
     await crush("remove", "osd.7");
   });
 
-  test("makes and removes rules", async () => {
+  test("creates and removes rules", async () => {
     await crush("rule", "create-replicated", "fast", "default", "host", "nvme");
     await crush("rule", "create-erasure", "ec", "default", "host");
     expect(await cluster.json("crush", "rule", "ls")).toEqual(
@@ -77,16 +77,16 @@ describe("kelp crush, on the cluster's map", () => {
     await crush("tunables", "optimal");
   });
 
-  test("goes out as text or binary, and back in", async () => {
+  test("get-map and set-map round-trip text and binary maps", async () => {
     const [binary, text] = [join(folder, "map"), join(folder, "map.txt")];
     expect(await crush("get-map", "-o", binary)).toBe("");
     await crush("get-map", "-o", text, "--text");
     expect(printText(decodeBinary(await readFile(binary)))).toBe(await readFile(text, "utf8"));
     expect(await crush("get-map", "--text")).toBe(await readFile(text, "utf8"));
-    expect(await crush("set-map", binary)).toContain("the CRUSH map is that one already");
+    expect(await crush("set-map", binary)).toContain("the CRUSH map is unchanged");
     const edited = (await readFile(text, "utf8")).replace("weight 2.000", "weight 3.000");
     await writeFile(text, edited);
-    expect(await crush("set-map", text)).toContain("replace the CRUSH map");
+    expect(await crush("set-map", text)).toContain("replaced the CRUSH map");
     await writeFile(text, "no map");
     expect(await cluster.run("crush", "set-map", text)).toMatchObject({ exitCode: 3 });
     await writeFile(text, "x".repeat(4 << 20));
@@ -105,10 +105,10 @@ describe("kelp crush, on the cluster's map", () => {
     const refused = await cluster.run("crush", "set-map", file);
     expect(refused).toMatchObject({ exitCode: 3, err: expect.stringContaining('pool "photos"') });
     expect(await crush("get-map", "--text")).toBe(original);
-    expect(await crush("set-map", file, "--force")).toContain("replace the CRUSH map");
+    expect(await crush("set-map", file, "--force")).toContain("replaced the CRUSH map");
   });
 
-  test("is exported with the whole cluster map", async () => {
+  test("export writes an OSDMap file", async () => {
     const file = join(folder, "osdmap");
     const { epoch, bytes } = await cluster.json("crush", "export", "--osdmap", file);
     expect(epoch).toBe(cluster.map.epoch);

@@ -1,14 +1,13 @@
 /**
- * The commands beside Ceph's own crushtool, with the same words on both command lines: they must
- * write the same bytes, and refuse the same maps. The maps are random ones from seeds.
+ * Differential tests against Ceph's crushtool on random maps. Given the same arguments, both must
+ * produce the same bytes and reject the same maps.
  */
+
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { failureOf } from "../../../../cli/args/failure.ts";
-import { createProgram } from "../../../../cli/program.ts";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import {
   createPrng,
   type Prng,
@@ -18,8 +17,9 @@ import {
   randomPick,
 } from "../../../../cluster/base/prng.ts";
 import { SAMPLE } from "../../../crush/map-texts.ts";
-import { compiledOrNot, randomMapText } from "../../../crush/random-text.ts";
+import { randomMapText, tryCompile } from "../../../crush/random-text.ts";
 import { interopTool } from "../../../support/interop.ts";
+import { runInProcess } from "../../kelp-command.ts";
 
 const FIXED_SEEDS = 30;
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
@@ -33,8 +33,8 @@ afterAll(() => {
   rmSync(folder, { recursive: true });
 });
 
-function crushtool(...words: string[]): { out: string; failed: boolean } {
-  const { stdout, status } = spawnSync("crushtool", words, {
+function crushtool(...args: string[]): { out: string; failed: boolean } {
+  const { stdout, status } = spawnSync("crushtool", args, {
     cwd: folder,
     encoding: "utf8",
     maxBuffer: 2 ** 28,
@@ -42,40 +42,28 @@ function crushtool(...words: string[]): { out: string; failed: boolean } {
   return { out: stdout, failed: status !== 0 };
 }
 
-async function kelp(...words: string[]): Promise<{ out: string; failed: boolean }> {
-  let out = "";
-  const stdout = vi.spyOn(process.stdout, "write").mockImplementation((chunk) => {
-    out += chunk;
-    return true;
-  });
-  const stderr = vi.spyOn(process.stderr, "write").mockReturnValue(true);
-  const program = createProgram("1.2.3", { writeErr: () => undefined });
-  const failed = await program
-    .parseAsync(["crush", ...words], { from: "user" })
-    .then(() => false)
-    .catch((error: unknown) => failureOf(error).exitCode !== 0);
-  stdout.mockRestore();
-  stderr.mockRestore();
-  return { out, failed };
+async function kelp(...args: string[]): Promise<{ out: string; failed: boolean }> {
+  const { out, exitCode } = await runInProcess(["crush", ...args]);
+  return { out, failed: exitCode !== 0 };
 }
 
 function path(name: string): string {
   return join(folder, name);
 }
 
-/** The text as `map.txt`, and what crushtool makes of it as `map`. */
-function give(text: string): { accepted: boolean } {
+/** Writes the text to `map.txt` and compiles it to `map` with crushtool. */
+function compileWithCrushtool(text: string): { accepted: boolean } {
   writeFileSync(path("map.txt"), text);
   rmSync(path("map"), { force: true });
   const { failed } = crushtool("-c", "map.txt", "-o", "map", "--enable-unsafe-tunables");
   return { accepted: !failed };
 }
 
-/** Compares what both print. */
-async function compareTests(words: readonly string[]): Promise<void> {
-  const theirs = crushtool("-i", "map", "--test", ...words);
-  const ours = await kelp("test", "-i", path("map"), "--test", ...words);
-  expect([words, ours.out, ours.failed]).toEqual([words, theirs.out, theirs.failed]);
+/** Asserts that `kelp crush test` and `crushtool --test` print the same output. */
+async function compareTests(args: readonly string[]): Promise<void> {
+  const theirs = crushtool("-i", "map", "--test", ...args);
+  const ours = await kelp("test", "-i", path("map"), "--test", ...args);
+  expect([args, ours.out, ours.failed]).toEqual([args, theirs.out, theirs.failed]);
 }
 
 const SHOWS = [
@@ -86,30 +74,30 @@ const SHOWS = [
   "--show-utilization-all",
 ];
 
-function randomWords(prng: Prng): string[] {
+function randomArgs(prng: Prng): string[] {
   const max = randomBetween(prng, 0, 300);
-  const words = SHOWS.filter(() => randomChance(prng, 0.5));
-  if (words.length === 0) words.push("--show-mappings");
-  words.push("--min-x", String(randomBetween(prng, 0, max)), "--max-x", String(max));
-  if (randomChance(prng, 0.6)) words.push("--num-rep", String(randomBetween(prng, 1, 6)));
-  if (randomChance(prng, 0.3)) words.push("--rule", String(randomInt(prng, 12)));
-  if (randomChance(prng, 0.2)) words.push("--pool-id", String(randomInt(prng, 9)));
+  const args = SHOWS.filter(() => randomChance(prng, 0.5));
+  if (args.length === 0) args.push("--show-mappings");
+  args.push("--min-x", String(randomBetween(prng, 0, max)), "--max-x", String(max));
+  if (randomChance(prng, 0.6)) args.push("--num-rep", String(randomBetween(prng, 1, 6)));
+  if (randomChance(prng, 0.3)) args.push("--rule", String(randomInt(prng, 12)));
+  if (randomChance(prng, 0.2)) args.push("--pool-id", String(randomInt(prng, 9)));
   for (let count = randomInt(prng, 5); count > 0; count -= 1) {
     const weight = randomPick(prng, ["0", "0.5", "1", "1.5", "0.33333", "0.00001", "0.9999999"]);
-    words.push("--weight", String(randomInt(prng, 42)), weight);
+    args.push("--weight", String(randomInt(prng, 42)), weight);
   }
-  return words;
+  return args;
 }
 
 const withCrushtool = interopTool({ command: "crushtool", debianPackage: "ceph-base" });
 
-withCrushtool("beside crushtool", () => {
+withCrushtool("compared with crushtool", () => {
   describe.each(SEEDS)("the map of seed %i", (seed) => {
     const prng = createPrng(seed);
     const text = randomMapText(prng);
 
-    test("is compiled and decompiled to the same bytes, or refused", async () => {
-      const { accepted } = give(text);
+    test("compiles and decompiles to the same bytes, or is rejected by both", async () => {
+      const { accepted } = compileWithCrushtool(text);
       const ours = await kelp("compile", path("map.txt"), "-o", path("ours"));
       expect(ours.failed).toBe(!accepted);
       if (!accepted) return;
@@ -118,11 +106,11 @@ withCrushtool("beside crushtool", () => {
       expect(out).toBe(crushtool("-d", "map").out);
     });
 
-    const ruleCount = compiledOrNot(text)?.rules.length ?? 0;
-    test.skipIf(ruleCount === 0)("is tested alike", async () => {
-      give(text);
-      await compareTests(randomWords(prng));
-      await compareTests(randomWords(prng));
+    const ruleCount = tryCompile(text)?.rules.length ?? 0;
+    test.skipIf(ruleCount === 0)("gives the same test output", async () => {
+      compileWithCrushtool(text);
+      await compareTests(randomArgs(prng));
+      await compareTests(randomArgs(prng));
     });
   });
 
@@ -148,8 +136,8 @@ withCrushtool("beside crushtool", () => {
     [["--show-utilization", "--show-statistics", "--show-mappings", "--show-bad-mappings", ...few]],
     [["--show-mappings", "--pool-id", "4", "--num-rep", "2"]],
     [["--show-utilization", ...[0, 1, 2, 3].flatMap((osd) => ["--weight", `${osd}`, "0"])]],
-  ])("%j prints the same", async (words) => {
-    give(SAMPLE);
-    await compareTests(words);
+  ])("%j prints the same", async (args) => {
+    compileWithCrushtool(SAMPLE);
+    await compareTests(args);
   });
 });

@@ -1,26 +1,19 @@
-/** The commands as they are typed: options, files, standard output and failures. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+/** Tests the offline `kelp crush` commands through the command line. */
+
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { failureOf } from "../../../../cli/args/failure.ts";
-import { createProgram } from "../../../../cli/program.ts";
+import { beforeEach, describe, expect, test } from "vitest";
 import { encodeBinary } from "../../../../crush/format/binary.ts";
 import { compileText } from "../../../../crush/format/text.ts";
 import { printText } from "../../../../crush/format/text-printer.ts";
 import { SAMPLE } from "../../../crush/map-texts.ts";
-import { unwrapped } from "../../unwrapped.ts";
-
-interface Outcome {
-  readonly out: string;
-  readonly err: string;
-  readonly exitCode: number;
-}
+import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { type Outcome, runInProcess, unwrap } from "../../kelp-command.ts";
 
 let folder = "";
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "kelp-crush-"));
+  folder = temporaryDirectory();
   writeFileSync(join(folder, "map.txt"), SAMPLE);
   writeFileSync(join(folder, "map.bin"), encodeBinary(compileText(SAMPLE)));
   writeFileSync(join(folder, "other.txt"), SAMPLE.replace("weight 1.5", "weight 1.0"));
@@ -28,50 +21,24 @@ beforeEach(() => {
   writeFileSync(join(folder, "bad.bin"), Uint8Array.of(0, 0, 1, 0, 9));
 });
 
-afterEach(() => {
-  vi.restoreAllMocks();
-  rmSync(folder, { recursive: true });
-});
-
-/** Words that end in .txt or .bin are files of the folder. */
-async function crush(...words: string[]): Promise<Outcome> {
-  let out = "";
-  let err = "";
-  vi.spyOn(process.stdout, "write").mockImplementation((chunk) => {
-    out += chunk;
-    return true;
-  });
-  vi.spyOn(process.stderr, "write").mockImplementation((chunk) => {
-    err += chunk;
-    return true;
-  });
-  const program = createProgram("1.2.3", {
-    writeErr: (text) => {
-      err += text;
-    },
-  });
-  const paths = words.map((word) => (/\.(txt|bin)$/.test(word) ? join(folder, word) : word));
-  let exitCode = 0;
-  await program.parseAsync(["crush", ...paths], { from: "user" }).catch((error: unknown) => {
-    const failure = failureOf(error, Number.POSITIVE_INFINITY);
-    err += failure.text;
-    exitCode = failure.exitCode;
-  });
-  vi.restoreAllMocks();
-  return { out, err: err.replaceAll(`${folder}/`, ""), exitCode };
+/** Arguments that end in .txt or .bin are resolved in the temporary directory. */
+async function crush(...args: string[]): Promise<Outcome> {
+  const paths = args.map((word) => (/\.(txt|bin)$/.test(word) ? join(folder, word) : word));
+  const outcome = await runInProcess(["crush", ...paths]);
+  return { ...outcome, err: outcome.err.replaceAll(`${folder}/`, "") };
 }
 
 const DONE = { err: "", exitCode: 0 };
 
 describe("kelp crush compile and decompile", () => {
-  test("go to files and back", async () => {
+  test("round-trip through files", async () => {
     expect(await crush("compile", "map.txt", "-o", "new.bin")).toEqual({ ...DONE, out: "" });
     expect(readFileSync(join(folder, "new.bin"))).toEqual(readFileSync(join(folder, "map.bin")));
     await crush("decompile", "new.bin", "--outfn", "new.txt");
     expect(readFileSync(join(folder, "new.txt"), "utf8")).toBe(printText(compileText(SAMPLE)));
   });
 
-  test("decompile prints where no file is named, also of a text", async () => {
+  test("decompile prints to stdout by default and accepts text input", async () => {
     const out = printText(compileText(SAMPLE));
     expect(await crush("decompile", "map.bin")).toEqual({ ...DONE, out });
     expect(await crush("decompile", "map.txt")).toEqual({ ...DONE, out });
@@ -91,8 +58,8 @@ describe("kelp crush compile and decompile", () => {
     [["decompile", "none.bin"], 1, "kelp: none.bin: ENOENT: no such file or directory"],
     [["compile", "map.txt"], 2, "kelp: required option '-o, --outfn <file>' not specified"],
     [["compile", "map.txt", "-o", "no/where/x.bin"], 1, "ENOENT"],
-  ])("%j fails and says where", async (words, exitCode, message) => {
-    const outcome = await crush(...words);
+  ])("%j fails with the file name or position", async (args, exitCode, message) => {
+    const outcome = await crush(...args);
     expect(outcome).toMatchObject({ exitCode, out: "" });
     expect(outcome.err).toContain(message);
   });
@@ -101,10 +68,10 @@ describe("kelp crush compile and decompile", () => {
 describe("kelp crush test", () => {
   const mapped = (out: string): string[] => [...out.matchAll(/ x (\d+) /g)].map(([, x]) => x ?? "");
 
-  test("takes crushtool's options", async () => {
-    const words =
+  test("accepts crushtool's options", async () => {
+    const args =
       "--test --show-mappings --rule 0 --num-rep 2 --min-x 5 --max-x 7 --weight 0 0 -w 2 0";
-    const { out, err } = await crush("test", "-i", "map.bin", ...words.split(" "));
+    const { out, err } = await crush("test", "-i", "map.bin", ...args.split(" "));
     expect(err).toBe("");
     expect(mapped(out)).toEqual(["5", "6", "7"]);
     expect(out).toMatch(/^(CRUSH rule 0 x \d \[[13],[13]\]\n){3}$/);
@@ -115,13 +82,13 @@ describe("kelp crush test", () => {
     [["--min-x", "0", "--max-x", "9"], 10],
     [["--max-x", "9"], 1024],
     [["--min-x", "-5", "--max-x", "9"], 1024],
-  ])("maps the x of %j", async (words, count) => {
+  ])("selects inputs with %j", async (args, count) => {
     const options = ["--show-mappings", "--rule", "0", "--num-rep", "1"];
-    const { out } = await crush("test", "-i", "map.txt", ...options, ...words);
+    const { out } = await crush("test", "-i", "map.txt", ...options, ...args);
     expect(mapped(out)).toHaveLength(count);
   });
 
-  test("puts weights on standard error, as crushtool does", async () => {
+  test("prints weights on stderr, as crushtool does", async () => {
     const options = ["--show-utilization-all", "--x", "1", "--rule", "0", "--num-rep", "1"];
     const { out, err } = await crush("test", "-i", "map.txt", ...options, "--weight", "1", "0.5");
     expect(err).toBe("devices weights (hex): [10000,8000,10000,10000]\n");
@@ -130,18 +97,18 @@ describe("kelp crush test", () => {
 
   test.each([
     [["test", "--show-mappings"], "required option '-i, --infn <map>' not specified"],
-    [["test", "-i", "map.txt"], "say what to print: give one of the --show- options"],
+    [["test", "-i", "map.txt"], "nothing to print: pass at least one --show-* option"],
     [
       ["test", "-i", "map.txt", "--show-mappings", "--weight", "1"],
-      "--weight takes a device and its weight",
+      "--weight requires a device and a weight",
     ],
-    [["test", "-i", "map.txt", "--show-mappings", "--weight", "1", "x"], "A number is needed."],
-    [["test", "-i", "map.txt", "--num-rep", "2.5"], "A whole number is needed."],
-    [["test", "-i", "map.txt", "--num-rep", "1000000000"], "A number of up to 4096 is needed."],
-  ])("%j is wrong usage", async (words, message) => {
-    const { err, exitCode } = await crush(...words);
+    [["test", "-i", "map.txt", "--show-mappings", "--weight", "1", "x"], "Expected a number."],
+    [["test", "-i", "map.txt", "--num-rep", "2.5"], "Expected an integer."],
+    [["test", "-i", "map.txt", "--num-rep", "1000000000"], "Expected at most 4096."],
+  ])("%j is a usage error", async (args, message) => {
+    const { err, exitCode } = await crush(...args);
     expect(exitCode).toBe(2);
-    expect(unwrapped(err)).toContain(message);
+    expect(unwrap(err)).toContain(message);
   });
 });
 
@@ -152,7 +119,7 @@ describe("kelp crush tree and diff", () => {
     expect((await crush("tree", "map.bin", "--show-shadow")).out).toContain("default~ssd");
   });
 
-  test("diff says what differs, and what moves", async () => {
+  test("diff reports differences and data movement", async () => {
     expect(await crush("diff", "map.txt", "map.bin")).toEqual({ ...DONE, out: "" });
     const range = ["--moved", "--min-x", "0", "--max-x", "99", "--num-rep", "2"];
     const { out } = await crush("diff", "map.txt", "other.txt", ...range);

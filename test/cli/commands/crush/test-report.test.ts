@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { deviceWeights } from "../../../../cli/commands/crush/device-weights.ts";
 import {
-  shortFloat,
+  deviceWeights,
+  formatFloat,
+  formatTestReport,
+  formatWeights,
   type TestOptions,
-  testReport,
-  weightsLine,
 } from "../../../../cli/commands/crush/test-report.ts";
 import { compileText } from "../../../../crush/format/text.ts";
 
-/** Expected output is that of crushtool 16.2.15 for this map. */
+/** The expected output was recorded from crushtool 16.2.15. */
 const MAP = compileText(`device 0 osd.0 class x
 device 1 osd.1
 device 2 osd.2
@@ -39,10 +39,10 @@ const NOTHING: TestOptions = {
 };
 
 function report(options: Partial<TestOptions>, given: [number, number][] = []): string {
-  return [...testReport(MAP, deviceWeights(MAP, given), { ...NOTHING, ...options })].join("");
+  return [...formatTestReport(MAP, deviceWeights(MAP, given), { ...NOTHING, ...options })].join("");
 }
 
-describe("the report of a test", () => {
+describe("crush test output", () => {
   test("shows mappings", () => {
     const rules = { min: 0, max: 0 };
     expect(report({ showMappings: true, numRep: 2, rules, x: { min: 3, max: 4 } })).toBe(
@@ -53,7 +53,7 @@ describe("the report of a test", () => {
     );
   });
 
-  test("shows statistics and what devices hold, for each number of replicas", () => {
+  test("shows statistics and utilization for each replica count", () => {
     expect(report({ showUtilization: true })).toBe(`rule 0 (r), x = 0..9, numrep = 1..3
 rule 0 (r) num_rep 1 result size == 1:\t10/10
   device 0:\t\t stored : 2\t expected : 2.5
@@ -80,7 +80,7 @@ rule 2 (r1) num_rep 3 result size == 3:\t10/10
 `);
   });
 
-  test("shows devices that hold nothing, and an estimate that shadow trees inflate", () => {
+  test("shows empty devices, with an estimate that includes shadow buckets", () => {
     const options = { showUtilizationAll: true, numRep: 11, rules: { min: 0, max: 0 } };
     const given: [number, number][] = [
       [4, 1],
@@ -97,12 +97,12 @@ rule 0 (r) num_rep 11 result size == 2:\t7/7
   device 5:\t\t stored : 0\t expected : 0
 `,
     );
-    expect(weightsLine(deviceWeights(MAP, given))).toBe(
+    expect(formatWeights(deviceWeights(MAP, given))).toBe(
       "devices weights (hex): [10000,c717,10000,10000,10000,0]\n",
     );
   });
 
-  test("shows mappings that lack devices, between the others", () => {
+  test("interleaves bad mappings with the mappings", () => {
     const options = { showMappings: true, showBadMappings: true, numRep: 3 };
     expect(report({ ...options, rules: { min: 2, max: 2 }, x: { min: 0, max: 0 } })).toBe(
       `CRUSH rule 2 x 0 [0,2,2147483647]
@@ -111,7 +111,7 @@ bad mapping rule 2 x 0 num_rep 3 result [0,2,2147483647]
     );
   });
 
-  test("counts sizes from the smallest on", () => {
+  test("sorts result sizes in ascending order", () => {
     const options = { showStatistics: true, numRep: 3, rules: { min: 0, max: 0 } };
     const given: [number, number][] = [
       [0, 0.2],
@@ -126,7 +126,7 @@ rule 0 (r) num_rep 3 result size == 2:\t3/7
     );
   });
 
-  test("has only the heads of rules where no device takes data", () => {
+  test("prints only rule headers if all weights are zero", () => {
     const given: [number, number][] = [
       [0, 0],
       [1, 0],
@@ -141,7 +141,7 @@ rule 2 (r1), x = 0..9, numrep = 2..2
     );
   });
 
-  test("is of the rules that were asked for", () => {
+  test("covers only the selected rules", () => {
     const options = { showStatistics: true, numRep: 0, x: { min: 0, max: 0 } };
     expect(report({ ...options, rules: { min: 7, max: 9 } })).toBe("");
     expect(report({ ...options, rules: { min: 1, max: 1 } })).toBe("rule 1 dne\n");
@@ -165,5 +165,44 @@ test.each([
   [1000015, "1.00002e+06"],
   [4194303.5, "4.1943e+06"],
 ])("%d is printed as %s", (value, text) => {
-  expect(shortFloat(value)).toBe(text);
+  expect(formatFloat(value)).toBe(text);
+});
+
+const SPARSE_MAP = compileText(
+  "device 0 a device 2 b device 3 c type 1 h h x { alg list item a item c }",
+);
+
+test.each<[given: [number, number][], weights: number[]]>([
+  [[], [0x10000, 0, 0, 0x10000]],
+  [
+    [
+      [0, 0.5],
+      [2, 1],
+    ],
+    [0x8000, 0, 0x10000, 0x10000],
+  ],
+  [
+    [
+      [0, 7],
+      [3, -1],
+    ],
+    [0x10000, 0, 0, 0],
+  ],
+  [
+    [
+      [0, 0.1],
+      [0, 0.3],
+    ],
+    [0x4ccc, 0, 0, 0x10000],
+  ],
+  [
+    [
+      [9, 1],
+      [-1, 1],
+      [0.5, 1],
+    ],
+    [0x10000, 0, 0, 0x10000],
+  ],
+])("overrides %j give the weights %j", (given, weights) => {
+  expect([...deviceWeights(SPARSE_MAP, given)]).toEqual(weights);
 });

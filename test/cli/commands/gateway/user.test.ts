@@ -1,9 +1,17 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import {
+  formatKey,
+  formatUser,
+  formatUsers,
+  toUserReport,
+} from "../../../../cli/commands/gateway/user.ts";
+import { Secret } from "../../../../cluster/config/config-value.ts";
+import { newUser } from "../../../../gateway/users/user.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 let cluster: KelpCluster;
 beforeEach(async () => {
-  // The tree is all that it takes.
+  // These commands need only ZooKeeper.
   cluster = await KelpCluster.start({ withController: false });
 }, 30_000);
 afterEach(() => cluster.stop());
@@ -11,10 +19,10 @@ afterEach(() => cluster.stop());
 const HEX = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 describe("kelp user", () => {
-  test("makes a user with keys that are made up, and prints both parts once", async () => {
-    const made = await cluster.out("user", "create", "alice");
-    expect(made).toMatch(/^access key {2}[A-Z2-7]{20}\nsecret key {2}([a-z2-7]{40})\n$/);
-    const secret = made.split(/\s+/).at(-2) ?? "";
+  test("create prints a generated key, and info hides the secret by default", async () => {
+    const created = await cluster.out("user", "create", "alice");
+    expect(created).toMatch(/^access key {2}[A-Z2-7]{20}\nsecret key {2}([a-z2-7]{40})\n$/);
+    const secret = created.split(/\s+/).at(-2) ?? "";
     expect(await cluster.out("user", "info", "alice")).not.toContain(secret);
     expect(await cluster.out("user", "info", "alice", "--json")).not.toContain(secret);
     expect(await cluster.out("user", "info", "alice", "--secrets")).toContain(secret);
@@ -22,23 +30,26 @@ describe("kelp user", () => {
     expect(await cluster.out("user", "ls", "--detail")).toMatch(/^NAME .*\nalice +1 /);
   });
 
-  // What the suite of Ceph wants to find.
+  // The users that Ceph's s3-tests expects.
   test.each([
     ["testid", "0555b35654ad1656d804", "h7GhxuBLTrlhVUyxSPUKUV8r/2EI4ngqJxD7iBdBYLhwluN30JaT3Q=="],
     [HEX, "NOPQRSTUVWXYZABCDEFG", "nopqrstuvwxyzabcdefghijklmnabcdefghijklm"],
     [`testx$${HEX}`, "HIJKLMNOPQRSTUVWXYZA", "opqrstuvwxyzabcdefghijklmnopqrstuvwxyzab", "testx"],
     ["RGW11111111111111111", "AAAAAAAAAAAAAAAAAAaa", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"],
-  ])("makes %s as it is wanted", async (id, accessKey, secretKey, tenant = "") => {
-    const keys = ["--access-key", accessKey, "--secret-key", secretKey];
-    const about = ["--id", id, "--display-name", "testx$some one", "--email", "someone@ceph.com"];
-    const of = tenant === "" ? [] : ["--tenant", tenant];
-    const made = await cluster.json("user", "create", "someone", ...about, ...keys, ...of);
-    expect(made).toMatchObject({ name: "someone", id, tenant, accessKey, secretKey });
-    expect(made).toMatchObject({ displayName: "testx$some one", email: "someone@ceph.com" });
-    expect(await cluster.json("user", "info", id)).toMatchObject({ name: "someone" });
-  });
+  ])(
+    "creates user %s with an explicit ID and key",
+    async (id, accessKey, secretKey, tenant = "") => {
+      const keys = ["--access-key", accessKey, "--secret-key", secretKey];
+      const about = ["--id", id, "--display-name", "testx$some one", "--email", "someone@ceph.com"];
+      const of = tenant === "" ? [] : ["--tenant", tenant];
+      const created = await cluster.json("user", "create", "someone", ...about, ...keys, ...of);
+      expect(created).toMatchObject({ name: "someone", id, tenant, accessKey, secretKey });
+      expect(created).toMatchObject({ displayName: "testx$some one", email: "someone@ceph.com" });
+      expect(await cluster.json("user", "info", id)).toMatchObject({ name: "someone" });
+    },
+  );
 
-  test("gives and takes keys", async () => {
+  test("adds and removes keys", async () => {
     const { accessKey } = await cluster.json("user", "create", "alice", "--admin");
     const added = await cluster.json("user", "key", "add", "alice");
     expect(added.keys).toHaveLength(2);
@@ -46,10 +57,10 @@ describe("kelp user", () => {
     expect(keys).toEqual([expect.objectContaining({ accessKey: added.accessKey })]);
     const again = await cluster.run("user", "key", "rm", "alice", accessKey);
     expect(again).toMatchObject({ out: "", exitCode: 3 });
-    expect(again.err).toContain(`alice has no access key ${accessKey}; it has ${added.accessKey}`);
+    expect(again.err).toContain(`alice has no access key ${accessKey}; keys: ${added.accessKey}`);
   });
 
-  test("changes what is said, and nothing else", async () => {
+  test("changes only the given attributes", async () => {
     const before = await cluster.json("user", "create", "alice", "--admin", "--email", "a@x");
     expect(await cluster.json("user", "suspend", "alice")).toMatchObject({ isSuspended: true });
     expect(await cluster.json("user", "resume", "alice")).toMatchObject({ isSuspended: false });
@@ -65,11 +76,11 @@ describe("kelp user", () => {
     });
   });
 
-  test("removes nobody without being asked twice", async () => {
+  test("rm requires confirmation", async () => {
     await cluster.out("user", "create", "alice");
-    const asked = await cluster.run("user", "rm", "alice");
-    expect(asked).toMatchObject({ out: "", exitCode: 3 });
-    expect(asked.err).toContain("--yes-i-really-mean-it");
+    const result = await cluster.run("user", "rm", "alice");
+    expect(result).toMatchObject({ out: "", exitCode: 3 });
+    expect(result.err).toContain("--yes-i-really-mean-it");
     expect(await cluster.json("user", "ls")).toEqual(["alice"]);
     await cluster.out("user", "rm", "alice", "--yes-i-really-mean-it");
     expect(await cluster.json("user", "ls")).toEqual([]);
@@ -82,21 +93,62 @@ describe("kelp user", () => {
     await cluster.out("user", "create", "alice", "--reuse-id");
   });
 
-  test("says what is wrong, and changes nothing", async () => {
+  test("rejects invalid commands without changing anything", async () => {
     await cluster.out("user", "create", "alice", "--access-key", "AK");
-    const refusals: [string[], number, string][] = [
-      [["create", "alice"], 3, "there is a user alice already"],
-      [["create", "bob", "--access-key", "AK"], 3, "the access key AK belongs to the user alice"],
-      [["create", "b/b"], 2, "a user's name must be"],
-      [["create", "bob", "--secret-key", "short"], 2, "a secret key must be 8 to 128"],
-      [["info", "alcie"], 3, 'there is no user "alcie" (did you mean alice?)'],
-      [["quota", "alice"], 2, "say how much: --bytes 10GiB"],
+    const invalidCommands: [string[], number, string][] = [
+      [["create", "alice"], 3, "user alice already exists"],
+      [["create", "bob", "--access-key", "AK"], 3, "access key AK is already used by user alice"],
+      [["create", "b/b"], 2, "user name must be"],
+      [["create", "bob", "--secret-key", "short"], 2, "secret key must be 8 to 128"],
+      [["info", "alcie"], 3, 'no such user "alcie" (did you mean alice?)'],
+      [["quota", "alice"], 2, "specify a limit with --bytes or --objects"],
     ];
-    for (const [words, exitCode, message] of refusals) {
-      const outcome = await cluster.run("user", ...words);
+    for (const [args, exitCode, message] of invalidCommands) {
+      const outcome = await cluster.run("user", ...args);
       expect(outcome).toMatchObject({ out: "", exitCode });
       expect(outcome.err).toContain(message);
     }
     expect(await cluster.json("user", "ls")).toEqual(["alice"]);
   });
+});
+
+const key = { accessKey: "AK", secretKey: new Secret("secretsecret"), createdMs: 0 };
+const alice = newUser({
+  name: "alice",
+  id: "0123",
+  tenant: "corp",
+  createdMs: 0,
+  isSuspended: true,
+  keys: [key],
+  quota: { bytesMax: 2 ** 30 },
+});
+
+test("omits secret keys unless they are requested", () => {
+  expect(formatUser(alice).join("")).toBe(
+    `user          alice
+id            corp$0123
+display name  alice
+e-mail        -
+tenant        corp
+state         suspended
+quota         1.0 GiB
+buckets       at most 1,000
+created       1970-01-01 00:00:00
+access key    AK, created 1970-01-01 00:00:00
+`,
+  );
+  expect(formatUser(alice, { withSecrets: true }).at(-1)).toBe("secret key    secretsecret\n");
+  expect(JSON.stringify(toUserReport(alice))).not.toContain("secret");
+  expect(toUserReport(alice, { withSecrets: true }).keys[0]?.secretKey).toBe("secretsecret");
+  expect(formatKey(key)).toEqual(["access key  AK\n", "secret key  secretsecret\n"]);
+});
+
+test("lists users as a table", () => {
+  const bob = newUser({ name: "bob", createdMs: 0, isAdmin: true, email: "bob@x" });
+  expect(formatUsers([alice, bob]).join("")).toBe(
+    `NAME   KEYS  STATE      QUOTA    E-MAIL  DISPLAY NAME
+alice     1  suspended  1.0 GiB  -       alice
+bob       0  admin      none     bob@x   bob
+`,
+  );
 });

@@ -1,4 +1,14 @@
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import {
+  formatDistributions,
+  measureDistributions,
+} from "../../../../cli/commands/map/balancer.ts";
+import { balanceUpmaps } from "../../../../cluster/balancer/upmap.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { placementMapOf, placementOf } from "../../../../cluster/map/osd-map-placement.ts";
+import { updatePgTable } from "../../../../cluster/map/pg-table.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import { withDown } from "../../../monitor/controller/stats/stats-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 let cluster: KelpCluster;
@@ -9,12 +19,12 @@ beforeAll(async () => {
 }, 30_000);
 afterAll(() => cluster.stop());
 
-test("the balancer is turned by a setting, and shows how even the PGs are", async () => {
+test("turns the balancer on and off and shows the PG distribution", async () => {
   expect(await cluster.out("balancer", "off")).toBe("the balancer is off\n");
   await cluster.out("flag", "set", "norebalance");
   const out = await cluster.out("balancer", "status");
   expect(out).toMatch(/^balancer +off \(controller\)\n/);
-  expect(out).toContain("norebalance is set: nothing is moved\n");
+  expect(out).toContain("norebalance is set: balancing is paused\n");
   expect(out).toMatch(/\nrbd +16 +3 +0 +0\.0\.\.0\.0 +0\.00 +0\.0\.\.0\.0 +0\.00\n$/);
   await cluster.out("config", "set", "controller.a", "balancer", "off");
   expect(await cluster.json("balancer", "on")).toEqual({
@@ -24,5 +34,60 @@ test("the balancer is turned by a setting, and shows how even the PGs are", asyn
   expect(await cluster.json("balancer", "status")).toMatchObject({
     flags: ["norebalance"],
     pools: [{ name: "rbd", osdCount: 3 }],
+  });
+});
+
+const TREE = { racks: 1, hosts: 4, osds: 2 };
+const PLAIN = buildOsdMap(TREE, { pools: [{ pgNum: 64, name: "rbd" }] });
+
+describe("PG distribution", () => {
+  test("matches a direct count against equal targets", () => {
+    const [pool] = measureDistributions(PLAIN);
+    const counts = new Map<number, number>();
+    for (let seed = 0; seed < 64; seed++) {
+      for (const osd of placementOf(PLAIN).pgToRaw({ pool: assertDefined(pool, "it").pool, seed })
+        .osds) {
+        counts.set(osd, (counts.get(osd) ?? 0) + 1);
+      }
+    }
+    const fair = (64 * 3) / 8;
+    const deviations = [...counts.values()].map((count) => count - fair);
+    expect(pool?.osdCount).toBe(8);
+    expect(pool?.crush?.above).toBeCloseTo(Math.max(...deviations));
+    expect(pool?.crush?.below).toBeCloseTo(-Math.min(...deviations));
+    const mean = deviations.reduce((sum, off) => sum + off * off, 0) / 8;
+    expect(pool?.crush?.deviation).toBeCloseTo(Math.sqrt(mean));
+    expect(pool?.upmapped).toEqual(pool?.crush);
+  });
+
+  test("improves with the balancer's upmaps", () => {
+    const { set } = balanceUpmaps(placementMapOf(PLAIN)).changes;
+    const balanced = { ...PLAIN, pgUpmapItems: updatePgTable(PLAIN.pgUpmapItems, set) };
+    const [pool] = measureDistributions(balanced);
+    expect(pool?.upmapCount).toBe(set.length);
+    expect(pool?.upmapped?.deviation).toBe(0);
+    expect(formatDistributions(measureDistributions(balanced)).join("")).toMatchInlineSnapshot(`
+      "POOL  PGS  OSDS  UPMAPS      BY CRUSH  STDDEV  WITH UPMAPS  STDDEV
+      rbd    64     8      14  -10.0..+12.0    6.36     0.0..0.0    0.00
+      "
+    `);
+  });
+
+  test("excludes PGs on down OSDs", () => {
+    const [whole] = measureDistributions(PLAIN);
+    const [pool] = measureDistributions(withDown(PLAIN, 0));
+    expect(pool?.osdCount).toBe(7);
+    const balance = (spread: typeof pool): number =>
+      (spread?.crush?.above ?? 0) + (spread?.crush?.below ?? 0);
+    expect(balance(pool)).toBeLessThanOrEqual(balance(whole) + 1);
+    expect(pool?.crush?.above).toBeGreaterThan(0);
+  });
+
+  test("is unknown if no rule matches the pool", () => {
+    const map = buildOsdMap(TREE, { pools: [{ pgNum: 4, name: "x", rule: 9 }] });
+    expect(measureDistributions(map)).toMatchObject([{ osdCount: 0 }]);
+    expect(formatDistributions(measureDistributions(map))[1]).toMatch(
+      /^x +4 +0 +0 +\? +\? +\? +\?\n$/,
+    );
   });
 });

@@ -1,22 +1,27 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { formatEpochs, toEpochJson } from "../../../../cli/commands/map/epochs.ts";
+import { epoch } from "../../../../cluster/base/ids.ts";
+import type { EpochRecord } from "../../../../cluster/map/epoch-record.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 let cluster: KelpCluster;
-/** Of the epoch that set noout: what a new cluster does by itself may come before it. */
+/**
+ * The epoch that set noout. It is not fixed, because a new cluster may publish other epochs first.
+ */
 let noout: number;
 beforeAll(async () => {
   cluster = await KelpCluster.start();
   for (const flag of ["nodown", "noout", "noin", "noup"]) {
-    const told = await cluster.out("flag", "set", flag);
-    if (flag === "noout") noout = Number(/^epoch (\d+): set noout\n$/.exec(told)?.[1]);
+    const output = await cluster.out("flag", "set", flag);
+    if (flag === "noout") noout = Number(/^epoch (\d+): set noout\n$/.exec(output)?.[1]);
   }
 }, 30_000);
 afterAll(() => cluster.stop());
 
 describe("kelp epochs", () => {
-  test("lists the last, or those from one on", async () => {
+  test("lists the latest epochs, or starts at --from", async () => {
     const [, first, second] =
-      /^EPOCH {2}WHEN \(UTC\) +WHO +WHAT\n +(\d+) {2}\d{4}-.* set noin\n +(\d+) {2}.* set noup\n$/.exec(
+      /^EPOCH {2}TIME \(UTC\) +AUTHOR +CHANGE\n +(\d+) {2}\d{4}-.* set noin\n +(\d+) {2}.* set noup\n$/.exec(
         await cluster.out("epochs", "-n", "2"),
       ) ?? [];
     expect([first, second]).toEqual([`${noout + 1}`, `${noout + 2}`]);
@@ -27,16 +32,46 @@ describe("kelp epochs", () => {
     expect(oldest.epoch).toBe(1);
   });
 
-  test("shows one in full", async () => {
+  test("show prints one epoch in full", async () => {
     const out = await cluster.out("epochs", "show", `${noout}`);
-    expect(out).toContain("what     set noout (");
-    expect(out).toContain("inverse  kept, of 1 row\n\n+ flag noout\n    set true\n");
+    expect(out).toContain("change  set noout (");
+    expect(out).toContain("undo    retained (1 entry)\n\n+ flag noout\n    set true\n");
     expect(await cluster.json("epochs", "show", `${noout}`)).toMatchObject({
       epoch: noout,
       rows: [{ what: "flag noout", isIntent: true, before: null, after: { set: true } }],
     });
     const { err, exitCode } = await cluster.run("epochs", "show", "99");
     expect(exitCode).toBe(3);
-    expect(err).toContain(`there is no epoch 99 to show: the newest is ${noout + 2}`);
+    expect(err).toContain(`cannot show epoch 99: the latest is ${noout + 2}`);
   });
+});
+
+const RECORD: EpochRecord = {
+  epoch: epoch(9),
+  wallMs: 1_795_621_749_000,
+  controller: "controller.a",
+  causes: [
+    { author: "root@admin", what: "osd.3 marked out" },
+    { author: "osd.4", what: "osd.4 booted on h1" },
+  ],
+  requests: [],
+  rows: [],
+  digest: 2n ** 60n,
+};
+
+test("lists one line per cause of an epoch", () => {
+  const bare = { ...RECORD, epoch: epoch(10), causes: [] };
+  expect(formatEpochs([RECORD, bare]).join("")).toBe(
+    [
+      "EPOCH  TIME (UTC)           AUTHOR        CHANGE",
+      "    9  2026-11-25 15:49:09  root@admin    osd.3 marked out",
+      "                            osd.4         osd.4 booted on h1",
+      "   10  2026-11-25 15:49:09  controller.a  -",
+      "",
+    ].join("\n"),
+  );
+});
+
+test("JSON output has the number of changed entries", () => {
+  expect(toEpochJson(RECORD)).toMatchObject({ epoch: 9, rowCount: 0, causes: RECORD.causes });
 });

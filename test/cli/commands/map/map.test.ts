@@ -1,4 +1,8 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { toMapJson } from "../../../../cli/commands/map/map.ts";
+import { osdId, poolId } from "../../../../cluster/base/ids.ts";
+import { pgTable } from "../../../../cluster/map/pg-table.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 let cluster: KelpCluster;
@@ -7,9 +11,8 @@ beforeAll(async () => {
 }, 30_000);
 afterAll(() => cluster.stop());
 
-test("the map is printed for programs, with the digest that was published", async () => {
+test("kelp map prints the published epoch and digest", async () => {
   await cluster.out("flag", "set", "noout");
-  // The first epoch, if the controller had not published it before, else the one behind it.
   expect(await cluster.out("map", "epoch")).toBe(`${cluster.map.epoch}\n`);
   const { epoch, digest } = await cluster.json("map", "epoch");
   expect(BigInt(`0x${digest}`)).toBe(cluster.map.digest);
@@ -19,4 +22,27 @@ test("the map is printed for programs, with the digest that was published", asyn
     osds: [],
     flags: ["noout"],
   });
+});
+
+test("the JSON map uses names and decimal weights", () => {
+  const pg = { pool: poolId(1), seed: 10 };
+  const map = buildOsdMap(
+    { racks: 1, hosts: 2, osds: 1 },
+    {
+      pools: [{ pgNum: 16, name: "rbd" }],
+      osd: (id) => (id === 1 ? { weight: 32768 } : {}),
+      edit: (made) => ({ ...made, pgTemp: pgTable([[pg, [osdId(1)]]]) }),
+    },
+  );
+  const json = JSON.parse(JSON.stringify(toMapJson(map)));
+  expect(json).toMatchObject({
+    epoch: 1,
+    digest: expect.stringMatching(/^[0-9a-f]{16}$/),
+    osds: [{ osd: 0 }, { osd: 1, reweight: 0.5, up: true }],
+    pools: [{ name: "rbd", pgNum: 16 }],
+    pgTemp: [{ pg: "1.a", osds: [1] }],
+  });
+  expect(json.crush.devices).toHaveLength(2);
+  expect(json.crush.buckets[0]).toMatchObject({ name: "host0", items: [{ id: 0, weight: 1 }] });
+  expect(json.crush.rules[0].steps[0]).toBe("take default");
 });

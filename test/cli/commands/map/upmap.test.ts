@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { pairsOf } from "../../../../cli/commands/map/upmap.ts";
-import { present } from "../../../../cluster/base/assert.ts";
+import { parsePairs } from "../../../../cli/commands/map/upmap.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { parsePgId } from "../../../../cluster/map/pg-id.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
-describe("pairs of OSDs", () => {
+describe("parsing OSD pairs", () => {
   test.each([
     [["3:7"], [[3, 7]]],
     [
@@ -22,21 +22,21 @@ describe("pairs of OSDs", () => {
         [4, 8],
       ],
     ],
-  ])("%j", (words, pairs) => {
-    expect(pairsOf(words).map(({ from, to }) => [from, to])).toEqual(pairs);
+  ])("accepts %j", (args, pairs) => {
+    expect(parsePairs(args).map(({ from, to }) => [from, to])).toEqual(pairs);
   });
 
   test.each([[["3"]], [["3:"]], [["3:4:5"]], [["3", "4", "5"]], [["3:x"]]])(
-    "%j are none",
-    (words) => {
-      expect(() => pairsOf(words)).toThrow(/as 3:7|as 3 or osd\.3/);
+    "rejects %j",
+    (args) => {
+      expect(() => parsePairs(args)).toThrow(/as 3:7|as 3 or osd\.3/);
     },
   );
 });
 
-test("a PG has no more than a pool's size may be", () => {
-  expect(() => pairsOf(Array.from({ length: 65 }, (_, osd) => `${osd}:${osd + 100}`))).toThrow(
-    "A PG is on at most 64 OSDs.",
+test("rejects more pairs than the maximum pool size", () => {
+  expect(() => parsePairs(Array.from({ length: 65 }, (_, osd) => `${osd}:${osd + 100}`))).toThrow(
+    "A PG can have at most 64 OSDs.",
   );
 });
 
@@ -49,9 +49,9 @@ describe("kelp upmap", () => {
   }, 30_000);
   afterAll(() => cluster.stop());
   const rowOf = (pg = "1.0"): readonly number[] =>
-    placementOf(cluster.map).pgToUp(present(parsePgId(pg), `PG ${pg}`)).osds;
+    placementOf(cluster.map).pgToUp(assertDefined(parsePgId(pg), `PG ${pg}`)).osds;
 
-  test("lists PGs in order, not as they were moved", async () => {
+  test("ls sorts by PG ID", async () => {
     const pgs = ["1.1", "1.0"];
     for (const pg of pgs) {
       const row = rowOf(pg);
@@ -63,7 +63,7 @@ describe("kelp upmap", () => {
     for (const pg of pgs) await cluster.out("upmap", "rm", pg);
   });
 
-  test("puts a PG elsewhere and back", async () => {
+  test("sets and removes upmaps", async () => {
     const before = [...rowOf()];
     const [first = -1] = before;
     const other = [0, 1, 2, 3].find((osd) => !before.includes(osd)) ?? -1;

@@ -1,35 +1,18 @@
 import { existsSync } from "node:fs";
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { failureOf } from "../../../../cli/args/failure.ts";
-import { createProgram } from "../../../../cli/program.ts";
+import { beforeEach, expect, test } from "vitest";
+import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { runInProcess } from "../../kelp-command.ts";
 
 let directory: string;
 let config: string;
-beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), "kelp-monitor-command-"));
+beforeEach(() => {
+  directory = temporaryDirectory();
   config = join(directory, "zoo.cfg");
 });
-afterEach(() => rm(directory, { recursive: true }));
 
-async function kelp(...words: string[]): Promise<{ out: string; err: string; exitCode: number }> {
-  let out = "";
-  let err = "";
-  const spy = vi.spyOn(process.stdout, "write").mockImplementation((chunk) => {
-    out += chunk;
-    return true;
-  });
-  const write = (text: string): void => {
-    err += text;
-  };
-  const failure = await createProgram("1.2.3", { writeErr: write, writeOut: write })
-    .parseAsync(["monitor", ...words], { from: "user" })
-    .then(() => ({ text: "", exitCode: 0 }), failureOf);
-  spy.mockRestore();
-  return { out, err: err + failure.text, exitCode: failure.exitCode };
-}
+const kelp = (...args: string[]) => runInProcess(["monitor", ...args]);
 
 async function writeConfig(...lines: string[]): Promise<void> {
   await writeFile(config, [`dataDir=${directory}`, "clientPort=2181", ...lines].join("\n"));
@@ -37,13 +20,13 @@ async function writeConfig(...lines: string[]): Promise<void> {
 
 const SERVERS = ["server.1=a:1:2", "server.2=b:1:2", "server.3=c:1:2"];
 
-test("a monitor needs a configuration", async () => {
+test("requires --config", async () => {
   const { err, exitCode } = await kelp();
   expect(exitCode).toBe(2);
   expect(err).toContain("--config <file>");
 });
 
-test("an action and a log level that do not exist are wrong usage, with those that do", async () => {
+test("rejects an unknown action or log level and lists the valid ones", async () => {
   expect(await kelp("walk", "--config", config)).toMatchObject({
     exitCode: 2,
     err: expect.stringContaining("Allowed choices are run, form, rejoin"),
@@ -54,15 +37,15 @@ test("an action and a log level that do not exist are wrong usage, with those th
   });
 });
 
-test("a configuration that is wrong is refused with every line of it", async () => {
+test("reports every invalid line of zoo.cfg", async () => {
   await writeConfig("tickTime=2s", "kelp.htpPort=1");
   const { err, exitCode } = await kelp("--config", config);
   expect(exitCode).toBe(1);
   expect(err).toContain(`${config}:3:10: tickTime is "2s"`);
-  expect(err).toContain(`${config}:4:1: there is no setting kelp.htpPort`);
+  expect(err).toContain(`${config}:4:1: unknown setting kelp.htpPort`);
 });
 
-test("rejoin sets the store aside and says where it is", async () => {
+test("rejoin renames the store and prints its new path", async () => {
   await writeConfig(...SERVERS);
   await writeFile(join(directory, "myid"), "2");
   const store = join(directory, "kelp");
@@ -70,13 +53,13 @@ test("rejoin sets the store aside and says where it is", async () => {
   const { out, err, exitCode } = await kelp("rejoin", "--config", config);
   expect({ err, exitCode }).toEqual({ err: "", exitCode: 0 });
   expect(out).toBe(
-    `the store is now ${store}.set-aside-1; the next start of mon.2 fetches everything from the others\n`,
+    `moved the store to ${store}.set-aside-1; mon.2 will sync from the other monitors on its next start\n`,
   );
   expect(existsSync(store)).toBe(false);
   expect(existsSync(`${store}.set-aside-1`)).toBe(true);
 });
 
-test("rejoin of a member without a store changes nothing", async () => {
+test("rejoin does nothing if there is no store", async () => {
   await writeConfig(...SERVERS);
   await writeFile(join(directory, "myid"), "2");
   const { out, exitCode } = await kelp("rejoin", "--config", config);
@@ -84,7 +67,7 @@ test("rejoin of a member without a store changes nothing", async () => {
   expect(out).toMatch(/^mon.2 has no store; /);
 });
 
-test("rejoin is refused where there is nobody to fetch from, and leaves the store", async () => {
+test("rejoin fails for a standalone monitor and keeps its store", async () => {
   await writeConfig();
   await mkdir(join(directory, "kelp"));
   const { err, exitCode } = await kelp("rejoin", "--config", config);
@@ -94,19 +77,16 @@ test("rejoin is refused where there is nobody to fetch from, and leaves the stor
 });
 
 test.each([
-  [["form"], "form and --without belong together"],
-  [["run", "--without", "3"], "form and --without belong together"],
-  [["form", "--without", "three"], '"three" are no ids; write 3 or 3,5'],
-  [["form", "--without", "4"], "there is no server line of 4; there are lines of 1, 2, 3"],
-  [["form", "--without", "1"], "1 is this member; it is there"],
-  [["form", "--without", "2,3"], "without 2, 3 no majority of 3 members is left"],
-])(
-  "to begin without some members in a way that cannot be is wrong usage: %j",
-  async (words, problem) => {
-    await writeConfig(...SERVERS);
-    await writeFile(join(directory, "myid"), "1");
-    const { err, exitCode } = await kelp(...words, "--config", config);
-    expect({ exitCode, err }).toEqual({ exitCode: 2, err: expect.stringContaining(problem) });
-    expect(existsSync(join(directory, "kelp"))).toBe(false);
-  },
-);
+  [["form"], "form and --without must be used together"],
+  [["run", "--without", "3"], "form and --without must be used together"],
+  [["form", "--without", "three"], 'invalid server IDs "three"; expected e.g. 3 or 3,5'],
+  [["form", "--without", "4"], "zoo.cfg has no server 4; configured servers: 1, 2, 3"],
+  [["form", "--without", "1"], "cannot exclude 1, which is this monitor"],
+  [["form", "--without", "2,3"], "excluding 2, 3 leaves no majority of the 3 members"],
+])("%j is a usage error", async (args, problem) => {
+  await writeConfig(...SERVERS);
+  await writeFile(join(directory, "myid"), "1");
+  const { err, exitCode } = await kelp(...args, "--config", config);
+  expect({ exitCode, err }).toEqual({ exitCode: 2, err: expect.stringContaining(problem) });
+  expect(existsSync(join(directory, "kelp"))).toBe(false);
+});

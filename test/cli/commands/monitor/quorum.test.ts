@@ -1,14 +1,18 @@
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { failureOf } from "../../../../cli/args/failure.ts";
-import { membersOfConfig } from "../../../../cli/commands/monitor/quorum.ts";
-import { writeLayout } from "../../../../cli/local-cluster/data-directory.ts";
-import { newLayout } from "../../../../cli/local-cluster/layout.ts";
-import { createProgram } from "../../../../cli/program.ts";
+import {
+  findQuorumProblem,
+  formatMembers,
+  membersFromConfig,
+} from "../../../../cli/commands/monitor/quorum.ts";
+import type { ProbedMember } from "../../../../cli/connect/monitor-probe.ts";
+import { writeLayout } from "../../../../cli/data-directory/data-directory.ts";
+import { newLayout } from "../../../../cli/data-directory/layout.ts";
 import { parseZooCfg } from "../../../../monitor/config/zoo-cfg.ts";
-import { WordServer } from "./word-server.ts";
+import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { runInProcess } from "../../kelp-command.ts";
+import { FakeFourLetterServer } from "./fake-four-letter-server.ts";
 
 const SRVR = (mode: string): string =>
   [
@@ -22,44 +26,32 @@ const SRVR = (mode: string): string =>
     "",
   ].join("\n");
 
-let servers: WordServer[] = [];
+let servers: FakeFourLetterServer[] = [];
 let directory: string;
-beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), "kelp-quorum-"));
+beforeEach(() => {
+  directory = temporaryDirectory();
 });
 afterEach(async () => {
   await Promise.all(servers.map((server) => server.stop()));
   servers = [];
-  await rm(directory, { recursive: true });
 });
 
-async function startServers(...answers: string[]): Promise<string> {
-  for (const answer of answers) servers.push(await WordServer.start(answer));
+async function startServers(...responses: string[]): Promise<string> {
+  for (const response of responses) servers.push(await FakeFourLetterServer.start(response));
   return servers.map(({ address }) => address).join(",");
 }
 
-async function kelp(...words: string[]): Promise<{ out: string; err: string; exitCode: number }> {
-  let out = "";
-  const spy = vi.spyOn(process.stdout, "write").mockImplementation((chunk) => {
-    out += chunk;
-    return true;
-  });
-  const failure = await createProgram("1.2.3", { writeErr: () => {} })
-    .parseAsync(["quorum", "status", ...words], { from: "user" })
-    .then(() => ({ text: "", exitCode: 0 }), failureOf);
-  spy.mockRestore();
-  return { out, err: failure.text, exitCode: failure.exitCode };
-}
+const kelp = (...args: string[]) => runInProcess(["quorum", "status", ...args]);
 
 describe("kelp quorum status", () => {
-  test("shows the members and is content with a leader and a majority", async () => {
+  test("lists the members and succeeds with a leader and a majority", async () => {
     const list = await startServers(SRVR("follower"), SRVR("leader"));
     const { out, err, exitCode } = await kelp("--server", list);
     expect({ err, exitCode }).toEqual({ err: "", exitCode: 0 });
     expect(out).toMatch(/^127\.0\.0\.1:\d+ +leader +0x100000017 +3 +42 +0\.5\/12 +3\.8\.0-kelp/m);
   });
 
-  test("asks the members that the environment names, whatever path is behind them", async () => {
+  test("uses KELP_COORDINATOR and ignores its chroot", async () => {
     vi.stubEnv("KELP_COORDINATOR", `${await startServers(SRVR("standalone"))}/storage`);
     const { out, err } = await kelp();
     vi.unstubAllEnvs();
@@ -67,7 +59,7 @@ describe("kelp quorum status", () => {
     expect(out).toContain("standalone");
   });
 
-  test("asks the members of kelp up in a directory", async () => {
+  test("finds the members of a local cluster with --dir", async () => {
     const port = Number((await startServers(SRVR("standalone"))).split(":")[1]);
     const layout = newLayout("x", { monitors: 1 });
     await writeLayout(directory, { ...layout, ports: { ...layout.ports, "mon.1": port } });
@@ -78,16 +70,24 @@ describe("kelp quorum status", () => {
     expect(await kelp("--dir", directory, "-c", "zoo.cfg")).toMatchObject({ exitCode: 2 });
   });
 
-  test("fails with what to do when there is no quorum, after the table", async () => {
+  test("prints the table and then fails if there is no quorum", async () => {
     const list = await startServers(SRVR("follower"), "not currently serving requests");
     const { out, err, exitCode } = await kelp("-s", `${list},127.0.0.1:1`);
     expect(exitCode).toBe(1);
-    expect(out).toContain("runs, but serves no clients");
-    expect(out).toContain("nothing listens there");
-    expect(err).toMatch(/^kelp: 1 of 3 serve, 2 must: start /);
+    expect(out).toContain("running, but not serving requests");
+    expect(out).toContain("connection refused");
+    expect(err).toMatch(/^kelp: no quorum: 2 of 3 members running/);
   });
 
-  test("prints one value as JSON", async () => {
+  test("names only the dead members if the quorum is lost", async () => {
+    const survivor = await startServers("not currently serving requests");
+    const { err } = await kelp("-s", `127.0.0.1:1,${survivor},127.0.0.1:2`);
+    expect(err).toBe(
+      "kelp: quorum lost: 1 of 3 members running, 2 required; start 127.0.0.1:1, 127.0.0.1:2\n",
+    );
+  });
+
+  test("prints JSON", async () => {
     const list = await startServers(SRVR("standalone"));
     const { out } = await kelp("-s", list, "--json");
     expect(JSON.parse(out)).toMatchObject({
@@ -96,7 +96,7 @@ describe("kelp quorum status", () => {
     });
   });
 
-  test("takes the members from a zoo.cfg", async () => {
+  test("reads the members from zoo.cfg", async () => {
     await startServers(SRVR("leader"), SRVR("follower"));
     const lines = servers.map(
       ({ address }, index) =>
@@ -109,7 +109,7 @@ describe("kelp quorum status", () => {
     expect(out).toMatch(/^mon\.1 +leader /m);
   });
 
-  test("wants one way to name the members", async () => {
+  test("rejects conflicting options and invalid addresses", async () => {
     expect(await kelp("-s", "a:1", "-c", "zoo.cfg")).toMatchObject({ exitCode: 2 });
     for (const wrong of ["nonsense", "localhost:99999", "a:1,"]) {
       expect(await kelp("-s", wrong)).toMatchObject({ exitCode: 2 });
@@ -117,9 +117,9 @@ describe("kelp quorum status", () => {
   });
 });
 
-describe("the members of a zoo.cfg", () => {
+describe("member addresses in zoo.cfg", () => {
   const membersOf = (...lines: string[]): unknown =>
-    membersOfConfig(
+    membersFromConfig(
       parseZooCfg({ path: "zoo.cfg", text: ["dataDir=/data", ...lines].join("\n") }),
       "zoo.cfg",
     ).map(({ name, address }) => `${name} ${address}`);
@@ -127,12 +127,12 @@ describe("the members of a zoo.cfg", () => {
   test.each<[string, string[], string[]]>([
     ["one server", ["clientPort=2181"], ["127.0.0.1:2181 127.0.0.1:2181"]],
     [
-      "a client port that all share",
+      "a shared clientPort",
       ["clientPort=2181", "server.1=a:1:2", "server.2=b:1:2"],
       ["mon.1 a:2181", "mon.2 b:2181"],
     ],
     [
-      "client ports of their own",
+      "per-server client ports",
       ["server.1=a:1:2;2181", "server.2=b:1:2;c:2182"],
       ["mon.1 a:2181", "mon.2 c:2182"],
     ],
@@ -140,10 +140,79 @@ describe("the members of a zoo.cfg", () => {
     expect(membersOf(...lines)).toEqual(expected);
   });
 
-  test("that cannot be told apart are a mistake", () => {
+  test("must be distinct", () => {
     expect(() => membersOf("clientPort=2181", "server.1=a:1:2", "server.2=a:3:4")).toThrow(
-      /name them with --server/,
+      /list them with --server/,
     );
-    expect(() => membersOf("server.1=a:1:2", "server.2=b:3:4")).toThrow(/name them with --server/);
+    expect(() => membersOf("server.1=a:1:2", "server.2=b:3:4")).toThrow(/list them with --server/);
   });
+});
+
+function member(id: number, mode?: string): ProbedMember {
+  const named = { name: `mon.${id}`, address: `10.0.0.${id}:2181` };
+  if (mode === undefined) return { ...named, problem: "connection refused" };
+  const report = {
+    mode,
+    zxid: "0x100000017",
+    connections: 3,
+    outstanding: 0,
+    nodes: 42,
+    latencyMs: { min: 0, average: 0.5127, max: 12 },
+    version: "3.8.0-kelp-0.1.0",
+  };
+  return { ...named, report };
+}
+
+test("prints one line per member, with the problem if it did not respond", () => {
+  expect(formatMembers([member(1, "leader"), member(2, "follower"), member(3)]).join("")).toBe(
+    [
+      "MEMBER  MODE      ZXID         CONN  NODES  LATENCY  VERSION",
+      "mon.1   leader    0x100000017     3     42   0.5/12  3.8.0-kelp-0.1.0",
+      "mon.2   follower  0x100000017     3     42   0.5/12  3.8.0-kelp-0.1.0",
+      "mon.3   connection refused",
+      "",
+    ].join("\n"),
+  );
+});
+
+test("truncates lines to 80 columns", () => {
+  const long = { ...member(1, "leader"), name: "a-host-with-a-long-name.example:2181" };
+  const silent = { ...member(2), problem: "why ".repeat(40) };
+  for (const line of formatMembers([long, silent])) expect(line.length).toBeLessThanOrEqual(81);
+});
+
+test.each<[string, readonly ProbedMember[]]>([
+  ["a single monitor", [member(1, "standalone")]],
+  ["three members", [member(1, "leader"), member(2, "follower"), member(3, "follower")]],
+  ["a leader and a majority", [member(1), member(2, "follower"), member(3, "leader")]],
+])("%s is healthy", (_, members) => {
+  expect(findQuorumProblem(members)).toBeUndefined();
+});
+
+test.each<[string, readonly ProbedMember[], RegExp]>([
+  [
+    "a majority down",
+    [member(1), member(2), member(3, "follower")],
+    /^quorum lost: 1 of 3 members running, 2 required; start mon.1, mon.2$/,
+  ],
+  [
+    "a leader without a majority",
+    [member(1, "leader"), member(2), member(3)],
+    /^quorum lost: 1 of 3/,
+  ],
+  ["no leader", [member(1, "follower"), member(2, "follower"), member(3)], /no leader.*mon.3$/],
+  [
+    "no leader although all respond",
+    [member(1, "follower"), member(2, "follower")],
+    /no leader.*mon.1, mon.2$/,
+  ],
+  ["two leaders", [member(1, "leader"), member(2, "leader")], /^multiple leaders: mon.1, mon.2/],
+  [
+    "a standalone member",
+    [member(1, "leader"), member(2, "standalone")],
+    /^mon.2 is in standalone mode/,
+  ],
+  ["a single follower", [member(1, "follower")], /list all members/],
+])("reports %s", (_, members, problem) => {
+  expect(findQuorumProblem(members)).toMatch(problem);
 });

@@ -1,6 +1,6 @@
-/** A cluster for `kelp object`: the OSDs of the map are toys that listen on real sockets. */
+/** Fixture for `kelp object`: a controller and fake OSDs that listen on real sockets. */
 import { randomBytes } from "node:crypto";
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId, peerName } from "../../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../../cluster/base/log.ts";
 import { createPrng } from "../../../../cluster/base/prng.ts";
@@ -11,9 +11,9 @@ import { type ClientMessage, clientRegistry } from "../../../../cluster/message/
 import { Messenger } from "../../../../cluster/net/messenger.ts";
 import { tcpNetwork } from "../../../../cluster/net/tcp.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
-import { SPOKEN } from "../../../../cluster/wire/handshake.ts";
+import { SUPPORTED_PROTOCOL } from "../../../../cluster/wire/handshake.ts";
 import type { Registration } from "../../../../cluster/zookeeper/recipe/service-registry.ts";
-import { handlerOf, ToyCluster } from "../../../cluster/client/toy-osds.ts";
+import { FakeCluster, handlerOf } from "../../../cluster/client/fake-osds.ts";
 import { uuidOf } from "../../../support/uuid-of.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
@@ -25,21 +25,21 @@ function fail(error: unknown): never {
 
 export class ObjectCluster {
   readonly kelp: KelpCluster;
-  readonly toys: ToyCluster;
+  readonly osds: FakeCluster;
   readonly #subscription: MapSubscription;
   readonly #messengers: Messenger<ClientMessage>[] = [];
   readonly #registrations: Registration[] = [];
 
   private constructor(kelp: KelpCluster) {
     this.kelp = kelp;
-    this.toys = new ToyCluster(kelp.map);
+    this.osds = new FakeCluster(kelp.map);
     this.#subscription = new MapSubscription({
       client: kelp.client,
       log: SILENT_LOG,
       known: kelp.map,
       onMap: (map) => {
-        this.toys.add(map);
-        for (const osd of this.toys.osds.values()) osd.learn(map.epoch);
+        this.osds.add(map);
+        for (const osd of this.osds.osds.values()) osd.advanceTo(map.epoch);
       },
       onFailure: fail,
     });
@@ -63,14 +63,14 @@ export class ObjectCluster {
   }
 
   async #boot(id: number): Promise<void> {
-    const { kelp, toys } = this;
+    const { kelp, osds } = this;
     const osd = osdId(id);
-    const toy = present(toys.osds.get(osd), `the toy of osd.${id}`);
+    const fakeOsd = assertDefined(osds.osds.get(osd), `the fake osd.${id}`);
     const messenger = new Messenger<ClientMessage>({
       identity: {
         name: peerName(`osd.${id}`),
         clusterKey: await readClusterKey(kelp.keyFile),
-        ...SPOKEN,
+        ...SUPPORTED_PROTOCOL,
       },
       registry: clientRegistry,
       network: tcpNetwork,
@@ -78,7 +78,7 @@ export class ObjectCluster {
       log: SILENT_LOG,
       prng: createPrng(1),
       randomBytes,
-      handler: handlerOf(toy),
+      handler: handlerOf(fakeOsd),
       fail,
     });
     this.#messengers.push(messenger);
@@ -90,7 +90,7 @@ export class ObjectCluster {
       this.#registrations.push(registerDaemon({ ...options, onRegistered, onFailure: fail }));
     });
     const { epoch } = kelp.map;
-    await kelp.tell(osd, {
+    await kelp.sendAs(osd, {
       type: "boot",
       osd,
       ...daemon,

@@ -2,7 +2,10 @@ import { mkdtemp, readFile, rm, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { OBJECT_SIZE_MAX } from "../../../../cluster/message/osd-op.ts";
+import { ObjectClient } from "../../../../cli/commands/object/object.ts";
+import type { ClusterClient, OperateOptions } from "../../../../cluster/client/cluster-client.ts";
+import { MAX_OBJECT_SIZE, type OperationFailure } from "../../../../cluster/message/osd-op.ts";
+import { POOL } from "../../../cluster/client/object-maps.ts";
 import { ObjectCluster } from "./object-cluster.ts";
 
 let cluster: ObjectCluster;
@@ -24,7 +27,7 @@ async function fileOf(name: string, bytes: Uint8Array | string): Promise<string>
 }
 
 describe("kelp object", () => {
-  test("what was put can be got, listed, looked at and removed", async () => {
+  test("puts, gets, lists, stats and removes an object", async () => {
     const { kelp } = cluster;
     expect(
       await kelp.out("object", "put", "rbd", "hello", await fileOf("in", "hello, world")),
@@ -44,7 +47,7 @@ describe("kelp object", () => {
     expect(await kelp.json("object", "ls", "rbd")).toEqual([]);
   });
 
-  test("an object that takes several operations replaces a larger one, and none of that is left", async () => {
+  test("round-trips a multi-operation object, and an overwrite truncates it", async () => {
     const { kelp } = cluster;
     const large = Buffer.alloc(20 << 20, "0123456789abcdef-");
     await kelp.out("object", "put", "rbd", "large", await fileOf("large", large));
@@ -55,23 +58,23 @@ describe("kelp object", () => {
     expect(await kelp.json("object", "stat", "rbd", "large")).toMatchObject({ size: 1 });
   });
 
-  test("what is too large is refused before anything is sent", async () => {
+  test("rejects an oversized object before sending anything", async () => {
     const path = await fileOf("huge", "");
-    await truncate(path, OBJECT_SIZE_MAX + 1);
+    await truncate(path, MAX_OBJECT_SIZE + 1);
     const { exitCode, err } = await cluster.kelp.run("object", "put", "rbd", "huge", path);
     expect(exitCode).toBe(2);
     expect(err).toContain(
-      "is larger than an object can be (128 MiB, 134217728 bytes); nothing was sent",
+      "exceeds the maximum object size (128 MiB, 134217728 bytes); nothing was sent",
     );
-    expect(cluster.toys.carriedOut.filter((line) => line.includes("huge"))).toEqual([]);
+    expect(cluster.osds.executed.filter((line) => line.includes("huge"))).toEqual([]);
   });
 
-  test("locate explains, and its JSON agrees with pg map", async () => {
+  test("locate explains the mapping, and its JSON matches pg map", async () => {
     const { kelp } = cluster;
     const text = await kelp.out("object", "locate", "rbd", "photo.jpg");
-    expect(text).toContain('1.  The name "photo.jpg" has the hash 0x5e8d8df0.\n');
+    expect(text).toContain('1.  The name "photo.jpg" hashes to 0x5e8d8df0.\n');
     expect(text).toContain(
-      "2.  Pool rbd has 32 PGs (placement groups); the end of the hash chooses 1.10.\n",
+      "2.  Pool rbd has 32 PGs (placement groups); the hash's low bits select 1.10.\n",
     );
     const located = await kelp.json("object", "locate", "rbd", "photo.jpg");
     const mapped = await kelp.json("pg", "map", "--pool", "rbd", "--object", "photo.jpg");
@@ -83,23 +86,56 @@ describe("kelp object", () => {
   test.each([
     [["get", "rbd", "nothing"], 3, "rbd/nothing: the object does not exist\n"],
     [["rm", "rbd", "nothing"], 3, "rbd/nothing: the object does not exist\n"],
-    [["ls", "rdb"], 3, 'there is no pool "rdb" (did you mean rbd?)'],
+    [["ls", "rdb"], 3, 'no such pool "rdb" (did you mean rbd?)'],
     [["put", "rbd", "x", "/no/such/file"], 1, "/no/such/file: ENOENT"],
     [["put", "rbd", "x", "/tmp"], 1, "/tmp: EISDIR"],
-  ])("%j is refused", async (words, exitCode, message) => {
-    const outcome = await cluster.kelp.run("object", ...words);
+  ])("%j fails", async (args, exitCode, message) => {
+    const outcome = await cluster.kelp.run("object", ...args);
     expect(outcome).toMatchObject({ exitCode, out: "" });
     expect(outcome.err).toContain(message);
   });
 
-  test("without an answer it says so, and exits with the code for trying again", async () => {
+  test("exits with 75 and the reason on a timeout", async () => {
     const { kelp } = cluster;
     await kelp.out("flag", "set", "pause");
     const outcome = await kelp.run("object", "stat", "rbd", "hello", "--timeout", "200ms");
     await kelp.out("flag", "unset", "pause");
     expect(outcome.exitCode).toBe(75);
     expect(outcome.err).toContain(
-      "it was never sent: clients have to wait while the flag pause is set",
+      "it was never sent: client I/O is paused (the pause flag is set)",
     );
   });
+});
+
+const seenOptions: OperateOptions[] = [];
+
+function failingClient(code: OperationFailure, detail: string): ObjectClient {
+  const client: Pick<ClusterClient, "operate" | "list"> = {
+    operate: async (_at, _steps, options = {}) => {
+      seenOptions.push(options);
+      return { type: "failed", failure: { code, step: 0, detail } };
+    },
+    list: async () => ({ objects: [], cursor: undefined }),
+  };
+  return new ObjectClient(client, { pool: POOL, name: "rbd" }, 5_000);
+}
+
+test.each([
+  ["NOT_FOUND", "", "rbd/a: the object does not exist"],
+  ["NOT_FOUND", "the object does not exist", "rbd/a: the object does not exist"],
+  ["FULL", "osd.3", "rbd/a: an OSD is full or the pool quota is reached: osd.3"],
+] as const)(
+  "reports %s %j as a rejection without repeating the detail",
+  async (code, detail, message) => {
+    const outcome = failingClient(code, detail).execute("a", [{ type: "stat" }]);
+    await expect(outcome).rejects.toMatchObject({ message, exitCode: 3 });
+    expect(seenOptions.at(-1)).toEqual({ timeoutMs: 5_000 });
+  },
+);
+
+test("uses the caller's message for a version conflict", () => {
+  const failure = { code: "MISMATCH", step: 0, detail: "version 3'4" } as const;
+  const objects = failingClient("MISMATCH", "");
+  const output = () => objects.requireSuccess("a", { type: "failed", failure }, "it was changed");
+  expect(output).toThrow("rbd/a: it was changed");
 });

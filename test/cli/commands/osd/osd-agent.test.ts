@@ -1,10 +1,8 @@
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { newLayout } from "../../../../cli/data-directory/layout.ts";
 import { Agent } from "../../../../cli/local-cluster/agent.ts";
-import { newLayout } from "../../../../cli/local-cluster/layout.ts";
 import { freePorts } from "../../../support/free-ports.ts";
+import { temporaryDirectory } from "../../../support/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 let kelp: KelpCluster;
@@ -13,16 +11,15 @@ let agent: Agent | undefined;
 beforeEach(async () => {
   kelp = await KelpCluster.start();
   await kelp.bootOsds(3);
-  directory = await mkdtemp(join(tmpdir(), "kelp-osd-agent-"));
+  directory = temporaryDirectory();
 });
 afterEach(async () => {
   await agent?.close();
   agent = undefined;
   await kelp.stop();
-  await rm(directory, { recursive: true });
 });
 
-/** Of h0 and h1, with an OSD on each. */
+/** Starts an agent for hosts h0 and h1, with one OSD each. */
 async function startAgent(): Promise<void> {
   const [port = 0] = await freePorts(1);
   const layout = newLayout("one", { osds: 2 });
@@ -35,10 +32,10 @@ async function startAgent(): Promise<void> {
       isRunning: () => false,
       stop: async () => {},
       kill: async () => {},
-      failure: async () => undefined,
+      waitForStartup: async () => undefined,
     },
-    tell: () => {},
-    end: () => {},
+    notify: () => {},
+    shutdown: () => {},
     fail: (error) => {
       throw error;
     },
@@ -47,18 +44,32 @@ async function startAgent(): Promise<void> {
   agent.register(kelp.client);
 }
 
-test("OSDs are killed, stopped, started and added by the agent of their host", async () => {
+test("the host's agent kills, stops, starts and adds OSDs", async () => {
   await startAgent();
   await expect.poll(async () => (await kelp.run("osd", "kill", "1")).exitCode).toBe(0);
-  expect(await kelp.json("osd", "start", "1")).toEqual({ osd: 1, text: "osd.1 runs again" });
-  const text = "osd.1 has stopped, and stays down until kelp osd start 1";
+  expect(await kelp.json("osd", "start", "1")).toEqual({ osd: 1, text: "osd.1 started" });
+  const text = "osd.1 stopped; restart it with kelp osd start 1";
   expect(await kelp.json("osd", "stop", "1")).toEqual({ osd: 1, text });
-  expect(await kelp.out("osd", "add", "--host", "h5")).toBe("osd.2 is added on h5\n");
-  expect((await kelp.run("osd", "kill", "9")).err).toMatch(/there is no osd\.9/);
+  expect(await kelp.out("osd", "add", "--host", "h5")).toBe("osd.2 added on h5\n");
+  expect((await kelp.run("osd", "kill", "9")).err).toMatch(/osd\.9 does not exist/);
 });
 
-test("where no agent is, it says who can do it", async () => {
+test("kill, start and stop accept several IDs and check all of them first", async () => {
+  await startAgent();
+  await expect.poll(async () => (await kelp.run("osd", "start", "0")).exitCode).toBe(0);
+  expect(await kelp.run("osd", "kill", "0", "9")).toMatchObject({ exitCode: 3, out: "" });
+  expect(await kelp.out("osd", "kill", "0", "1")).toMatch(/^osd\.0 killed.*\nosd\.1 killed.*\n$/);
+  expect(await kelp.out("osd", "start", "0,1", "osd.1", "--json")).toBe(
+    '{"osd":0,"text":"osd.0 started"}\n{"osd":1,"text":"osd.1 started"}\n',
+  );
+  expect(await kelp.out("osd", "stop", "1", "0")).toMatch(/^osd\.1 stopped.*\nosd\.0 stopped.*\n$/);
+});
+
+test("explains what to do if no agent is running", async () => {
   const killing = await kelp.run("osd", "kill", "1");
-  expect(killing).toMatchObject({ exitCode: 3, err: expect.stringMatching(/no agent runs on h1/) });
-  expect((await kelp.run("osd", "add")).err).toMatch(/say on which --host/);
+  expect(killing).toMatchObject({
+    exitCode: 3,
+    err: expect.stringMatching(/no agent is running on h1/),
+  });
+  expect((await kelp.run("osd", "add")).err).toMatch(/specify --host/);
 });

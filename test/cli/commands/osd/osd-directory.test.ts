@@ -12,7 +12,7 @@ const CHANGE = {
   version: { epoch: epoch(1), number: 1 },
   exists: true,
   isFresh: true,
-  keeps: 0,
+  keepBytes: 0,
   size: 100_000,
   writes: [{ offset: 0, length: 100_000 }],
   attributes: [],
@@ -20,7 +20,7 @@ const CHANGE = {
   rows: [],
 };
 
-describe("an OSD's directory", () => {
+describe("kelp osd mkfs and fsck", () => {
   let cluster: KelpCluster;
   let root = "";
   const at = (name: string): string => join(root, name);
@@ -34,20 +34,20 @@ describe("an OSD's directory", () => {
     await rm(root, { recursive: true, force: true });
   });
 
-  test("is made with the next id, once", async () => {
+  test("mkfs allocates the next ID and is idempotent", async () => {
     const [first, again] = [await mkfs("a"), await mkfs("a")];
     expect(first.out).toBe(
-      `osd.0 is made; run it with kelp osd run --dir ${at("a")} --listen ADDRESS:PORT\n`,
+      `osd.0 created; run it with kelp osd run --dir ${at("a")} --listen ADDRESS:PORT\n`,
     );
     expect(again.out).toBe(
-      `osd.0 is there already; run it with kelp osd run --dir ${at("a")} --listen ADDRESS:PORT\n`,
+      `osd.0 already exists; run it with kelp osd run --dir ${at("a")} --listen ADDRESS:PORT\n`,
     );
     expect((await readdir(at("a"))).toSorted()).toEqual(["osd.json", "store"]);
     const { osd, uuid } = await cluster.json("osd", "mkfs", "--dir", at("a"));
     expect(cluster.map.osds.get(osd)?.uuid).toBe(uuid);
   });
 
-  test("takes the id of a destroyed OSD, and of no other", async () => {
+  test("mkfs reuses an existing ID only if that OSD was destroyed", async () => {
     await mkfs("b", "--osd", "7");
     const refused = await mkfs("c", "--osd", "7");
     expect(refused).toMatchObject({
@@ -56,24 +56,24 @@ describe("an OSD's directory", () => {
     });
     expect(await readdir(at("c"))).toEqual([]);
     await cluster.out("osd", "destroy", "7", "--yes-i-really-mean-it");
-    expect((await mkfs("c", "--osd", "7")).out).toContain("osd.7 is made");
+    expect((await mkfs("c", "--osd", "7")).out).toContain("osd.7 created");
     expect(await mkfs("c", "--osd", "8")).toMatchObject({
       exitCode: 3,
-      err: expect.stringContaining("is the directory of osd.7"),
+      err: expect.stringContaining("belongs to osd.7"),
     });
   });
 
-  test("is checked: what is damaged is listed, and the exit code says so", async () => {
+  test("fsck lists corrupt objects and exits with 1", async () => {
     await mkfs("d");
     const directory = storeDirectory(at("d"));
     const store = await openLevelObjectStore({ directory });
     const object = await store.open({ pool: poolId(1), hash: 1, name: "photo" });
     const payload = new Uint8Array(CHANGE.size);
-    await store.commit({ lane: "a", changes: [{ object, change: CHANGE, payload }] });
+    await store.commit({ sequencer: "a", changes: [{ object, change: CHANGE, payload }] });
     await store.close();
     expect(await fsck("d")).toMatchObject({
       exitCode: 0,
-      out: expect.stringMatching(/1 objects.*well/),
+      out: expect.stringMatching(/1 object, .*no errors found/),
     });
     const extents = await openLevelStore({ directory: join(directory, "extent") });
     for await (const [key] of extents.iterate({})) {
@@ -81,19 +81,19 @@ describe("an OSD's directory", () => {
     }
     await extents.close();
     const { out, err, exitCode } = await fsck("d");
-    expect(out).toContain('object "photo" of pool 1');
-    expect(err).toContain("is damaged");
+    expect(out).toContain('object "photo" in pool 1');
+    expect(err).toContain("found the corruption listed above");
     expect(exitCode).toBe(1);
   });
 
-  test("that is none is not checked", async () => {
+  test("fsck rejects a directory without an OSD", async () => {
     expect(await fsck("nowhere")).toMatchObject({
       exitCode: 1,
-      err: expect.stringContaining("no OSD has its data in"),
+      err: expect.stringContaining("is not an OSD data directory"),
     });
   });
 
-  const mkfs = (name: string, ...words: string[]) =>
-    cluster.run("osd", "mkfs", "--dir", at(name), ...words);
+  const mkfs = (name: string, ...args: string[]) =>
+    cluster.run("osd", "mkfs", "--dir", at(name), ...args);
   const fsck = (name: string) => cluster.run("osd", "fsck", "--dir", at(name));
 });

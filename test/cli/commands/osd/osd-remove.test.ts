@@ -3,10 +3,13 @@ import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { newestMap } from "../../../../cli/connect/latest-map.ts";
+import { countUndersizedWithout } from "../../../../cli/commands/osd/osd-remove.ts";
+import { readLatestMap } from "../../../../cli/connect/latest-map.ts";
+import { newLayout } from "../../../../cli/data-directory/layout.ts";
 import { Agent } from "../../../../cli/local-cluster/agent.ts";
-import { newLayout } from "../../../../cli/local-cluster/layout.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import { withOut } from "../../../monitor/controller/stats/stats-fixture.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
@@ -19,38 +22,42 @@ afterEach(() => kelp.stop());
 
 const osds = async (): Promise<number[]> => await kelp.json("osd", "ls");
 
-describe("where no agent runs", () => {
-  test("an OSD that runs stays, and one that is down is forgotten", async () => {
-    expect((await kelp.run("osd", "rm", "3")).err).toMatch(/runs on h3, where no agent is: end/);
+describe("kelp osd rm without an agent", () => {
+  test("rejects a running OSD and purges a down one", async () => {
+    expect((await kelp.run("osd", "rm", "3")).err).toMatch(
+      /is running on h3, which has no agent; stop/,
+    );
     await kelp.out("osd", "down", "3");
-    expect(await kelp.out("osd", "rm", "3")).toMatch(/directory is still there on h3/);
+    expect(await kelp.out("osd", "rm", "3")).toMatch(/delete its data directory on h3/);
     expect(await osds()).toEqual([0, 1, 2]);
-    expect((await kelp.run("osd", "rm", "3")).err).toMatch(/there is no osd\.3/);
+    expect((await kelp.run("osd", "rm", "3")).err).toMatch(/osd\.3 does not exist/);
   });
 
-  test("an OSD with data stays until it is elsewhere, and where there is room for it", async () => {
+  test("rejects an OSD that holds data, and --drain fails if PGs would become undersized", async () => {
     await kelp.out("pool", "create", "images", "8");
-    await kelp.report();
+    await kelp.reportStats();
     const { exitCode, err } = await kelp.run("osd", "rm", "3");
     expect([exitCode, err]).toEqual([3, expect.stringMatching(/not safe[\s\S]*--drain/)]);
     await kelp.out("osd", "out", "0");
-    expect((await kelp.run("osd", "rm", "3", "--drain")).err).toMatch(/no place for a copy of 8/);
+    expect((await kelp.run("osd", "rm", "3", "--drain")).err).toMatch(
+      /8 PGs would become undersized/,
+    );
     expect(await osds()).toEqual([0, 1, 2, 3]);
   });
 
-  test("whoever marks an OSD in again that is being emptied keeps it", async () => {
+  test("marking the OSD in cancels the drain", async () => {
     await kelp.out("pool", "create", "images", "8");
-    await kelp.report();
+    await kelp.reportStats();
     const removing = kelp.run("osd", "rm", "3", "--drain");
-    const weight = async () => (await newestMap(kelp.client)).shares.get(osdId(3))?.weight;
+    const weight = async () => (await readLatestMap(kelp.client)).reweights.get(osdId(3))?.weight;
     await expect.poll(weight).toBe(0);
     await kelp.out("osd", "in", "3");
-    expect((await removing).err).toMatch(/osd\.3 was marked in, or removed/);
+    expect((await removing).err).toMatch(/osd\.3 was marked in or removed/);
     expect(await osds()).toEqual([0, 1, 2, 3]);
   });
 });
 
-test("an agent ends the process and deletes the directory", async () => {
+test("with an agent, kills the process and deletes the directory", async () => {
   const directory = await mkdtemp(join(tmpdir(), "kelp-osd-remove-"));
   const own = join(directory, "osd.1");
   await mkdir(own);
@@ -68,10 +75,10 @@ test("an agent ends the process and deletes the directory", async () => {
       isRunning: () => false,
       stop: kill,
       kill,
-      failure: async () => undefined,
+      waitForStartup: async () => undefined,
     },
-    tell: () => {},
-    end: () => {},
+    notify: () => {},
+    shutdown: () => {},
     fail: (error) => {
       throw error;
     },
@@ -80,10 +87,26 @@ test("an agent ends the process and deletes the directory", async () => {
     await agent.listen();
     agent.register(kelp.client);
     await expect.poll(async () => (await kelp.run("osd", "kill", "0")).exitCode).toBe(0);
-    expect(await kelp.out("osd", "rm", "1", "--drain")).toBe("osd.1 is removed, with its data\n");
+    expect(await kelp.out("osd", "rm", "1", "--drain")).toBe(
+      "osd.1 removed and its data deleted\n",
+    );
     expect([killed, existsSync(own), await osds()]).toEqual([["osd.0", "osd.1"], false, [0, 2, 3]]);
   } finally {
     await agent.close();
     await rm(directory, { recursive: true });
   }
+});
+
+const mapWith = (hosts: number, osds: number) =>
+  buildOsdMap({ racks: 1, hosts, osds }, { pools: [{ pgNum: 8, name: "rbd" }] });
+
+test("PGs become undersized only if no other host or OSD can take the replica", () => {
+  expect(countUndersizedWithout(mapWith(4, 1), osdId(0))).toBe(0);
+  expect(countUndersizedWithout(mapWith(3, 1), osdId(0))).toBe(8);
+  expect(countUndersizedWithout(mapWith(3, 2), osdId(0))).toBe(0);
+});
+
+test("removing an out or unknown OSD leaves no PG undersized", () => {
+  expect(countUndersizedWithout(withOut(mapWith(3, 1), 0), osdId(0))).toBe(0);
+  expect(countUndersizedWithout(mapWith(3, 1), osdId(9))).toBe(0);
 });

@@ -1,40 +1,44 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { failureOf } from "../../../../cli/args/failure.ts";
-import { createProgram } from "../../../../cli/program.ts";
+import { type Outcome, runInProcess } from "../../kelp-command.ts";
 
 afterEach(() => {
   vi.unstubAllEnvs();
 });
 
-async function run(...words: string[]): Promise<{ text: string; exitCode: number }> {
+async function run(...args: string[]): Promise<Outcome> {
   vi.stubEnv("KELP_COORDINATOR", undefined);
   vi.stubEnv("KELP_KEY_FILE", undefined);
   vi.stubEnv("KELP_DIR", "/nowhere");
-  return await createProgram("1.2.3", { writeErr: () => {} })
-    .parseAsync(["osd", "run", ...words], { from: "user" })
-    .then(() => ({ text: "", exitCode: 0 }), failureOf);
+  return await runInProcess(["osd", "run", ...args]);
 }
 
-const PLACE = ["--coordinator", "127.0.0.1:1", "--key-file", "/nowhere/key", "--dir", "/nowhere"];
+const CLUSTER_ARGS = [
+  "--coordinator",
+  "127.0.0.1:1",
+  "--key-file",
+  "/nowhere/key",
+  "--dir",
+  "/nowhere",
+];
 
 test.each([
-  ["without a place", ["--dir", "/nowhere"], /where the coordinator is[\s\S]*which key/],
-  ["with a setting out of its range", [...PLACE, "--background-share", "2"], /--background-share/],
-  ["with a duration that is none", [...PLACE, "--session-timeout", "4"], /"4" is not a duration/],
-])("%s it does not start, and says why", async (_, words, problem) => {
-  const { text, exitCode } = await run(...words);
-  expect(text).toMatch(problem);
+  ["no coordinator", ["--dir", "/nowhere"], /no coordinator specified[\s\S]*no cluster key/],
+  ["an out-of-range setting", [...CLUSTER_ARGS, "--background-share", "2"], /--background-share/],
+  ["an invalid duration", [...CLUSTER_ARGS, "--session-timeout", "4"], /"4" is not a duration/],
+])("fails with a usage error for %s", async (_, args, problem) => {
+  const { err, exitCode } = await run(...args);
+  expect(err).toMatch(problem);
   expect(exitCode).toBe(2);
 });
 
-test("a setting in the environment is checked, too", async () => {
+test("validates settings from the environment", async () => {
   vi.stubEnv("KELP_SLOW_OPERATION", "soon");
-  const { text, exitCode } = await run(...PLACE);
-  expect(text).toMatch(/KELP_SLOW_OPERATION/);
+  const { err, exitCode } = await run(...CLUSTER_ARGS);
+  expect(err).toMatch(/KELP_SLOW_OPERATION/);
   expect(exitCode).toBe(2);
 });
 
-test("without the key file it does not start", async () => {
-  const { text } = await run(...PLACE);
-  expect(text).toMatch(/cannot read the cluster key/);
+test("fails if the key file is missing", async () => {
+  const { err } = await run(...CLUSTER_ARGS);
+  expect(err).toMatch(/cannot read the cluster key/);
 });

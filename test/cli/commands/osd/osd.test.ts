@@ -1,17 +1,17 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { KelpCluster } from "../../kelp-cluster.ts";
-import { unwrapped } from "../../unwrapped.ts";
+import { unwrap } from "../../kelp-command.ts";
 
 let cluster: KelpCluster;
 beforeAll(async () => {
   cluster = await KelpCluster.start();
   await cluster.bootOsds(3);
-  await cluster.report();
+  await cluster.reportStats();
 }, 30_000);
 afterAll(() => cluster.stop());
 
 describe("kelp osd", () => {
-  test("tree draws who stands where, and how they are", async () => {
+  test("tree shows the hierarchy and OSD status", async () => {
     expect(await cluster.out("osd", "tree")).toMatchInlineSnapshot(`
       " ID  CLASS   WEIGHT  TYPE NAME     STATUS  REWEIGHT  PRI-AFF
        -1         0.02939  root default
@@ -28,7 +28,7 @@ describe("kelp osd", () => {
     expect(stray).toEqual([]);
   });
 
-  test("ls, info and df say what is known", async () => {
+  test("ls, info and df describe the OSDs", async () => {
     expect(await cluster.out("osd", "ls")).toBe("0\n1\n2\n");
     expect(await cluster.json("osd", "ls", "down")).toEqual([]);
     expect(await cluster.out("osd", "info", "osd.1")).toContain(
@@ -46,22 +46,22 @@ describe("kelp osd", () => {
     expect((await cluster.json("osd", "df")).rows).toHaveLength(3);
   });
 
-  test("marks and weights OSDs, by whichever of their names", async () => {
+  test("marks and reweights OSDs given as 3 or osd.3", async () => {
     expect(await cluster.out("osd", "out", "0", "osd.1")).toMatch(
-      /^epoch \d+: mark osd\.0, osd\.1 out\n$/,
+      /^epoch \d+: osd\.0, osd\.1 marked out\n$/,
     );
-    expect(await cluster.out("osd", "in", "0,1")).toMatch(/mark osd\.0, osd\.1 in\n$/);
-    expect(await cluster.out("osd", "reweight", "0", "0.5")).toContain("reweight osd.0 to 0.5");
+    expect(await cluster.out("osd", "in", "0,1")).toMatch(/osd\.0, osd\.1 marked in\n$/);
+    expect(await cluster.out("osd", "reweight", "0", "0.5")).toContain("reweighted osd.0 to 0.5");
     expect(await cluster.out("osd", "primary-affinity", "0", "0")).toContain("osd.0 to 0");
     expect(await cluster.out("osd", "crush-reweight", "0", "2")).toContain(
-      '"osd.0" the CRUSH weight 2.000',
+      'CRUSH weight of "osd.0" to 2.000',
     );
     expect(await cluster.out("osd", "tree")).toContain("osd.0     up       0.50000  0.00000\n");
-    expect(await cluster.out("osd", "in", "0", "1", "2")).toContain("are in already");
+    expect(await cluster.out("osd", "in", "0", "1", "2")).toContain("are already in");
     await cluster.out("osd", "reweight", "0", "1");
   });
 
-  test("answers whether OSDs are needed, with an exit code", async () => {
+  test("ok-to-stop and safe-to-destroy report through the exit code", async () => {
     expect(await cluster.out("osd", "ok-to-stop", "0", "1")).toContain(
       "osd.0, osd.1 are ok to stop",
     );
@@ -71,30 +71,32 @@ describe("kelp osd", () => {
     expect(await cluster.run("osd", "ok-to-stop", "8")).toMatchObject({ exitCode: 3, out: "" });
   });
 
-  test("takes an id through its life, and asks before what cannot be undone", async () => {
+  test("new, destroy and purge manage IDs and require confirmation", async () => {
     expect((await cluster.json("osd", "new")).found).toEqual({ osd: 3 });
-    expect(await cluster.out("osd", "new", "cafe", "--id", "5")).toContain("add osd.5");
-    const asked = await cluster.run("osd", "purge", "5");
-    expect(asked).toMatchObject({ exitCode: 3, out: "" });
-    expect(asked.err).toContain("add --yes-i-really-mean-it if that is meant");
+    expect(await cluster.out("osd", "new", "cafe", "--id", "5")).toContain("added osd.5");
+    const result = await cluster.run("osd", "purge", "5");
+    expect(result).toMatchObject({ exitCode: 3, out: "" });
+    expect(result.err).toContain("add --yes-i-really-mean-it to proceed");
     expect(await cluster.out("osd", "destroy", "3", "--yes-i-really-mean-it")).toContain(
-      "destroy osd.3",
+      "destroyed osd.3",
     );
     expect(await cluster.out("osd", "purge", "5", "--yes-i-really-mean-it")).toContain(
-      "purge osd.5",
+      "purged osd.5",
     );
-    expect((await cluster.run("osd", "lost", "3")).err).toContain("was never up");
-    expect((await cluster.run("osd", "destroy", "0")).err).toContain("is up; it must be down");
+    expect((await cluster.run("osd", "lost", "3")).err).toContain("has never been up");
+    expect((await cluster.run("osd", "destroy", "0")).err).toContain(
+      "is up and cannot be destroyed",
+    );
     await cluster.out("osd", "purge", "3", "--yes-i-really-mean-it");
   });
 
-  test("set-ratios prints and sets when OSDs count as full", async () => {
+  test("set-ratios shows and sets the full ratios", async () => {
     expect(await cluster.out("osd", "set-ratios")).toBe(
       "nearfull      0.85\nbackfillfull  0.9\nfull          0.95\n",
     );
     expect(await cluster.out("osd", "set-ratios", "--nearfull", "0.8")).toContain("nearfull 0.8,");
     expect((await cluster.run("osd", "set-ratios", "--full", "0.5")).err).toContain(
-      "it must be 0 <",
+      "must satisfy 0 <",
     );
     expect(await cluster.json("osd", "set-ratios")).toEqual({
       nearfull: 0.8,
@@ -103,19 +105,19 @@ describe("kelp osd", () => {
     });
   });
 
-  test("marks down what then comes back by itself", async () => {
-    expect(await cluster.out("osd", "down", "2")).toContain("mark osd.2 down");
+  test("marks an OSD down", async () => {
+    expect(await cluster.out("osd", "down", "2")).toContain("osd.2 marked down");
   });
 
   test.each([
     [["osd", "out"], "missing required argument 'osds'"],
-    [["osd", "out", "x"], "An OSD is named by its id, as 3 or osd.3."],
+    [["osd", "out", "x"], "Expected an OSD ID such as 3 or osd.3."],
     [["osd", "tree", "upp"], "Allowed choices are up, down, in, out, destroyed"],
-    [["osd", "reweight", "1", "-1"], "A number from 0 up is needed"],
+    [["osd", "reweight", "1", "-1"], "Expected a non-negative number"],
     [["osd", "tre"], "Did you mean tree?"],
-  ])("%j is wrong usage", async (words, message) => {
-    const { err, exitCode } = await cluster.run(...words);
+  ])("%j is a usage error", async (args, message) => {
+    const { err, exitCode } = await cluster.run(...args);
     expect(exitCode).toBe(2);
-    expect(unwrapped(err)).toContain(message);
+    expect(unwrap(err)).toContain(message);
   });
 });

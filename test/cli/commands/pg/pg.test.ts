@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { KelpCluster } from "../../kelp-cluster.ts";
-import { unwrapped } from "../../unwrapped.ts";
+import { unwrap } from "../../kelp-command.ts";
 
 let cluster: KelpCluster;
 beforeAll(async () => {
@@ -8,7 +8,7 @@ beforeAll(async () => {
   await cluster.bootOsds(3);
   await cluster.out("pool", "create", "rbd", "32");
   await cluster.out("pool", "create", "big", "128", "--size", "1", "--yes-i-really-mean-it");
-  await cluster.report();
+  await cluster.reportStats();
 }, 30_000);
 afterAll(() => cluster.stop());
 
@@ -20,7 +20,7 @@ describe("kelp pg", () => {
     expect((await cluster.json("pg", "map", found.pg)).acting).toEqual(found.acting);
   });
 
-  test("ls lists those that are chosen", async () => {
+  test("ls applies filters", async () => {
     const all = await cluster.out("pg", "ls");
     expect(all.split("\n")).toHaveLength(1 + 160 + 1);
     expect(all.match(/active\+clean/g)).toHaveLength(160);
@@ -31,7 +31,7 @@ describe("kelp pg", () => {
     expect(await cluster.out("pg", "ls", "--stuck", "unclean")).toMatch(/^PG .* FOR {2}STATE\n$/);
   });
 
-  test("dump is one document, however many pages it takes", async () => {
+  test("dump prints one JSON document with PGs, pools and OSDs", async () => {
     await cluster.out("config", "set", "controller", "pgs-per-osd-max", "2000");
     const dumped = await cluster.json("pg", "dump");
     expect(dumped.pgs).toHaveLength(160);
@@ -40,22 +40,20 @@ describe("kelp pg", () => {
     expect(await cluster.out("pg", "dump")).toBe(await cluster.out("pg", "ls"));
   });
 
-  test("clear-temp is for repair", async () => {
-    expect(await cluster.out("pg", "clear-temp", "1.0")).toContain(
-      "PG 1.0 has no temporary acting set",
-    );
+  test("clear-temp reports a PG without pg_temp", async () => {
+    expect(await cluster.out("pg", "clear-temp", "1.0")).toContain("PG 1.0 has no pg_temp");
   });
 
   test.each([
-    [["map"], 2, "name a PG, or --pool POOL --object NAME"],
-    [["map", "1.0", "--object", "x"], 2, "name a PG"],
-    [["map", "x"], 2, "A PG is its pool's id and its seed in hex"],
-    [["map", "7.0"], 3, "there is no PG 7.0"],
-    [["ls", "--pool", "rdb"], 3, 'there is no pool "rdb"'],
+    [["map"], 2, "specify either a PG, or --pool and --object"],
+    [["map", "1.0", "--object", "x"], 2, "specify either a PG"],
+    [["map", "x"], 2, "Expected a PG ID such as 1.2f"],
+    [["map", "7.0"], 3, "no such PG 7.0"],
+    [["ls", "--pool", "rdb"], 3, 'no such pool "rdb"'],
     [["ls", "--stuck", "here"], 2, "Allowed choices are inactive, unclean, undersized, stale"],
-  ])("%j is refused", async (words, exitCode, message) => {
-    const outcome = await cluster.run("pg", ...words);
+  ])("%j fails", async (args, exitCode, message) => {
+    const outcome = await cluster.run("pg", ...args);
     expect(outcome).toMatchObject({ exitCode, out: "" });
-    expect(unwrapped(outcome.err)).toContain(message);
+    expect(unwrap(outcome.err)).toContain(message);
   });
 });

@@ -1,4 +1,14 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import {
+  formatSettingsHelp,
+  POOL_SETTINGS,
+  poolFields,
+  requirePoolSetting,
+  SETTABLE,
+} from "../../../../cli/commands/pool/pool.ts";
+import { listPools } from "../../../../cli/commands/pool/pool-list.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 let cluster: KelpCluster;
@@ -9,9 +19,9 @@ beforeAll(async () => {
 afterAll(() => cluster.stop());
 
 describe("kelp pool", () => {
-  test("makes, shows, changes, renames and deletes a pool", async () => {
+  test("creates, shows, changes, renames and deletes a pool", async () => {
     expect(await cluster.out("pool", "create", "rbd", "8", "--application", "rbd")).toMatch(
-      /^epoch \d+: create pool "rbd" with 8 PGs of size 3\n$/,
+      /^epoch \d+: created pool "rbd" with 8 PGs and size 3\n$/,
     );
     expect(await cluster.out("pool", "ls")).toBe("rbd\n");
     expect(await cluster.json("pool", "ls", "--detail")).toMatchObject([{ name: "rbd", pgNum: 8 }]);
@@ -27,7 +37,7 @@ describe("kelp pool", () => {
     expect((await cluster.run("pool", "application", "rbd", "s3")).err).toContain("--yes-i-really");
     await cluster.out("pool", "application", "rbd", "s3", "--yes-i-really-mean-it");
     expect(await cluster.json("pool", "application", "rbd")).toEqual({ application: "s3" });
-    await cluster.report();
+    await cluster.reportStats();
     expect(await cluster.out("pool", "df")).toMatch(/\nrbd +1 +8 +8\.0 MiB +8 +24 MiB /);
     expect((await cluster.run("pool", "rename", "rbd", "images")).err).toContain("holds S3 data");
     expect(await cluster.out("pool", "rename", "rbd", "images", "--force")).toContain(
@@ -37,24 +47,68 @@ describe("kelp pool", () => {
     expect(typo).toMatchObject({ exitCode: 3, out: "" });
     expect(typo.err).toContain("Did you mean images?");
     expect((await cluster.run("pool", "delete", "images")).err).toContain("give its name twice");
-    const asked = await cluster.run("pool", "delete", "images", "images");
-    expect(asked.err).toContain("add --yes-i-really-mean-it if that is meant");
+    const result = await cluster.run("pool", "delete", "images", "images");
+    expect(result.err).toContain("add --yes-i-really-mean-it to proceed");
     await cluster.out("pool", "delete", "images", "images", "--yes-i-really-mean-it", "--force");
     expect(await cluster.json("pool", "ls")).toEqual([]);
   });
 
   test.each([
     [["set", "x", "sise", "3"], "did you mean size?"],
-    [["set", "x", "size", "three"], "A whole number from 0 up is needed."],
-    [["set-quota", "x"], "say how much: --bytes 10GiB"],
-    [["create", "x", "0"], "A whole number from 1 up is needed."],
-    [["get", "x", "size"], 'there is no pool "x"; '],
-  ])("%j says what is wrong", async (words, message) => {
-    const { err, exitCode, out } = await cluster.run("pool", ...words);
+    [["set", "x", "size", "three"], "Expected a non-negative integer."],
+    [["set-quota", "x"], "specify a limit with --bytes or --objects"],
+    [["create", "x", "0"], "Expected a positive integer."],
+    [["get", "x", "size"], 'no such pool "x";'],
+  ])("%j fails with an explanation", async (args, message) => {
+    const { err, exitCode, out } = await cluster.run("pool", ...args);
     expect({ out, exitCode: exitCode === 2 || exitCode === 3 }).toEqual({
       out: "",
       exitCode: true,
     });
     expect(err).toContain(message);
   });
+});
+
+describe("pool settings", () => {
+  test.each([
+    ["size", "3", { size: 3 }],
+    ["min_size", "2", { minSize: 2 }],
+    ["min-size", "2", { minSize: 2 }],
+    ["crush_rule", "ssd", { rule: "ssd" }],
+    ["rule", "ssd", { rule: "ssd" }],
+    ["application", "s3", { application: "s3" }],
+    ["nodelete", "1", { nodelete: true }],
+    ["quota_bytes", "10GiB", { quotaBytes: 10 * 2 ** 30 }],
+    ["quota_objects", "0", { quotaObjects: 0 }],
+  ])("%s accepts %s", (name, text, change) =>
+    expect(requirePoolSetting(name).parse(text)).toEqual(change),
+  );
+
+  test.each([
+    ["sise", "3", /no such setting "sise" \(did you mean size\?\)/],
+    ["constructor", "3", /no such setting "constructor"/],
+    ["pg_num", "64", /cannot be changed after the pool is created/],
+    ["size", "three", /non-negative integer/],
+    ["quota_bytes", "10GB", /a size such as/],
+  ])("%s rejects %s", (name, text, message) => {
+    expect(() => requirePoolSetting(name).parse(text)).toThrow(message);
+  });
+});
+
+test("returns all settings, or one", () => {
+  const map = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ pgNum: 32 }] });
+  const pool = assertDefined(listPools(map)[0], "the pool");
+  expect(poolFields(pool, undefined).map(([name]) => name)).toEqual(Object.keys(POOL_SETTINGS));
+  expect(poolFields(pool, "pg_num")).toEqual([["pg_num", "32"]]);
+  expect(poolFields({ ...pool, rule: undefined }, "crush_rule")).toEqual([["crush_rule", "none"]]);
+});
+
+test("help lists exactly the changeable settings", () => {
+  expect(
+    formatSettingsHelp()
+      .split("\n")
+      .slice(2)
+      .map((line) => line.trim().split(" ")[0]),
+  ).toEqual(SETTABLE);
+  expect(SETTABLE).not.toContain("pg_num");
 });

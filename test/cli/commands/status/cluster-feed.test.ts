@@ -12,7 +12,7 @@ beforeEach(async () => {
 });
 afterEach(() => kelp.stop());
 
-test("it shows what happens until it is told to stop", async () => {
+test("delivers snapshots until aborted", async () => {
   const ending = new AbortController();
   const texts = ({ events }: WatchedCluster): string[] => events.map(({ text }) => text);
   let seen: WatchedCluster | undefined;
@@ -24,17 +24,17 @@ test("it shows what happens until it is told to stop", async () => {
   await expect.poll(() => seen?.status.osds.in, { timeout: 5_000 }).toBe(2);
   await expect
     .poll(() => seen && texts(seen), { timeout: 5_000 })
-    .toContainEqual(expect.stringMatching(/^mark osd\.1 out, by /));
+    .toContainEqual(expect.stringMatching(/^osd\.1 marked out, by /));
   ending.abort();
   await following;
 });
 
-test("where no controller answers from the start on, it says so", async () => {
-  const lonely = await KelpCluster.start({ withController: false });
+test("fails if no controller responds to the first request", async () => {
+  const withoutController = await KelpCluster.start({ withController: false });
   try {
     const following = followCluster({ timeout: 300 }, new AbortController().signal, () => {});
     await expect(following).rejects.toMatchObject({ exitCode: 75 });
   } finally {
-    await lonely.stop();
+    await withoutController.stop();
   }
 });

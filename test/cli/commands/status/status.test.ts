@@ -1,35 +1,41 @@
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { buildPartialStatus, formatPartialStatus } from "../../../../cli/commands/status/status.ts";
 import { HEALTH_CODES } from "../../../../monitor/controller/health/health-codes.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
-/** Generous: it only decides how long a failure takes. */
+/** Generous, because it only matters when a test fails. */
 const WITHIN = { timeout: 20_000, interval: 50 };
 
 let cluster: KelpCluster;
 beforeAll(async () => {
   cluster = await KelpCluster.start();
   await cluster.bootOsds(3);
-  await cluster.report();
+  await cluster.reportStats();
 }, 30_000);
 afterAll(() => cluster.stop());
 
 describe("kelp status", () => {
+  test("is also available as kelp -s", async () => {
+    expect(await cluster.json("-s")).toMatchObject({ osds: { count: 3 } });
+  });
+
   test("shows the cluster on one screen", async () => {
     const out = await cluster.out("status");
     expect(out).toMatch(/^HEALTH_(?:OK|WARN) +cluster 6b1d1a0e-/);
     expect(out).toMatch(/\nosds {6}3: 3 up \(for .*, 3 in .*; 10\.0% of 30 GiB used\n/);
     expect(out).toMatch(/\n {2}2 {2}h2 {4}up {9}\[#-{9}\] {2}10%/);
-    expect(out).toContain("  boot osd.2 on h2 and mark it in\n");
+    expect(out).toContain("  osd.2 booted on h2 and marked in\n");
     expect(await cluster.json("status")).toMatchObject({ osds: { count: 3, up: 3, in: 3 } });
   });
 });
 
 describe("kelp health", () => {
-  test("shows what is wrong, mutes it for a while, and counts it again", {
+  test("shows, mutes and unmutes a check", {
     timeout: 30_000,
   }, async () => {
     await cluster.out("flag", "set", "noout");
-    // Looks until the next round has seen it.
+    // Wait for the controller's next health evaluation.
     await vi.waitFor(async () => {
       expect(await cluster.out("health")).toContain("OSDMAP_FLAGS: ");
     }, WITHIN);
@@ -43,25 +49,25 @@ describe("kelp health", () => {
     await cluster.out("flag", "unset", "noout");
   });
 
-  test("says that a check is muted which is not there yet", async () => {
+  test("confirms muting an inactive check", async () => {
     const text = await cluster.out("health", "mute", "OSD_FULL", "--for", "1h");
-    expect(text).toMatch(/\nOSD_FULL is muted when it comes\n$/);
+    expect(text).toMatch(/\nOSD_FULL is not active; it will be muted when raised\n$/);
     await cluster.out("health", "unmute", "OSD_FULL");
   });
 
-  test("refuses to mute what is no check", async () => {
+  test("rejects an unknown health code", async () => {
     const { err, exitCode } = await cluster.run("health", "mute", "OSD_DWON");
     expect(exitCode).toBe(2);
-    expect(err).toContain('there is no health code "OSD_DWON" (did you mean OSD_DOWN?)');
+    expect(err).toContain('no such health code "OSD_DWON" (did you mean OSD_DOWN?)');
   });
 
-  test("every check names a command that there is", async () => {
+  test("every check suggests an existing command", async () => {
     for (const [code, { command }] of Object.entries(HEALTH_CODES)) {
-      const words = command
+      const args = command
         .split(" ")
         .slice(1)
         .map((word) => PLACEHOLDERS[word] ?? word);
-      const { err } = await cluster.run(...words, "--unheard-of");
+      const { err } = await cluster.run(...args, "--unheard-of");
       expect({ code, err }).toEqual({
         code,
         err: expect.stringMatching(/^kelp: unknown option '--unheard-of'/),
@@ -73,13 +79,13 @@ describe("kelp health", () => {
 const PLACEHOLDERS: Readonly<Record<string, string>> = { FLAG: "noout", ID: "1", NAME: "s3" };
 
 describe("kelp progress", () => {
-  test("says when nothing goes on", async () => {
+  test("prints a JSON array", async () => {
     expect(await cluster.json("progress")).toEqual(expect.any(Array));
   });
 });
 
 describe("kelp log", () => {
-  test("prints the last events, and follows those that come", async () => {
+  test("prints the latest events", async () => {
     await vi.waitFor(async () => expect(await cluster.json("log")).not.toEqual([]), WITHIN);
     const all = await cluster.json("log", "-n", "1000");
     expect(await cluster.json("log", "-n", "1")).toEqual(all.slice(-1));
@@ -90,15 +96,37 @@ describe("kelp log", () => {
 });
 
 describe("without a controller", () => {
-  test("status shows what the tree has, and that nobody answers", async () => {
-    const lonely = await KelpCluster.start({ withController: false });
+  test("status shows the last map and exits with 75", async () => {
+    const withoutController = await KelpCluster.start({ withController: false });
     try {
-      const { out, err, exitCode } = await lonely.run("status", "--timeout", "300ms");
+      const { out, err, exitCode } = await withoutController.run("status", "--timeout", "300ms");
       expect(exitCode).toBe(75);
-      expect(out).toContain("controller  none answers: what follows is the last map\n");
+      expect(out).toContain("controller  not responding; showing the last published map\n");
       expect(err).toContain("no controller");
     } finally {
-      await lonely.stop();
+      await withoutController.stop();
     }
   });
+});
+
+test("derives the status from the map if no controller responds", () => {
+  const map = buildOsdMap(
+    { racks: 1, hosts: 3, osds: 1 },
+    {
+      pools: [{ pgNum: 8 }, { pgNum: 1 }],
+      osd: (id) => [{ up: false }, { weight: 0 }][id] ?? {},
+      edit: (made) => ({ ...made, flags: new Set(["noout"] as const) }),
+    },
+  );
+  const status = buildPartialStatus(map, "an-id");
+  expect(status.osds).toEqual({ count: 3, up: 2, in: 2 });
+  expect(formatPartialStatus(status).join("")).toMatchInlineSnapshot(`
+    "id          an-id
+    epoch       1
+    controller  not responding; showing the last published map
+    osds        3: 2 up, 2 in
+    pools       2 pools, 9 PGs
+    flags       noout
+    "
+  `);
 });

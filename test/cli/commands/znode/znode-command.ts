@@ -1,28 +1,21 @@
-/** `kelp znode` as it is typed, against a toy server on a real socket. */
-import { vi } from "vitest";
-import { failureOf } from "../../../../cli/args/failure.ts";
-import { createProgram } from "../../../../cli/program.ts";
+/** Runs `kelp znode` in this process against a fake ZooKeeper server on a real socket. */
+
 import type { Listener } from "../../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../../cluster/net/tcp.ts";
-import { ToyServer } from "../../../cluster/zookeeper/client/fake-server.ts";
-
-export interface Outcome {
-  readonly out: string;
-  readonly err: string;
-  readonly exitCode: number;
-}
+import { FakeServer } from "../../../cluster/zookeeper/client/fake-server.ts";
+import { type Outcome, runInProcess } from "../../kelp-command.ts";
 
 export class ZnodeCommand {
-  readonly server: ToyServer;
+  readonly server: FakeServer;
   readonly #listener: Listener;
 
-  private constructor(server: ToyServer, listener: Listener) {
+  private constructor(server: FakeServer, listener: Listener) {
     this.server = server;
     this.#listener = listener;
   }
 
   static async start(): Promise<ZnodeCommand> {
-    const server = new ToyServer();
+    const server = new FakeServer();
     return new ZnodeCommand(server, await server.listen(tcpNetwork, "127.0.0.1:0"));
   }
 
@@ -32,37 +25,18 @@ export class ZnodeCommand {
 
   async stop(): Promise<void> {
     await this.#listener.close();
-    this.server.cut();
+    this.server.dropConnections();
   }
 
-  async run(...words: string[]): Promise<Outcome> {
-    const [name = "", ...rest] = words;
-    return await this.runAs(name, "--server", this.address, ...rest);
+  async run(...args: string[]): Promise<Outcome> {
+    const [name = "", ...rest] = args;
+    return await this.runWithoutServer(name, "--server", this.address, ...rest);
   }
 
-  async runAs(...words: string[]): Promise<Outcome> {
-    const chunks: Buffer[] = [];
-    let err = "";
-    vi.spyOn(process.stdout, "write").mockImplementation((chunk) => {
-      chunks.push(Buffer.from(chunk));
-      return true;
-    });
-    vi.spyOn(process.stderr, "write").mockImplementation((chunk) => {
-      err += chunk;
-      return true;
-    });
-    const program = createProgram("1.2.3", {
-      writeErr: (text) => {
-        err += text;
-      },
-    });
-    let exitCode = 0;
-    await program.parseAsync(["znode", ...words], { from: "user" }).catch((error: unknown) => {
-      const failure = failureOf(error, Number.POSITIVE_INFINITY);
-      err += failure.text;
-      exitCode = failure.exitCode;
-    });
-    vi.restoreAllMocks();
-    return { out: Buffer.concat(chunks).toString("latin1"), err, exitCode };
+  /**
+   * Runs `kelp znode` without adding --server. Output is decoded as latin1 to preserve binary data.
+   */
+  runWithoutServer(...args: string[]): Promise<Outcome> {
+    return runInProcess(["znode", ...args], "latin1");
   }
 }

@@ -1,22 +1,28 @@
-/** The command as a process, with a real server of Apache ZooKeeper. */
+/** Runs `kelp znode` as a process against Apache ZooKeeper. */
+
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { APACHE_ZOOKEEPER, ApacheZooKeeper } from "../../../support/apache-zookeeper.ts";
+import { Ensemble } from "../../../support/cluster/ensemble.ts";
+import {
+  APACHE,
+  APACHE_TOOL,
+  SHORT_SESSION_SETTINGS,
+} from "../../../support/cluster/server-kind.ts";
 import { interopTool } from "../../../support/interop.ts";
-import { type Ended, runKelp } from "../../../support/run-kelp.ts";
+import { type RunResult, runKelp } from "../../../support/run-kelp.ts";
 
-interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
-  let server: ApacheZooKeeper;
+interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
+  let server: Ensemble;
   beforeAll(async () => {
-    server = await ApacheZooKeeper.start(1);
+    server = await Ensemble.start({ kind: APACHE, size: 1, settings: SHORT_SESSION_SETTINGS });
   }, 90_000);
-  afterAll(() => server?.stop(), 30_000);
+  afterAll(() => server?.close(), 30_000);
 
-  function znode([name = "", ...rest]: readonly string[], input?: Uint8Array): Ended {
+  function znode([name = "", ...rest]: readonly string[], input?: Uint8Array): RunResult {
     return runKelp(["znode", name, "--server", server.connectString, ...rest], { input });
   }
 
-  test("data go through pipes as they are", () => {
+  test("binary data round-trips through pipes", () => {
     const data = randomBytes(100_000);
     expect(znode(["create", "/a/b", "-", "--parents"], data)).toMatchObject({ status: 0, err: "" });
     expect(znode(["get", "/a/b"]).bytes.equals(data)).toBe(true);
@@ -29,7 +35,7 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
     expect(znode(["deleteall", "/a"]).out).toBe("deleted 2 nodes\n");
   });
 
-  test("ACLs bind those who have not authenticated", () => {
+  test("ACLs deny unauthenticated clients", () => {
     const auth = ["--auth", "digest:ann:secret"];
     expect(znode(["create", "/mine", "x", "--acl", "auth::cdrwa", ...auth]).status).toBe(0);
     expect(znode(["get", "/mine"]).err).toContain("NOAUTH");

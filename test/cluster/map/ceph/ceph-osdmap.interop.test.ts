@@ -1,23 +1,29 @@
-/** Whole cluster maps, exported, in the eyes of Ceph's own osdmaptool. */
+/** Checks exported OSD maps with Ceph's osdmaptool. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { balanceUpmaps } from "../../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../../cluster/balancer/upmap-changes.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
 import { createPrng, randomInt, randomPick } from "../../../../cluster/base/prng.ts";
-import { mapProblems } from "../../../../cluster/map/map-problems.ts";
+import { diffMaps } from "../../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { editOf } from "../../../../cluster/map/osd-map-delta.ts";
 import { placementMapOf, placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { formatPgId } from "../../../../cluster/map/pg-id.ts";
-import { changedPgTable, pgTable } from "../../../../cluster/map/pg-table.ts";
+import { pgTable, updatePgTable } from "../../../../cluster/map/pg-table.ts";
+import { validateMap } from "../../../../cluster/map/validate.ts";
 import { interopTool } from "../../../support/interop.ts";
 import { Osdmaptool } from "../../../support/osdmaptool.ts";
-import { osdMapWorld } from "../osd-map-world.ts";
-import { edited, FACT_EDITS, INTENT_EDITS, LIFE_EDITS, startMap } from "../random-edits.ts";
+import { buildOsdMap } from "../osd-map-fixture.ts";
+import {
+  applyStep,
+  CONFIG_EDITS,
+  LIFECYCLE_EDITS,
+  STATE_EDITS,
+  startMap,
+} from "../random-edits.ts";
 
 const FIXED_SEEDS = 16;
 const EDITS_PER_MAP = 40;
-const EDIT_NAMES = Object.keys({ ...INTENT_EDITS, ...FACT_EDITS, ...LIFE_EDITS });
+const EDIT_NAMES = Object.keys({ ...CONFIG_EDITS, ...STATE_EDITS, ...LIFECYCLE_EDITS });
 
 let tool: Osdmaptool;
 beforeAll(() => {
@@ -31,17 +37,17 @@ function randomMap(seed: number): OsdMap {
   const prng = createPrng(seed);
   let map = startMap();
   for (let step = 0; step < EDITS_PER_MAP; step += 1) {
-    const draft = edited(map, {
+    const pending = applyStep(map, {
       edit: randomPick(prng, EDIT_NAMES),
       seed: randomInt(prng, 2 ** 31),
     });
-    if (mapProblems(draft).length === 0) map = editOf(map, draft)?.map ?? map;
+    if (validateMap(pending).length === 0) map = diffMaps(map, pending)?.map ?? map;
   }
   return map;
 }
 
-/** As `--test-map-pgs-dump` prints them. */
-function placesOf(map: OsdMap): string[] {
+/** In the format of `--test-map-pgs-dump`. */
+function mappingsOf(map: OsdMap): string[] {
   const placement = placementOf(map);
   const pools = [...map.pools].sort(([left], [right]) => left - right);
   return pools.flatMap(([pool, { pgNum }]) =>
@@ -52,7 +58,7 @@ function placesOf(map: OsdMap): string[] {
   );
 }
 
-function theirPlaces(): string[] {
+function cephMappings(): string[] {
   const lines = tool.run("--test-map-pgs-dump").split("\n");
   return lines.filter((line) => /^\d+\.[0-9a-f]+\t/.test(line));
 }
@@ -61,17 +67,17 @@ const RANDOM_SEED = Math.floor(Math.random() * 2 ** 31);
 
 interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmaptool", () => {
   test.each([...Array(FIXED_SEEDS).keys(), RANDOM_SEED])(
-    "every PG of the map of seed %i is at the same place",
+    "all PG mappings match for seed %i",
     (seed) => {
       const map = randomMap(seed);
-      tool.give(map);
-      expect(theirPlaces()).toEqual(placesOf(map));
+      tool.setMap(map);
+      expect(cephMappings()).toEqual(mappingsOf(map));
     },
   );
 
-  test("a map that it writes again differs in its epoch, dates and checksum only", () => {
+  test("re-encoding changes only the epoch, timestamps and checksum", () => {
     const pg = { pool: poolId(1), seed: 3 };
-    const map = osdMapWorld(
+    const map = buildOsdMap(
       { racks: 2, hosts: 2, osds: 2 },
       {
         pools: [
@@ -79,8 +85,8 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmapt
           { pgNum: 4, type: "erasure" },
         ],
         osd: (id) => (id === 3 ? { up: false, weightBeforeOut: 0x8000, weight: 0 } : {}),
-        edit: (draft) => ({
-          ...draft,
+        edit: (pending) => ({
+          ...pending,
           flags: new Set(["noout", "pause"]),
           pgUpmap: pgTable([[{ ...pg, seed: 5 }, [osdId(0), osdId(2), osdId(5)]]]),
           pgUpmapItems: pgTable([[pg, [{ from: osdId(0), to: osdId(7) }]]]),
@@ -89,20 +95,20 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmapt
         }),
       },
     );
-    tool.give(map);
+    tool.setMap(map);
     const ours = tool.file();
     tool.run("--export-crush", "crush");
     tool.run("--import-crush", "crush");
     const theirs = tool.file();
     expect(theirs.length).toBe(ours.length);
     const differing = [...ours.keys()].filter((at) => ours[at] !== theirs[at]);
-    // Of the epoch, the date of the change, the version of the CRUSH map and the checksum.
+    // Epoch, modification time, CRUSH version and checksum.
     expect(differing.length).toBeLessThanOrEqual(4 + 8 + 4 + 4);
     expect(differing.length).toBeGreaterThan(0);
   });
 
-  test("it sees pools, OSDs and flags as they are", () => {
-    const map = osdMapWorld(
+  test("pools, OSDs and flags are decoded correctly", () => {
+    const map = buildOsdMap(
       { racks: 1, hosts: 3, osds: 1 },
       {
         pools: [
@@ -118,10 +124,10 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmapt
           },
         ],
         osd: (id) => (id === 1 ? { up: false, weight: 0x8000, downAt: epoch(1) } : {}),
-        edit: (draft) => ({ ...draft, flags: new Set(["noup", "nodeep-scrub", "pause"]) }),
+        edit: (pending) => ({ ...pending, flags: new Set(["noup", "nodeep-scrub", "pause"]) }),
       },
     );
-    tool.give(map);
+    tool.setMap(map);
     const dump = JSON.parse(tool.run("--dump", "json"));
     expect(dump).toMatchObject({
       epoch: 1,
@@ -155,19 +161,19 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmapt
     ]);
   });
 
-  test("a map that was balanced needs nothing of its balancer either", () => {
-    const map = osdMapWorld({ racks: 2, hosts: 4, osds: 4 }, { pools: [{ pgNum: 512 }] });
+  test("Ceph's balancer finds nothing to change in a balanced map", () => {
+    const map = buildOsdMap({ racks: 2, hosts: 4, osds: 4 }, { pools: [{ pgNum: 512 }] });
     const plain = placementMapOf(map);
     const { pgUpmapItems } = withUpmapChanges(plain, balanceUpmaps(plain).changes);
     const balanced = { ...map, pgUpmapItems };
-    tool.give(balanced);
-    expect(theirPlaces()).toEqual(placesOf(balanced));
+    tool.setMap(balanced);
+    expect(cephMappings()).toEqual(mappingsOf(balanced));
     expect(tool.run("--upmap-cleanup", "-")).not.toContain("upmap-items");
     expect(tool.balance().commands).toBe("");
-    const stale = changedPgTable(pgUpmapItems, [
+    const stale = updatePgTable(pgUpmapItems, [
       [{ pool: poolId(1), seed: 0 }, [{ from: osdId(99), to: osdId(1) }]],
     ]);
-    tool.give({ ...map, pgUpmapItems: stale });
+    tool.setMap({ ...map, pgUpmapItems: stale });
     expect(tool.run("--upmap-cleanup", "-")).toContain("upmap-items 1.0");
   });
 });

@@ -1,16 +1,27 @@
 import { describe, expect, test } from "vitest";
-import { toHex } from "../../../../cluster/base/bytes.ts";
+import { equalBytes, toHex } from "../../../../cluster/base/bytes.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
+import {
+  constantStruct,
+  emptyCollection,
+  f32,
+  fixed,
+  framed,
+  rawBytes,
+} from "../../../../cluster/map/ceph/ceph-encoding.ts";
 import { cephOsdMap, encodeCephOsdMap } from "../../../../cluster/map/ceph/ceph-osdmap.ts";
+import { cephPool, toCephPool } from "../../../../cluster/map/ceph/ceph-pool.ts";
+import { EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
 import type { OsdInfo } from "../../../../cluster/map/osd-info.ts";
 import { MAP_FLAGS, type MapFlag, type OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { EMPTY_MAP } from "../../../../cluster/map/osd-map-delta.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
-import { decode } from "../../../../cluster/wire/codec.ts";
-import { crc32c } from "../../../../cluster/wire/crc32c.ts";
+import type { PoolInfo, PoolSettings } from "../../../../cluster/map/pool-info.ts";
+import { decode, encode, i64, record, u8, u32 } from "../../../../cluster/wire/codec.ts";
+import { CodecError } from "../../../../cluster/wire/codec-error.ts";
+import { crc32c } from "../../../../cluster/wire/crc.ts";
 import { decodeBinary } from "../../../../crush/format/binary.ts";
 import { NONE } from "../../../../crush/map/types.ts";
-import { osdMapWorld } from "../osd-map-world.ts";
+import { buildOsdMap } from "../osd-map-fixture.ts";
 
 const FSID = "6b1d1a0e-93a5-4f0c-8f0e-2d9c3c1b7a55";
 /** recovery_deletes and pglog_hardlimit. */
@@ -23,12 +34,12 @@ function exported(map: OsdMap, osdCount?: number) {
 }
 
 function stateOf(info: Partial<OsdInfo>): number | undefined {
-  const map = osdMapWorld(TREE, { osd: () => info });
+  const map = buildOsdMap(TREE, { osd: () => info });
   return exported(map).client.states[1];
 }
 
-test("pools stand by their ids with their names, and those without settings are left out", () => {
-  const map = osdMapWorld(TREE, {
+test("exports pools in ID order with their names, skipping those without settings", () => {
+  const map = buildOsdMap(TREE, {
     pools: [
       { id: 9, pgNum: 4 },
       { id: 2, pgNum: 8, name: "é" },
@@ -48,14 +59,14 @@ test("pools stand by their ids with their names, and those without settings are 
 });
 
 describe("OSDs", () => {
-  test("have columns, with zeros where there is none", () => {
-    const map = osdMapWorld(TREE, {
+  test("are exported as arrays, with zeros for unused IDs", () => {
+    const map = buildOsdMap(TREE, {
       osd: (id) => (id === 2 ? { weight: 0x8000, primaryAffinity: 0x4000 } : {}),
     });
-    const [osds, shares] = [new Map(map.osds), new Map(map.shares)];
+    const [osds, reweights] = [new Map(map.osds), new Map(map.reweights)];
     osds.delete(osdId(1));
-    shares.delete(osdId(1));
-    const { client, osd } = exported({ ...map, osds, shares });
+    reweights.delete(osdId(1));
+    const { client, osd } = exported({ ...map, osds, reweights });
     expect(client.osdCount).toBe(3);
     expect(client.states).toEqual([3, 0, 3]);
     expect(client.weights).toEqual([0x10000, 0, 0x8000]);
@@ -64,8 +75,8 @@ describe("OSDs", () => {
     expect(osd.uuids.map(toHex)[2]).toBe("00000000000040008000000000000002");
   });
 
-  test("are as many as the largest id asks for, or as one says", () => {
-    const map = osdMapWorld(TREE);
+  test("are counted up to the highest ID, unless a count is given", () => {
+    const map = buildOsdMap(TREE);
     expect(exported(map, 5).client.states).toEqual([3, 3, 3, 0, 0]);
     expect(exported(map, 2).client.weights).toEqual([0x10000, 0x10000]);
     expect(exported(EMPTY_MAP).client.osdCount).toBe(0);
@@ -74,17 +85,17 @@ describe("OSDs", () => {
   test.each<[string, Partial<OsdInfo>, number]>([
     ["up", {}, 3],
     ["down", { up: false }, 1],
-    ["out by itself", { up: false, weightBeforeOut: 0x8000 }, 5],
+    ["automatically out", { up: false, weightBeforeOut: 0x8000 }, 5],
     ["new", { up: false, isNew: true }, 9],
     ["destroyed", { up: false, destroyed: true }, 129],
     ["nearfull", { fullness: "nearfull" }, 35],
     ["backfillfull", { fullness: "backfillfull" }, 67],
     ["full", { fullness: "full" }, 19],
-  ])("that are %s have those bits", (_, info, bits) => {
+  ])("that are %s have the right state bits", (_, info, bits) => {
     expect(stateOf(info)).toBe(bits);
   });
 
-  test("have their history, and no uuid where it is none", () => {
+  test("keep their epochs, and get a zero UUID if theirs is invalid", () => {
     const info = {
       uuid: "none",
       cleanFrom: epoch(2),
@@ -95,7 +106,7 @@ describe("OSDs", () => {
       lostAt: epoch(7),
       weightBeforeOut: 0x1234,
     };
-    const { osd } = exported(osdMapWorld(TREE, { osd: () => info }));
+    const { osd } = exported(buildOsdMap(TREE, { osd: () => info }));
     expect(osd.times[0]).toMatchObject({
       cleanFrom: 2,
       cleanTo: 3,
@@ -109,9 +120,9 @@ describe("OSDs", () => {
   });
 });
 
-test("what PGs have of their own stands by pool and seed", () => {
+test("per-PG entries are sorted by pool and seed", () => {
   const pg = (pool: number, seed: number) => ({ pool: poolId(pool), seed });
-  const map = osdMapWorld(TREE, { pools: [{ pgNum: 16 }, { pgNum: 4 }] });
+  const map = buildOsdMap(TREE, { pools: [{ pgNum: 16 }, { pgNum: 4 }] });
   const { client } = exported({
     ...map,
     pgUpmap: pgTable([
@@ -133,7 +144,7 @@ test("what PGs have of their own stands by pool and seed", () => {
   expect(client.primaryTemp).toMatchObject([{ seed: 4, value: 1 }]);
 });
 
-test("each flag has the bits that it has in Ceph, and no bit stands for two", () => {
+test("flags use Ceph's bits, without overlap", () => {
   const bitsOf = (flags: readonly MapFlag[]): number =>
     exported({ ...EMPTY_MAP, flags: new Set(flags) }).client.flags - COMMON_FLAGS;
   expect(bitsOf([])).toBe(0);
@@ -143,8 +154,8 @@ test("each flag has the bits that it has in Ceph, and no bit stands for two", ()
   expect(bitsOf(MAP_FLAGS)).toBe(sum);
 });
 
-test("the CRUSH map, the ratios, the epoch and the cluster's id are in it", () => {
-  const map = osdMapWorld(TREE);
+test("exports the CRUSH map, ratios, epoch and fsid", () => {
+  const map = buildOsdMap(TREE);
   const { client, osd } = exported(map);
   expect(decodeBinary(client.crush)).toEqual(map.crush);
   expect(osd.nearfull).toBeCloseTo(0.85, 6);
@@ -154,12 +165,129 @@ test("the CRUSH map, the ratios, the epoch and the cluster's id are in it", () =
   expect(toHex(client.fsid)).toBe(FSID.replaceAll("-", ""));
 });
 
-test("it ends with the checksum of all before it", () => {
-  const file = encodeCephOsdMap(osdMapWorld(TREE), { fsid: FSID });
+test("ends with the checksum of all preceding bytes", () => {
+  const file = encodeCephOsdMap(buildOsdMap(TREE), { fsid: FSID });
   const { checksum } = decode(cephOsdMap, file);
   expect(checksum).toBe(~crc32c(file.subarray(0, -4)) >>> 0);
 });
 
-test("the id of a cluster is a UUID", () => {
+test("rejects an fsid that is not a UUID", () => {
   expect(() => encodeCephOsdMap(EMPTY_MAP, { fsid: "kelp" })).toThrow("UUID");
+});
+
+describe("a framed struct", () => {
+  const codec = framed({ version: 3, compat: 2 }, record({ one: u8, two: u32 }));
+  const bytes = encode(codec, { one: 5, two: 6 });
+
+  test("encodes version, compat and size", () => {
+    expect(toHex(bytes)).toBe(`0302${"05000000"}05${"06000000"}`);
+    expect(decode(codec, bytes)).toEqual({ one: 5, two: 6 });
+  });
+
+  test("has the right size when nested", () => {
+    const outer = framed({ version: 1, compat: 1 }, record({ first: u8, inner: codec }));
+    const outerBytes = encode(outer, { first: 9, inner: { one: 5, two: 6 } });
+    expect(toHex(outerBytes)).toBe(`0101${"0c000000"}09${toHex(bytes)}`);
+  });
+
+  test("has the right size when it outgrows the writer's initial buffer", () => {
+    const long = framed({ version: 1, compat: 1 }, rawBytes(100_000));
+    const value = new Uint8Array(100_000).fill(7);
+    expect(equalBytes(decode(long, encode(long, value)), value)).toBe(true);
+  });
+
+  test.each([
+    ["another version", [4, 2, 5, 0, 0, 0, 5, 6, 0, 0, 0]],
+    ["a size too small", [3, 2, 4, 0, 0, 0, 5, 6, 0, 0, 0]],
+    ["a size too large", [3, 2, 6, 0, 0, 0, 5, 6, 0, 0, 0, 0]],
+  ])("with %s is rejected", (_, numbers) => {
+    expect(() => decode(codec, Uint8Array.from(numbers))).toThrow(CodecError);
+  });
+});
+
+test.each([
+  ["a number", fixed(u32, 7), "07000000"],
+  ["a large number", fixed(i64, -1n), "ffffffffffffffff"],
+  ["nothing", emptyCollection, "00000000"],
+  [
+    "a struct",
+    constantStruct(record({ mark: fixed(u8, 2), count: emptyCollection })),
+    "0200000000",
+  ],
+])("a constant field rejects any other value: %s", (_, codec, hex) => {
+  const bytes = encode(codec, undefined);
+  expect(toHex(bytes)).toBe(hex);
+  expect(decode(codec, bytes)).toBeUndefined();
+  const other = Uint8Array.from(bytes);
+  other[0] = (other[0] ?? 0) ^ 1;
+  expect(() => decode(codec, other)).toThrow(CodecError);
+});
+
+test("f32 is IEEE 754 single precision", () => {
+  expect(toHex(encode(f32, 0.5))).toBe("0000003f");
+  expect(decode(f32, encode(f32, 0.85))).toBeCloseTo(0.85, 6);
+});
+
+describe("a Ceph pool", () => {
+  const INFO: PoolInfo = {
+    created: epoch(7),
+    type: "erasure",
+    pgNum: 64,
+    pgpNum: 32,
+    hashpspool: false,
+    objectHash: 2,
+    isQuotaFull: false,
+  };
+  const SETTINGS: PoolSettings = {
+    name: "a",
+    size: 5,
+    minSize: 4,
+    rule: 3,
+    application: "",
+    nodelete: false,
+    quotaBytes: 2 ** 50,
+    quotaObjects: 10,
+  };
+
+  test("exports a pool's info and settings", () => {
+    const pool = toCephPool(INFO, SETTINGS);
+    expect(decode(cephPool, encode(cephPool, pool))).toMatchObject({
+      type: 3,
+      size: 5,
+      rule: 3,
+      objectHash: 2,
+      pgNum: 64,
+      pgpNum: 32,
+      lastChange: 7,
+      flags: 0,
+      minSize: 4,
+      quotaBytes: 2 ** 50,
+      quotaObjects: 10,
+      applications: new Map(),
+      pgNumTarget: 64,
+      pgpNumTarget: 32,
+      pgNumPending: 64,
+    });
+  });
+
+  test.each<[string, Partial<PoolInfo & PoolSettings>, number]>([
+    ["hashpspool", { hashpspool: true }, 1],
+    ["a reached quota", { isQuotaFull: true }, 1026],
+    ["nodelete", { nodelete: true }, 16],
+    ["all", { hashpspool: true, isQuotaFull: true, nodelete: true }, 1043],
+  ])("sets the flags for %s", (_, given, flags) => {
+    expect(toCephPool({ ...INFO, ...given }, { ...SETTINGS, ...given }).flags).toBe(flags);
+  });
+
+  test("exports the application without metadata", () => {
+    const pool = toCephPool(INFO, { ...SETTINGS, application: "s3" });
+    const again = decode(cephPool, encode(cephPool, pool));
+    expect([...again.applications.keys()]).toEqual(["s3"]);
+  });
+
+  // osdmaptool 16 writes 324 bytes, plus the frame, for its default pool.
+  test("an rbd pool encodes to the same size as in Ceph", () => {
+    const pool = toCephPool(INFO, { ...SETTINGS, application: "rbd" });
+    expect(encode(cephPool, pool).length).toBe(324 + 6);
+  });
 });

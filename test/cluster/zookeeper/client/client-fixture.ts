@@ -1,4 +1,4 @@
-/** Clients and toy servers on a simulated network, in virtual time. */
+/** Test fixture: ZooKeeper clients and a fake server on a simulated network, in virtual time. */
 import { peerName } from "../../../../cluster/base/ids.ts";
 import { createPrng } from "../../../../cluster/base/prng.ts";
 import type { Listener } from "../../../../cluster/net/stream.ts";
@@ -6,29 +6,29 @@ import {
   ZooKeeperClient,
   type ZooKeeperClientOptions,
 } from "../../../../cluster/zookeeper/client/client.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { NO_STREAM_FAULTS, SimStreamNetwork } from "../../../sim/stream-network.ts";
+import { Scheduler } from "../../../sim/engine/scheduler.ts";
+import { NO_STREAM_FAULTS, SimStreamNetwork } from "../../../sim/engine/stream-network.ts";
 import { virtualClock } from "../../../support/virtual-clock.ts";
-import { ToyServer } from "./fake-server.ts";
+import { FakeServer } from "./fake-server.ts";
 
 export const ADDRESSES = ["a:2181", "b:2181", "c:2181"] as const;
 const SERVER = peerName("mon.0");
 
-export class ClientWorld {
+export class ClientFixture {
   readonly scheduler = new Scheduler();
   readonly clock = virtualClock(this.scheduler);
-  readonly server = new ToyServer();
+  readonly server = new FakeServer();
   readonly network: SimStreamNetwork;
   readonly #listeners = new Map<string, Listener>();
   #clientCount = 0;
 
-  /** In small pieces everything is cut somewhere; large ones are for those who send much. */
-  constructor(seed = 1, pieceBytesMax = 40) {
+  /** Small segments exercise reassembly. Tests that send a lot of data use larger ones. */
+  constructor(seed = 1, maxSegmentBytes = 40) {
     this.network = new SimStreamNetwork({
       scheduler: this.scheduler,
       prng: createPrng(seed),
       trace: { record: () => {} },
-      faults: { ...NO_STREAM_FAULTS, pieceBytesMax },
+      faults: { ...NO_STREAM_FAULTS, maxSegmentBytes },
     });
   }
 
@@ -39,10 +39,10 @@ export class ClientWorld {
     }
   }
 
-  /** No connection is possible there, and those that were are gone. */
+  /** Closes the listener and all connections at `address`. */
   async kill(address: string): Promise<void> {
     await this.#listeners.get(address)?.close();
-    this.server.cut(address);
+    this.server.dropConnections(address);
   }
 
   client(options: Partial<ZooKeeperClientOptions> = {}): ZooKeeperClient {
@@ -56,7 +56,7 @@ export class ClientWorld {
     });
   }
 
-  /** Lets time pass until the promise settles. */
+  /** Advances virtual time until the promise settles. */
   async until<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
     let isSettled = false;
     const settled = promise.finally(() => {
@@ -64,16 +64,16 @@ export class ClientWorld {
     });
     settled.catch(() => {});
     const outcome = await this.scheduler.run(() => isSettled, this.scheduler.nowMs + limitMs);
-    if (!isSettled) throw new Error(`it has not settled in ${limitMs} ms (${outcome})`);
+    if (!isSettled) throw new Error(`promise did not settle within ${limitMs} ms (${outcome})`);
     return await settled;
   }
 
-  async pass(durationMs: number): Promise<void> {
+  async advanceClock(durationMs: number): Promise<void> {
     await this.scheduler.run(() => false, this.scheduler.nowMs + durationMs);
   }
 
-  async untilTrue(holds: () => boolean, limitMs = 60_000): Promise<void> {
-    await this.scheduler.run(holds, this.scheduler.nowMs + limitMs);
-    if (!holds()) throw new Error(`it does not hold after ${limitMs} ms`);
+  async untilTrue(predicate: () => boolean, limitMs = 60_000): Promise<void> {
+    await this.scheduler.run(predicate, this.scheduler.nowMs + limitMs);
+    if (!predicate()) throw new Error(`condition not met within ${limitMs} ms`);
   }
 }

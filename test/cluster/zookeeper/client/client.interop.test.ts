@@ -1,7 +1,8 @@
-/** The client with real servers of Apache ZooKeeper. */
+/** Tests the client against real Apache ZooKeeper servers. */
+
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { textOf, utf8 } from "../../../../cluster/base/bytes.ts";
+import { decodeUtf8, utf8 } from "../../../../cluster/base/bytes.ts";
 import { tcpNetwork } from "../../../../cluster/net/tcp.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import {
@@ -17,20 +18,25 @@ import {
   OPEN_ACL,
   PERMS,
 } from "../../../../cluster/zookeeper/protocol/acl.ts";
-import { isZooKeeperError } from "../../../../cluster/zookeeper/protocol/zookeeper-error.ts";
-import { APACHE_ZOOKEEPER, ApacheZooKeeper } from "../../../support/apache-zookeeper.ts";
+import { isZooKeeperError } from "../../../../cluster/zookeeper/protocol/errors.ts";
+import { Ensemble } from "../../../support/cluster/ensemble.ts";
+import {
+  APACHE,
+  APACHE_TOOL,
+  SHORT_SESSION_SETTINGS,
+} from "../../../support/cluster/server-kind.ts";
 import { GatedNetwork } from "../../../support/gated-network.ts";
 import { interopTool } from "../../../support/interop.ts";
 
-interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
-  let servers: ApacheZooKeeper;
+interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
+  let servers: Ensemble;
   const clients: ZooKeeperClient[] = [];
   beforeAll(async () => {
-    servers = await ApacheZooKeeper.start(3);
+    servers = await Ensemble.start({ kind: APACHE, size: 3, settings: SHORT_SESSION_SETTINGS });
   }, 90_000);
   afterAll(async () => {
     await Promise.all(clients.map((client) => client.close()));
-    await servers?.stop();
+    await servers?.close();
   }, 30_000);
 
   function newClient(options: Partial<ZooKeeperClientOptions> = {}): ZooKeeperClient {
@@ -45,7 +51,7 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
     return client;
   }
 
-  /** Settles at the first such status from now on. */
+  /** Resolves when the client next enters the `wanted` status. */
   function nextStatus(client: ZooKeeperClient, wanted: string): Promise<string> {
     return new Promise((resolve) => {
       const listen: StatusListener = ({ status, reason }) => {
@@ -58,7 +64,7 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
   }
 
   describe("operations", () => {
-    test("create, read, change and delete nodes, with the stat that belongs to each", async () => {
+    test("create, read, update and delete nodes, returning the right stat", async () => {
       const client = newClient();
       const { path, stat } = await client.create("/ops", utf8("one"));
       expect(path).toBe("/ops");
@@ -68,7 +74,7 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
       expect(changed).toMatchObject({ version: 1, czxid: stat.czxid });
       expect(changed.mzxid).toBeGreaterThan(stat.mzxid);
       const read = await client.getData("/ops");
-      expect(textOf(read.data)).toBe("two");
+      expect(decodeUtf8(read.data)).toBe("two");
       expect(read.stat).toEqual(changed);
       expect(await client.exists("/ops")).toEqual(changed);
       expect(await client.exists("/none")).toBeUndefined();
@@ -82,7 +88,7 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
       expect((await client.getChildren("/ops")).children).toEqual(["b"]);
     });
 
-    test("are refused with ZooKeeper's codes", async () => {
+    test("fail with ZooKeeper's error codes", async () => {
       const client = newClient();
       await client.create("/codes");
       await client.create("/codes/eph", utf8(""), { mode: "EPHEMERAL" });
@@ -117,7 +123,7 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
       expect(brief.stat.ephemeralOwner).toBe(0n);
     });
 
-    test("make several changes at once, or none", async () => {
+    test("in a multi are atomic", async () => {
       const client = newClient();
       const results = await client
         .transaction()
@@ -157,7 +163,7 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
       ]);
     });
 
-    test("obey the ACLs of those who have authenticated", async () => {
+    test("respect the ACLs of authenticated clients", async () => {
       const owner = newClient();
       const other = newClient();
       await owner.addAuth("digest", "ann:secret");
@@ -170,10 +176,10 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
       expect(acl).toEqual([{ perms: PERMS.ALL, id }]);
       await owner.setAcl("/private", OPEN_ACL, stat.aversion);
       await other.sync("/private");
-      expect(textOf((await other.getData("/private")).data)).toBe("x");
+      expect(decodeUtf8((await other.getData("/private")).data)).toBe("x");
     });
 
-    test("live below a chroot", async () => {
+    test("work under a chroot", async () => {
       await newClient().create("/below");
       const client = newClient({ servers: `${servers.connectString}/below` });
       await client.create("/a", utf8(""), { mode: "EPHEMERAL" });
@@ -181,28 +187,28 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
       expect(await client.getEphemerals("/")).toEqual(["/a"]);
     });
 
-    test("are answered in their order, a thousand at once", async () => {
+    test("complete in order when 1,000 are pipelined", async () => {
       const client = newClient();
       await client.create("/many");
-      const answered: number[] = [];
+      const completed: number[] = [];
       const creates = Array.from({ length: 1000 }, async (_, index) => {
         const { path } = await client.create("/many/n", utf8("x"), {
           mode: "EPHEMERAL_SEQUENTIAL",
         });
-        answered.push(index);
+        completed.push(index);
         expect(Number(path.slice(-10))).toBe(index);
       });
       await Promise.all(creates);
-      expect(answered).toEqual(Array.from({ length: 1000 }, (_, index) => index));
+      expect(completed).toEqual(Array.from({ length: 1000 }, (_, index) => index));
       expect((await client.getChildren("/many")).children).toHaveLength(1000);
     });
   });
 
-  test("watches of all kinds tell what they are for", async () => {
+  test("each kind of watch fires on the right events", async () => {
     const client = newClient();
-    const told: string[] = [];
+    const seen: string[] = [];
     const as = (name: string) => (event: WatchEvent) => {
-      told.push(`${name} ${event.type} ${event.path}`);
+      seen.push(`${name} ${event.type} ${event.path}`);
     };
     await client.create("/w");
     await client.exists("/w/new", { watch: as("exist") });
@@ -211,19 +217,19 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
     await client.create("/w/new");
     await client.setData("/w", utf8("1"));
     await client.setData("/w", utf8("2"));
-    expect(told).toEqual([
+    expect(seen).toEqual([
       "exist nodeCreated /w/new",
       "child nodeChildrenChanged /w",
       "data nodeDataChanged /w",
     ]);
-    told.length = 0;
+    seen.length = 0;
     await client.addWatch("/w/new", "persistent", as("persistent"));
     await client.addWatch("/w", "persistentRecursive", as("recursive"));
     expect(await client.checkWatches("/w/new", "any")).toBe(true);
     await client.setData("/w/new", utf8("1"));
     await client.create("/w/new/deep");
     await client.delete("/w/new/deep");
-    expect(told).toEqual([
+    expect(seen).toEqual([
       "persistent nodeDataChanged /w/new",
       "recursive nodeDataChanged /w/new",
       "recursive nodeCreated /w/new/deep",
@@ -231,56 +237,59 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
       "recursive nodeDeleted /w/new/deep",
       "persistent nodeChildrenChanged /w/new",
     ]);
-    told.length = 0;
+    seen.length = 0;
     await client.removeWatches("/w/new", "any");
     await client.removeWatches("/w", "any");
     expect(await client.checkWatches("/w", "any")).toBe(false);
     await client.setData("/w/new", utf8("2"));
-    expect(told).toEqual([
+    expect(seen).toEqual([
       "persistent persistentWatchRemoved /w/new",
       "recursive persistentWatchRemoved /w",
     ]);
   });
 
-  test("a session that the servers expired is surfaced, and renewed if asked for", async () => {
+  test("session expiry is reported, and the session is renewed if configured", async () => {
     const observer = newClient();
-    const gate = new GatedNetwork(tcpNetwork);
-    const brief = { network: gate, sessionTimeoutMs: 2000 };
+    const gatedNetwork = new GatedNetwork(tcpNetwork);
+    const brief = { network: gatedNetwork, sessionTimeoutMs: 2000 };
     const ends = newClient(brief);
     const renews = newClient({ ...brief, renews: true });
     await ends.create("/ends", utf8(""), { mode: "EPHEMERAL" });
     await renews.create("/renews", utf8(""), { mode: "EPHEMERAL" });
     const renewed = renews.sessionId;
     await observer.sync("/");
-    const gone = ["/ends", "/renews"].map(
+    const deletions = ["/ends", "/renews"].map(
       (path) => new Promise((resolve) => observer.exists(path, { watch: resolve })),
     );
     await observer.sync("/");
     const expired = [nextStatus(ends, "expired"), nextStatus(renews, "expired")];
-    gate.close();
-    await Promise.all(gone);
-    gate.open();
+    gatedNetwork.close();
+    await Promise.all(deletions);
+    gatedNetwork.open();
     await Promise.all(expired);
     await expect(ends.exists("/")).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
     await renews.create("/renews", utf8(""), { mode: "EPHEMERAL" });
     expect(renews.sessionId).not.toBe(renewed);
   });
 
-  test("a session outlives its server, and hears what changed meanwhile", async () => {
-    const gate = new GatedNetwork(tcpNetwork);
-    const client = newClient({ network: gate });
+  test("a session survives its server, and watches fire for missed changes", async () => {
+    const gatedNetwork = new GatedNetwork(tcpNetwork);
+    const client = newClient({ network: gatedNetwork });
     const connected = nextStatus(client, "connected");
     const home = await connected;
-    const others = servers.addresses.filter((address) => address !== home).join(",");
+    const others = servers.members
+      .map(({ address }) => address)
+      .filter((address) => address !== home)
+      .join(",");
     const other = newClient({ servers: others });
     await other.create("/changed", utf8("1"));
     await other.create("/same", utf8("1"));
     await client.sync("/");
     const { sessionId } = client;
     await client.create("/mine", utf8(""), { mode: "EPHEMERAL" });
-    const told: string[] = [];
+    const seen: string[] = [];
     const watch = ({ type, path }: WatchEvent): void => {
-      told.push(`${type} ${path}`);
+      seen.push(`${type} ${path}`);
     };
     await Promise.all([
       ...["/changed", "/same"].map((path) => client.getData(path, { watch })),
@@ -288,31 +297,31 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
       client.addWatch("/same", "persistent", watch),
     ]);
     const lost = nextStatus(client, "disconnected");
-    await servers.kill(home);
+    await servers.members.find(({ address }) => address === home)?.kill();
     await lost;
-    gate.close();
-    // The rest may have to elect a leader first, and meanwhile answers nobody.
+    gatedNetwork.close();
+    // The remaining servers may have to elect a leader first.
     await other.connected();
     for (;;) {
       try {
         await other.setData("/changed", utf8("2"), 0);
         break;
       } catch (error) {
-        if (isZooKeeperError(error, "BADVERSION")) break; // Its answer was lost before.
+        if (isZooKeeperError(error, "BADVERSION")) break; // An earlier attempt succeeded.
         expect(error).toMatchObject({ code: "CONNECTION_LOST" });
       }
     }
     await other.create("/new");
     const back = nextStatus(client, "connected");
-    gate.open();
+    gatedNetwork.open();
     expect(await back).not.toBe(home);
     expect(client.sessionId).toBe(sessionId);
     await client.sync("/");
-    expect(told.toSorted()).toEqual(["nodeCreated /new", "nodeDataChanged /changed"]);
+    expect(seen.toSorted()).toEqual(["nodeCreated /new", "nodeDataChanged /changed"]);
     expect((await client.exists("/mine"))?.ephemeralOwner).toBe(sessionId);
     await other.setData("/same", utf8("2"));
     await client.sync("/");
-    // One watch that was set again as data, and one that lasts, of one listener.
-    expect(told.slice(2)).toEqual(["nodeDataChanged /same"]);
+    // The listener has both a data watch and a persistent watch, but is called once.
+    expect(seen.slice(2)).toEqual(["nodeDataChanged /same"]);
   }, 40_000);
 });

@@ -1,22 +1,36 @@
 import { describe, expect, test } from "vitest";
-import { toHex, utf8 } from "../../../../cluster/base/bytes.ts";
-import type { WatchEvent, ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
+import { EMPTY_BYTES, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
+import {
+  toError,
+  type WatchEvent,
+  type ZooKeeperClient,
+} from "../../../../cluster/zookeeper/client/client.ts";
+import { Chroot, parseConnectString } from "../../../../cluster/zookeeper/client/connect-string.ts";
+import type { Outcome } from "../../../../cluster/zookeeper/client/session-state.ts";
+import { StatusFeed } from "../../../../cluster/zookeeper/client/status-feed.ts";
+import {
+  type CreateMode,
+  createOp,
+  isSequential,
+  Transaction,
+} from "../../../../cluster/zookeeper/client/transaction.ts";
 import { OPEN_ACL, PERMS } from "../../../../cluster/zookeeper/protocol/acl.ts";
-import { ADDRESSES, ClientWorld } from "./client-fixture.ts";
+import type { MultiOp } from "../../../../cluster/zookeeper/protocol/multi-records.ts";
+import { ADDRESSES, ClientFixture } from "./client-fixture.ts";
 
 const [A, B, C] = ADDRESSES;
 
-async function connectedWorld(): Promise<{ world: ClientWorld; client: ZooKeeperClient }> {
-  const world = new ClientWorld();
-  await world.start(...ADDRESSES);
-  const client = world.client();
-  await world.until(client.connected());
-  return { world, client };
+async function connectedClient(): Promise<{ fixture: ClientFixture; client: ZooKeeperClient }> {
+  const fixture = new ClientFixture();
+  await fixture.start(...ADDRESSES);
+  const client = fixture.client();
+  await fixture.until(client.connected());
+  return { fixture, client };
 }
 
 describe("a client", () => {
-  test("does what it is asked in the order of the calls, all at once", async () => {
-    const { world, client } = await connectedWorld();
+  test("executes pipelined requests in call order", async () => {
+    const { fixture, client } = await connectedClient();
     const all = Promise.all([
       client.create("/a", utf8("1")),
       client.setData("/a", utf8("2"), 0),
@@ -27,7 +41,7 @@ describe("a client", () => {
       client.delete("/a"),
       client.exists("/a"),
     ]);
-    const [created, changed, read, nope, children, , , gone] = await world.until(all);
+    const [created, changed, read, nope, children, , , gone] = await fixture.until(all);
     expect(created.path).toBe("/a");
     expect(changed.version).toBe(1);
     expect(toHex(read.data)).toBe("32");
@@ -35,191 +49,196 @@ describe("a client", () => {
     expect(nope).toBeUndefined();
     expect(children.children).toEqual(["a"]);
     expect(gone).toBeUndefined();
-    expect(client.lastZxid).toBe(world.server.zxid);
+    expect(client.lastZxid).toBe(fixture.server.zxid);
   });
 
-  test("may be asked before it is connected", async () => {
-    const world = new ClientWorld();
-    await world.start(B);
-    const client = world.client();
+  test("accepts requests before it is connected", async () => {
+    const fixture = new ClientFixture();
+    await fixture.start(B);
+    const client = fixture.client();
     const created = client.create("/a");
-    expect((await world.until(created)).path).toBe("/a");
+    expect((await fixture.until(created)).path).toBe("/a");
   });
 
-  test("says which path and code, and what it means", async () => {
-    const { world, client } = await connectedWorld();
-    await expect(world.until(client.getData("/a/b"))).rejects.toMatchObject({
+  test("reports errors with the path, code and description", async () => {
+    const { fixture, client } = await connectedClient();
+    await expect(fixture.until(client.getData("/a/b"))).rejects.toMatchObject({
       name: "ZooKeeperError",
       code: "NONODE",
       path: "/a/b",
       operation: "getData",
-      message: "getData /a/b: NONODE: there is no such node; create it, and its parents first",
+      message: "getData /a/b: NONODE: the node or its parent does not exist",
     });
   });
 
-  test.each(["", "a", "/a/", "/a//b", "/.."])("refuses the path %j unsent", async (path) => {
-    const { world, client } = await connectedWorld();
-    await expect(world.until(client.getData(path))).rejects.toMatchObject({ code: "BADARGUMENTS" });
-    await expect(
-      world.until(client.multi([{ type: "check", path, version: 0 }])),
-    ).rejects.toThrow();
-    expect(world.server.log).toEqual([]);
-  });
+  test.each(["", "a", "/a/", "/a//b", "/.."])(
+    "rejects the path %j without sending it",
+    async (path) => {
+      const { fixture, client } = await connectedClient();
+      await expect(fixture.until(client.getData(path))).rejects.toMatchObject({
+        code: "BADARGUMENTS",
+      });
+      await expect(
+        fixture.until(client.multi([{ type: "check", path, version: 0 }])),
+      ).rejects.toThrow();
+      expect(fixture.server.log).toEqual([]);
+    },
+  );
 
-  test("lives below its chroot", async () => {
-    const world = new ClientWorld();
-    await world.start(A);
-    world.server.change("/app", utf8(""));
-    const client = world.client({ servers: `${A}/app` });
+  test("applies its chroot to paths, results and events", async () => {
+    const fixture = new ClientFixture();
+    await fixture.start(A);
+    fixture.server.change("/app", utf8(""));
+    const client = fixture.client({ servers: `${A}/app` });
     const events: WatchEvent[] = [];
-    await world.until(client.exists("/x", { watch: (event) => events.push(event) }));
-    await world.until(client.getChildren("/", { watch: (event) => events.push(event) }));
-    const created = await world.until(
+    await fixture.until(client.exists("/x", { watch: (event) => events.push(event) }));
+    await fixture.until(client.getChildren("/", { watch: (event) => events.push(event) }));
+    const created = await fixture.until(
       client.create("/x-", utf8(""), { mode: "EPHEMERAL_SEQUENTIAL" }),
     );
     expect(created.path).toBe("/x-0000000000");
-    const [made] = await world.until(client.transaction().create("/x").check("/").commit());
+    const [made] = await fixture.until(client.transaction().create("/x").check("/").commit());
     expect(made).toEqual({ type: "create", path: "/x" });
-    expect(world.server.children("/app")).toEqual(["x", "x-0000000000"]);
+    expect(fixture.server.children("/app")).toEqual(["x", "x-0000000000"]);
     expect(events).toEqual([
       { type: "nodeChildrenChanged", path: "/" },
       { type: "nodeCreated", path: "/x" },
     ]);
   });
 
-  test("closes what it creates by its own ACL, unless it is told another", async () => {
-    const world = new ClientWorld();
-    await world.start(...ADDRESSES);
+  test("creates nodes with its default ACL unless another is given", async () => {
+    const fixture = new ClientFixture();
+    await fixture.start(...ADDRESSES);
     const acl = [{ perms: PERMS.ALL, id: { scheme: "digest", id: "kelp:x" } }];
-    const client = world.client({ acl });
-    await world.until(client.create("/a"));
-    await world.until(client.create("/b", undefined, { acl: OPEN_ACL }));
-    await world.until(client.transaction().create("/c").commit());
-    const acls = ["/a", "/b", "/c"].map((path) => world.server.nodes.get(path)?.acl);
+    const client = fixture.client({ acl });
+    await fixture.until(client.create("/a"));
+    await fixture.until(client.create("/b", undefined, { acl: OPEN_ACL }));
+    await fixture.until(client.transaction().create("/c").commit());
+    const acls = ["/a", "/b", "/c"].map((path) => fixture.server.nodes.get(path)?.acl);
     expect(acls).toEqual([acl, OPEN_ACL, acl]);
   });
 
-  test("ends a multi with the first part that failed", async () => {
-    const { world, client } = await connectedWorld();
+  test("reports the first failed operation of a multi", async () => {
+    const { fixture, client } = await connectedClient();
     const commit = client.transaction().create("/a").delete("/b").check("/").commit();
-    await expect(world.until(commit)).rejects.toMatchObject({
+    await expect(fixture.until(commit)).rejects.toMatchObject({
       code: "NONODE",
       path: "/b",
       failed: { index: 1 },
-      message: "multi /b (part 1): NONODE: there is no such node; create it, and its parents first",
+      message: "multi /b (op 1): NONODE: the node or its parent does not exist",
     });
-    expect(world.server.children("/")).toEqual([]);
+    expect(fixture.server.children("/")).toEqual([]);
   });
 
-  test("closes its session after everything that was asked before", async () => {
-    const { world, client } = await connectedWorld();
+  test("closes its session after all earlier requests", async () => {
+    const { fixture, client } = await connectedClient();
     const created = client.create("/a", utf8(""), { mode: "EPHEMERAL" });
     const closed = client.close();
     const late = expect(client.getData("/")).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
-    await world.until(closed);
+    await fixture.until(closed);
     expect((await created).path).toBe("/a");
     await late;
     expect(client.status).toBe("closed");
-    expect(world.server.sessionIds).toEqual([]);
-    expect(world.server.children("/")).toEqual([]);
+    expect(fixture.server.sessionIds).toEqual([]);
+    expect(fixture.server.children("/")).toEqual([]);
     await client.close();
   });
 
-  test("leaves nothing to wait for when it is closed", async () => {
-    const { world, client } = await connectedWorld();
-    await world.until(client.close());
-    await world.pass(1);
-    const { eventCount } = world.scheduler;
-    await world.pass(60_000);
-    expect(world.scheduler.eventCount).toBe(eventCount);
+  test("leaves no timers after close", async () => {
+    const { fixture, client } = await connectedClient();
+    await fixture.until(client.close());
+    await fixture.advanceClock(1);
+    const { eventCount } = fixture.scheduler;
+    await fixture.advanceClock(60_000);
+    expect(fixture.scheduler.eventCount).toBe(eventCount);
   });
 
-  test("closes although no server can be reached", async () => {
-    const { world, client } = await connectedWorld();
-    for (const address of ADDRESSES) await world.kill(address);
-    await world.untilTrue(() => client.status === "disconnected");
-    await world.until(client.close(), 6000);
+  test("closes even if no server is reachable", async () => {
+    const { fixture, client } = await connectedClient();
+    for (const address of ADDRESSES) await fixture.kill(address);
+    await fixture.untilTrue(() => client.status === "disconnected");
+    await fixture.until(client.close(), 6000);
     expect(client.status).toBe("closed");
   });
 });
 
-describe("answers and events", () => {
-  test("are told in the order in which they came", async () => {
-    const { world, client } = await connectedWorld();
-    world.server.change("/a", utf8("1"));
-    const told: string[] = [];
+describe("responses and watch events", () => {
+  test("are delivered in arrival order", async () => {
+    const { fixture, client } = await connectedClient();
+    fixture.server.change("/a", utf8("1"));
+    const seen: string[] = [];
     const read = async (): Promise<void> => {
-      const { data } = await client.getData("/a", { watch: ({ type }) => told.push(type) });
+      const { data } = await client.getData("/a", { watch: ({ type }) => seen.push(type) });
       await Promise.resolve();
-      told.push(`read ${toHex(data)}`);
+      seen.push(`read ${toHex(data)}`);
     };
-    const write = client.setData("/a", utf8("2")).then(() => told.push("written"));
-    await world.until(Promise.all([write, read()]));
-    const again = client.setData("/a", utf8("3")).then(() => told.push("written again"));
-    await world.until(again);
-    expect(told).toEqual(["written", "read 32", "nodeDataChanged", "written again"]);
+    const write = client.setData("/a", utf8("2")).then(() => seen.push("written"));
+    await fixture.until(Promise.all([write, read()]));
+    const again = client.setData("/a", utf8("3")).then(() => seen.push("written again"));
+    await fixture.until(again);
+    expect(seen).toEqual(["written", "read 32", "nodeDataChanged", "written again"]);
   });
 
-  test("a listener that is set twice is told once, and then no more", async () => {
-    const { world, client } = await connectedWorld();
-    const told: string[] = [];
+  test("a listener registered twice fires only once", async () => {
+    const { fixture, client } = await connectedClient();
+    const seen: string[] = [];
     const watch = ({ type, path }: WatchEvent): void => {
-      told.push(`${type} ${path}`);
+      seen.push(`${type} ${path}`);
     };
-    await world.until(
+    await fixture.until(
       Promise.all([client.exists("/a", { watch }), client.exists("/a", { watch })]),
     );
-    await world.until(client.create("/a"));
-    await world.until(client.setData("/a", utf8("")));
-    expect(told).toEqual(["nodeCreated /a"]);
+    await fixture.until(client.create("/a"));
+    await fixture.until(client.setData("/a", utf8("")));
+    expect(seen).toEqual(["nodeCreated /a"]);
   });
 
-  test("a watch on a request that failed is none", async () => {
-    const { world, client } = await connectedWorld();
-    const told: WatchEvent[] = [];
-    const read = client.getData("/a", { watch: (event) => told.push(event) });
-    await expect(world.until(read)).rejects.toThrow("NONODE");
-    await world.until(client.create("/a"));
-    expect(told).toEqual([]);
+  test("a failed getData sets no watch", async () => {
+    const { fixture, client } = await connectedClient();
+    const seen: WatchEvent[] = [];
+    const read = client.getData("/a", { watch: (event) => seen.push(event) });
+    await expect(fixture.until(read)).rejects.toThrow("NONODE");
+    await fixture.until(client.create("/a"));
+    expect(seen).toEqual([]);
   });
 });
 
 describe("when its server dies", () => {
-  test("the session goes on at another, with its ephemeral nodes", async () => {
-    const { world, client } = await connectedWorld();
+  test("the session moves to another server and keeps its ephemeral nodes", async () => {
+    const { fixture, client } = await connectedClient();
     const { sessionId } = client;
-    await world.until(client.create("/a", utf8(""), { mode: "EPHEMERAL" }));
-    const [before = ""] = world.server.connected;
-    await world.kill(before);
-    await world.untilTrue(() => client.status === "disconnected");
-    expect((await world.until(client.exists("/a")))?.ephemeralOwner).toBe(sessionId);
+    await fixture.until(client.create("/a", utf8(""), { mode: "EPHEMERAL" }));
+    const [before = ""] = fixture.server.connected;
+    await fixture.kill(before);
+    await fixture.untilTrue(() => client.status === "disconnected");
+    expect((await fixture.until(client.exists("/a")))?.ephemeralOwner).toBe(sessionId);
     expect(client.sessionId).toBe(sessionId);
-    expect(world.server.connected).not.toContain(before);
+    expect(fixture.server.connected).not.toContain(before);
   });
 
-  test("a request on its way fails and is not sent again", async () => {
-    const { world, client } = await connectedWorld();
-    world.server.losesReply = ({ op }) => op === "create2";
+  test("in-flight requests fail and are not resent", async () => {
+    const { fixture, client } = await connectedClient();
+    fixture.server.losesReply = ({ op }) => op === "create2";
     const created = client.create("/a");
     const behind = client.setData("/a", utf8(""));
-    const outcomes = await world.until(Promise.allSettled([created, behind]));
+    const outcomes = await fixture.until(Promise.allSettled([created, behind]));
     expect(outcomes).toMatchObject([
       { reason: { code: "CONNECTION_LOST" } },
       { reason: { code: "CONNECTION_LOST" } },
     ]);
-    world.server.losesReply = () => false;
-    await world.until(client.sync());
-    expect(world.server.log).toEqual(["create2 /a", "sync /"]);
+    fixture.server.losesReply = () => false;
+    await fixture.until(client.sync());
+    expect(fixture.server.log).toEqual(["create2 /a", "sync /"]);
   });
 
-  test("what changed meanwhile is told, and nothing else", async () => {
-    const { world, client } = await connectedWorld();
+  test("watches fire for exactly the changes that were missed", async () => {
+    const { fixture, client } = await connectedClient();
     for (const path of ["/same", "/changed", "/gone", "/parent"]) {
-      world.server.change(path, utf8("1"));
+      fixture.server.change(path, utf8("1"));
     }
-    const told: string[] = [];
+    const seen: string[] = [];
     const watch = ({ type, path }: WatchEvent): void => {
-      told.push(`${type} ${path}`);
+      seen.push(`${type} ${path}`);
     };
     const watched = [
       ...["/same", "/changed", "/gone"].map((path) => client.getData(path, { watch })),
@@ -228,86 +247,86 @@ describe("when its server dies", () => {
       client.getChildren("/parent", { watch }),
       client.getChildren("/same", { watch }),
     ];
-    await world.until(Promise.all(watched));
-    world.server.isUnwilling = true;
-    world.server.cut();
-    await world.pass(500);
-    world.server.change("/changed", utf8("2"));
-    world.server.change("/gone", undefined);
-    world.server.change("/new", utf8(""));
-    world.server.change("/parent/child", utf8(""));
-    world.server.isUnwilling = false;
-    await world.until(client.sync());
-    expect(told.toSorted()).toEqual([
+    await fixture.until(Promise.all(watched));
+    fixture.server.rejectsSessions = true;
+    fixture.server.dropConnections();
+    await fixture.advanceClock(500);
+    fixture.server.change("/changed", utf8("2"));
+    fixture.server.change("/gone", undefined);
+    fixture.server.change("/new", utf8(""));
+    fixture.server.change("/parent/child", utf8(""));
+    fixture.server.rejectsSessions = false;
+    await fixture.until(client.sync());
+    expect(seen.toSorted()).toEqual([
       "nodeChildrenChanged /parent",
       "nodeCreated /new",
       "nodeDataChanged /changed",
       "nodeDeleted /gone",
     ]);
-    // The others are watched at the new server.
-    world.server.change("/same", utf8("2"));
-    world.server.change("/never", utf8(""));
-    world.server.change("/same/child", utf8(""));
-    await world.until(client.sync());
-    expect(told.slice(4).toSorted()).toEqual([
+    // The remaining watches were restored on the new server.
+    fixture.server.change("/same", utf8("2"));
+    fixture.server.change("/never", utf8(""));
+    fixture.server.change("/same/child", utf8(""));
+    await fixture.until(client.sync());
+    expect(seen.slice(4).toSorted()).toEqual([
       "nodeChildrenChanged /same",
       "nodeCreated /never",
       "nodeDataChanged /same",
     ]);
   });
 
-  test("a server that is silent is left, after two thirds of the timeout", async () => {
-    const { world, client } = await connectedWorld();
-    const startMs = world.scheduler.nowMs;
-    world.server.isSilent = true;
-    await world.untilTrue(() => client.status === "disconnected");
-    const tookMs = world.scheduler.nowMs - startMs;
+  test("a silent server is abandoned after two thirds of the session timeout", async () => {
+    const { fixture, client } = await connectedClient();
+    const startMs = fixture.scheduler.nowMs;
+    fixture.server.isSilent = true;
+    await fixture.untilTrue(() => client.status === "disconnected");
+    const tookMs = fixture.scheduler.nowMs - startMs;
     expect(tookMs).toBeGreaterThan(5000);
     expect(tookMs).toBeLessThan(6100);
-    world.server.isSilent = false;
-    await world.until(client.connected());
+    fixture.server.isSilent = false;
+    await fixture.until(client.connected());
   });
 
-  test("pings keep an idle connection", async () => {
-    const { world, client } = await connectedWorld();
+  test("pings keep an idle connection alive", async () => {
+    const { fixture, client } = await connectedClient();
     const states: string[] = [];
     client.onStatus(({ status }) => states.push(status));
-    await world.pass(60_000);
+    await fixture.advanceClock(60_000);
     expect(states).toEqual([]);
     expect(client.status).toBe("connected");
-    expect(world.server.helloCount).toBe(1);
+    expect(fixture.server.connectCount).toBe(1);
   });
 
-  test("a server that has not seen what the client has is refused, until it has", async () => {
-    const { world, client } = await connectedWorld();
-    await world.until(client.create("/a"));
-    world.server.zxid -= 1;
-    world.server.cut();
-    await world.pass(5000);
+  test("the client cannot reconnect until the server has caught up with its zxid", async () => {
+    const { fixture, client } = await connectedClient();
+    await fixture.until(client.create("/a"));
+    fixture.server.zxid -= 1;
+    fixture.server.dropConnections();
+    await fixture.advanceClock(5000);
     expect(client.status).toBe("disconnected");
-    world.server.zxid += 1;
-    await world.until(client.connected());
+    fixture.server.zxid += 1;
+    await fixture.until(client.connected());
   });
 });
 
 describe("when no server can be reached", () => {
-  test("requests fail after a session's time, and say that they were not sent", async () => {
-    const world = new ClientWorld();
-    const client = world.client();
+  test("requests fail as not sent after the session timeout", async () => {
+    const fixture = new ClientFixture();
+    const client = fixture.client();
     const read = client.getData("/a");
-    await expect(world.until(read)).rejects.toMatchObject({
+    await expect(fixture.until(read)).rejects.toMatchObject({
       code: "UNREACHABLE",
-      message: expect.stringMatching(/^getData \/a: it was not sent, .* connection refused$/),
+      message: expect.stringMatching(/^getData \/a: not sent: .* connection refused\)$/),
     });
-    expect(world.scheduler.nowMs).toBeGreaterThan(9900);
-    expect(world.scheduler.nowMs).toBeLessThan(10_100);
+    expect(fixture.scheduler.nowMs).toBeGreaterThan(9900);
+    expect(fixture.scheduler.nowMs).toBeLessThan(10_100);
   });
 
-  test("attempts become fewer", async () => {
-    const world = new ClientWorld();
+  test("connection attempts back off", async () => {
+    const fixture = new ClientFixture();
     let attempts = 0;
-    const host = world.network.host("client.x" as never);
-    const client = world.client({
+    const host = fixture.network.host("client.x" as never);
+    const client = fixture.client({
       network: {
         ...host,
         connect: (address, signal) => {
@@ -316,55 +335,57 @@ describe("when no server can be reached", () => {
         },
       },
     });
-    await world.pass(60_000);
+    await fixture.advanceClock(60_000);
     expect(attempts).toBeGreaterThan(40);
     expect(attempts).toBeLessThan(120);
-    await world.until(client.close());
+    await fixture.until(client.close());
   });
 });
 
 describe("when the session expires", () => {
-  test("everything that waits fails, watches end, and the client is of no more use", async () => {
-    const { world, client } = await connectedWorld();
+  test("pending requests fail, watches end, and the client is unusable", async () => {
+    const { fixture, client } = await connectedClient();
     const states: string[] = [];
     client.onStatus(({ status }) => states.push(status));
-    const told: WatchEvent[] = [];
-    await world.until(client.exists("/a", { watch: (event) => told.push(event) }));
-    world.server.expire(client.sessionId);
-    await world.untilTrue(() => client.status === "disconnected");
+    const seen: WatchEvent[] = [];
+    await fixture.until(client.exists("/a", { watch: (event) => seen.push(event) }));
+    fixture.server.expire(client.sessionId);
+    await fixture.untilTrue(() => client.status === "disconnected");
     const waits = client.getData("/");
-    await expect(world.until(waits)).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
+    await expect(fixture.until(waits)).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
     expect(states).toEqual(["disconnected", "expired"]);
-    await world.untilTrue(() => told.length > 0);
-    expect(told).toEqual([{ type: "none", path: "/a" }]);
-    await expect(world.until(client.getData("/"))).rejects.toMatchObject({
+    await fixture.untilTrue(() => seen.length > 0);
+    expect(seen).toEqual([{ type: "none", path: "/a" }]);
+    await expect(fixture.until(client.getData("/"))).rejects.toMatchObject({
       code: "SESSIONEXPIRED",
     });
-    await expect(world.until(client.connected())).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
+    await expect(fixture.until(client.connected())).rejects.toMatchObject({
+      code: "SESSIONEXPIRED",
+    });
   });
 
-  test("a client that renews starts a new one", async () => {
-    const world = new ClientWorld();
-    await world.start(A, C);
+  test("a client with renewal opens a new session", async () => {
+    const fixture = new ClientFixture();
+    await fixture.start(A, C);
     const states: string[] = [];
-    const client = world.client({ renews: true, onStatus: ({ status }) => states.push(status) });
-    await world.until(client.connected());
+    const client = fixture.client({ renews: true, onStatus: ({ status }) => states.push(status) });
+    await fixture.until(client.connected());
     const { sessionId } = client;
-    world.server.expire(sessionId);
-    await world.untilTrue(() => states.length === 4);
+    fixture.server.expire(sessionId);
+    await fixture.untilTrue(() => states.length === 4);
     expect(states).toEqual(["connected", "disconnected", "expired", "connected"]);
     expect(client.sessionId).not.toBe(sessionId);
-    await world.until(client.create("/a"));
+    await fixture.until(client.create("/a"));
   });
 });
 
-describe("bounds", () => {
-  test("more requests than may wait are refused at once, the others are done", async () => {
-    const world = new ClientWorld();
-    await world.start(A);
-    const client = world.client({ outstandingMax: 3 });
+describe("limits", () => {
+  test("requests beyond the outstanding limit fail with OVERLOADED", async () => {
+    const fixture = new ClientFixture();
+    await fixture.start(A);
+    const client = fixture.client({ maxOutstandingRequests: 3 });
     const reads = Array.from({ length: 5 }, () => client.exists("/"));
-    const outcomes = await world.until(Promise.allSettled(reads));
+    const outcomes = await fixture.until(Promise.allSettled(reads));
     expect(outcomes.map(({ status }) => status)).toEqual([
       "fulfilled",
       "fulfilled",
@@ -373,26 +394,156 @@ describe("bounds", () => {
       "rejected",
     ]);
     expect(outcomes[4]).toMatchObject({ reason: { code: "OVERLOADED" } });
-    await world.until(client.exists("/"));
+    await fixture.until(client.exists("/"));
   });
 
-  test("a request that no server would take is not sent", async () => {
-    const { world, client } = await connectedWorld();
+  test("an oversized request is not sent", async () => {
+    const { fixture, client } = await connectedClient();
     const large = client.create("/a", new Uint8Array(1 << 20));
-    await expect(world.until(large)).rejects.toThrow(/BADARGUMENTS: .* servers accept 1048575/);
+    await expect(fixture.until(large)).rejects.toThrow(/BADARGUMENTS: .* server limit of 1048575/);
     expect(client.status).toBe("connected");
   });
 
-  test("an answer that is too large ends the connection, not the session", async () => {
-    const world = new ClientWorld();
-    await world.start(...ADDRESSES);
-    const client = world.client({ responseSizeMax: 200 });
-    await world.until(client.connected());
+  test("an oversized response closes the connection but keeps the session", async () => {
+    const fixture = new ClientFixture();
+    await fixture.start(...ADDRESSES);
+    const client = fixture.client({ maxResponseSize: 200 });
+    await fixture.until(client.connected());
     const { sessionId } = client;
-    world.server.change("/a", new Uint8Array(300));
+    fixture.server.change("/a", new Uint8Array(300));
     const read = client.getData("/a");
-    await expect(world.until(read)).rejects.toThrow(/a packet of \d+ bytes where 200 are allowed/);
-    await world.until(client.exists("/a"));
+    await expect(fixture.until(read)).rejects.toThrow(
+      /packet of \d+ bytes exceeds the limit of 200/,
+    );
+    await fixture.until(client.exists("/a"));
     expect(client.sessionId).toBe(sessionId);
+  });
+});
+
+type FailureKind = Extract<Outcome, { type: "failed" }>["kind"];
+
+test.each<[FailureKind, string, string]>([
+  ["connectionLost", "ClusterError", "CONNECTION_LOST"],
+  ["unreachable", "ClusterError", "UNREACHABLE"],
+  ["overloaded", "ClusterError", "OVERLOADED"],
+  ["tooLarge", "ZooKeeperError", "BADARGUMENTS"],
+  ["authFailed", "ZooKeeperError", "AUTHFAILED"],
+  ["expired", "ZooKeeperError", "SESSIONEXPIRED"],
+  ["closed", "ZooKeeperError", "SESSIONEXPIRED"],
+])("the failure %s becomes a %s with code %s", (kind, name, code) => {
+  const outcome = { type: "failed", kind, detail: "because" } as const;
+  const error = toError(outcome, { operation: "setData", path: "/a" });
+  expect(error).toMatchObject({ name, code });
+  expect(error.message).toMatch(/^setData \/a: /);
+});
+
+test("a server error keeps its code", () => {
+  const error = toError({ type: "serverError", code: -103 }, { operation: "delete", path: "/a" });
+  expect(error).toMatchObject({ name: "ZooKeeperError", code: "BADVERSION", path: "/a" });
+});
+
+describe("a connect string", () => {
+  test.each([
+    ["a", ["a:2181"], "/"],
+    ["a:1,b", ["a:1", "b:2181"], "/"],
+    [" a:1 , b:2 ", ["a:1", "b:2"], "/"],
+    ["a:1,a:1", ["a:1"], "/"],
+    ["a:1/", ["a:1"], "/"],
+    ["a:1,b:2/kelp/x", ["a:1", "b:2"], "/kelp/x"],
+    ["[::1]:2182,10.0.0.1", ["[::1]:2182", "10.0.0.1:2181"], "/"],
+  ])("%j", (text, servers, chroot) => {
+    expect(parseConnectString(text)).toEqual({ servers, chroot });
+  });
+
+  test.each([
+    ["", "empty server address"],
+    ["a,", "empty server address"],
+    ["/a", "empty server address"],
+    ["a:0", 'invalid server address "a:0"'],
+    ["a:65536", 'invalid server address "a:65536"'],
+    ["a:x", 'invalid server address "a:x"'],
+    ["::1:2181", 'invalid server address "::1:2181"'],
+    ["a b", 'invalid server address "a b"'],
+    ["a/b/", "path must not end with /"],
+    ["a//b", "empty node name at index 1"],
+  ])("%j is rejected", (text, what) => {
+    expect(() => parseConnectString(text)).toThrow(
+      expect.objectContaining({ code: "CONFIG_INVALID", message: expect.stringContaining(what) }),
+    );
+  });
+
+  test("with more than 1,000 servers is rejected", () => {
+    const text = Array.from({ length: 1001 }, (_, index) => `h${index}`).join(",");
+    expect(() => parseConnectString(text)).toThrow("too many");
+  });
+});
+
+test.each([
+  ["/", "/", "/"],
+  ["/", "/a", "/a"],
+  ["/k", "/", "/k"],
+  ["/k", "/a/b", "/k/a/b"],
+  ["/k/l", "/a", "/k/l/a"],
+])("with chroot %s, %s maps to %s", (chroot, client, server) => {
+  expect(new Chroot(chroot).toServer(client)).toBe(server);
+  expect(new Chroot(chroot).toClient(server)).toBe(client);
+});
+
+test("paths outside the chroot are unchanged", () => {
+  expect(new Chroot("/k").toClient("/other")).toBe("/other");
+  expect(new Chroot("/k").toClient("/kelp")).toBe("/kelp");
+  expect(new Chroot("/k").toClient("")).toBe("");
+});
+
+describe("StatusFeed", () => {
+  test("notifies listeners until they unsubscribe", () => {
+    const feed = new StatusFeed();
+    const seen: string[] = [];
+    const stop = feed.listen(({ status }) => seen.push(status));
+    feed.listen(() => stop());
+    feed.publish({ status: "connected", reason: "" });
+    feed.publish({ status: "disconnected", reason: "a cut" });
+    expect([seen, feed.current.reason]).toEqual([["connected"], "a cut"]);
+  });
+
+  test("until waits for a status, or resolves at once if it is current", async () => {
+    const feed = new StatusFeed();
+    const ended = feed.until((status) => status === "closed");
+    feed.publish({ status: "connected", reason: "" });
+    feed.publish({ status: "closed", reason: "closed by the client" });
+    expect(await ended).toMatchObject({ reason: "closed by the client" });
+    expect(await feed.until((status) => status === "closed")).toBe(feed.current);
+  });
+});
+
+test("a transaction commits its operations in order", async () => {
+  let committed: readonly MultiOp[] = [];
+  const transaction = new Transaction(async (ops) => {
+    committed = ops;
+    return [];
+  });
+  await transaction.create("/a").check("/b", 3).setData("/c", utf8("x")).delete("/d", 0).commit();
+  expect(committed).toEqual([
+    { type: "create2", path: "/a", data: EMPTY_BYTES, acl: OPEN_ACL, flags: 0 },
+    { type: "check", path: "/b", version: 3 },
+    { type: "setData", path: "/c", data: utf8("x"), version: -1 },
+    { type: "delete", path: "/d", version: 0 },
+  ]);
+});
+
+describe("create modes", () => {
+  test.each<[CreateMode, string, number, boolean]>([
+    ["PERSISTENT", "create2", 0, false],
+    ["EPHEMERAL", "create2", 1, false],
+    ["PERSISTENT_SEQUENTIAL", "create2", 2, true],
+    ["EPHEMERAL_SEQUENTIAL", "create2", 3, true],
+    ["CONTAINER", "createContainer", 4, false],
+    ["PERSISTENT_WITH_TTL", "createTTL", 5, false],
+    ["PERSISTENT_SEQUENTIAL_WITH_TTL", "createTTL", 6, true],
+  ])("%s", (mode, type, flags, sequential) => {
+    const op = createOp("/a", EMPTY_BYTES, { mode, ttlMs: 5 });
+    expect(op).toMatchObject({ type, flags });
+    expect(isSequential(flags)).toBe(sequential);
+    if (op.type === "createTTL") expect(op.ttl).toBe(5);
   });
 });

@@ -1,38 +1,34 @@
 /**
- * A ZooKeeper of a few hundred lines for tests of clients: one tree, any number of addresses that
- * serve it, and all that can go wrong on request. It knows the usual operations, keeps ACLs without
- * obeying them, and has no time: sessions end when a test says so.
+ * Fake ZooKeeper for client tests: one data tree, served at any number of addresses, with fault
+ * injection. It supports the common operations and stores ACLs without enforcing them. Sessions
+ * expire only when a test calls `expire`.
  */
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import type { ByteStream, Listener, StreamNetwork } from "../../../../cluster/net/stream.ts";
 import { type Codec, decode } from "../../../../cluster/wire/codec.ts";
 import { Reader } from "../../../../cluster/wire/reader.ts";
 import { OPERATIONS, type OperationName } from "../../../../cluster/zookeeper/client/operations.ts";
 import { type Acl, OPEN_ACL } from "../../../../cluster/zookeeper/protocol/acl.ts";
-import { ERRORS } from "../../../../cluster/zookeeper/protocol/error-codes.ts";
-import {
-  replyHeader,
-  requestHeader,
-  XIDS,
-} from "../../../../cluster/zookeeper/protocol/header-records.ts";
+import { ERRORS } from "../../../../cluster/zookeeper/protocol/errors.ts";
 import type { MultiOp, MultiResult } from "../../../../cluster/zookeeper/protocol/multi-records.ts";
-import { CREATE_FLAGS, type Stat } from "../../../../cluster/zookeeper/protocol/node-records.ts";
-import { opName } from "../../../../cluster/zookeeper/protocol/op-codes.ts";
-import { PacketDecoder } from "../../../../cluster/zookeeper/protocol/packet-decoder.ts";
-import { PacketEncoder } from "../../../../cluster/zookeeper/protocol/packet-encoder.ts";
+import { PacketDecoder, PacketEncoder } from "../../../../cluster/zookeeper/protocol/packets.ts";
 import { nameOf, parentOf, sequentialPath } from "../../../../cluster/zookeeper/protocol/path.ts";
 import {
+  ADD_WATCH_MODES,
+  CREATE_FLAGS,
   connectRequest,
   connectResponse,
-} from "../../../../cluster/zookeeper/protocol/session-records.ts";
-import {
-  ADD_WATCH_MODES,
   EVENT_TYPES,
   type EventType,
   KEEPER_STATES,
+  opName,
+  replyHeader,
+  requestHeader,
+  type Stat,
   watcherEvent,
-} from "../../../../cluster/zookeeper/protocol/watch-records.ts";
+  XIDS,
+} from "../../../../cluster/zookeeper/protocol/records.ts";
 
 interface Node {
   data: Uint8Array;
@@ -41,12 +37,12 @@ interface Node {
   mzxid: number;
   pzxid: number;
   version: number;
-  /** Of creates alone: it numbers sequential nodes. */
+  /** Counts only creates. Used for sequence numbers. */
   cversion: number;
   acl: readonly Acl[];
 }
 
-interface ToySession {
+interface FakeSession {
   readonly id: bigint;
   readonly password: Uint8Array;
   connection: Connection | undefined;
@@ -56,28 +52,28 @@ interface Connection {
   readonly stream: ByteStream;
   readonly address: string;
   readonly decoder: PacketDecoder;
-  session: ToySession | undefined;
+  session: FakeSession | undefined;
   readonly dataWatches: Set<string>;
   readonly childWatches: Set<string>;
-  /** By addWatch: paths, and whether they stand for all below them. */
-  readonly lastingWatches: Map<string, boolean>;
+  /** Watches from addWatch: path -> whether it is recursive. */
+  readonly persistentWatches: Map<string, boolean>;
   isOpen: boolean;
   hasSynced: boolean;
 }
 
-interface Told {
+interface RequestInfo {
   readonly op: string;
   readonly path: string | undefined;
 }
 
-interface Created {
+interface CreateRequest {
   readonly path: string;
   readonly data?: Uint8Array | undefined;
   readonly flags: number;
   readonly acl?: readonly Acl[];
 }
 
-class Refusal extends Error {
+class ServerError extends Error {
   readonly code: number;
 
   constructor(code: keyof typeof ERRORS) {
@@ -86,25 +82,25 @@ class Refusal extends Error {
   }
 }
 
-export class ToyServer {
+export class FakeServer {
   readonly nodes = new Map<string, Node>([["/", newNode(0n, 0, EMPTY_BYTES)]]);
-  /** "create2 /a", in the order in which they were carried out. */
+  /** Executed requests in order, such as "create2 /a". */
   readonly log: string[] = [];
-  /** What it says to those that connect. */
+  /** Session timeout granted to clients. */
   timeoutMs = 9000;
-  /** Done, and then the connection ends without an answer. */
-  losesReply: (told: Told) => boolean = () => false;
-  /** The connection ends before anything is done. */
-  losesRequest: (told: Told) => boolean = () => false;
-  /** Nothing is answered any more, pings included. */
+  /** Return true to execute a request and then drop the connection without responding. */
+  losesReply: (seen: RequestInfo) => boolean = () => false;
+  /** Return true to drop the connection before executing a request. */
+  losesRequest: (seen: RequestInfo) => boolean = () => false;
+  /** If set, nothing gets a response, not even pings. */
   isSilent = false;
-  /** Connections are closed as soon as they have said hello. */
-  isUnwilling = false;
-  /** Until somebody says sync on it, a connection is shown every node without children. */
+  /** If set, connections are closed after the ConnectRequest. */
+  rejectsSessions = false;
+  /** If set, getChildren returns no children until the connection has synced. */
   isLagging = false;
   zxid = 0;
-  helloCount = 0;
-  readonly #sessions = new Map<bigint, ToySession>();
+  connectCount = 0;
+  readonly #sessions = new Map<bigint, FakeSession>();
   readonly #connections = new Set<Connection>();
   #lastSession = 0x0100_0000_0000_0000n;
 
@@ -112,8 +108,8 @@ export class ToyServer {
     return network.listen(address, (stream) => this.#accept(stream, address));
   }
 
-  /** As when a server dies: its connections are gone, the sessions stay. */
-  cut(address?: string): void {
+  /** Drops connections but keeps sessions, as in a server crash. */
+  dropConnections(address?: string): void {
     for (const connection of [...this.#connections]) {
       if (address === undefined || connection.address === address) this.#drop(connection);
     }
@@ -131,12 +127,12 @@ export class ToyServer {
   }
 
   expire(id: bigint): void {
-    const { connection } = present(this.#sessions.get(id), "the session");
+    const { connection } = assertDefined(this.#sessions.get(id), "the session");
     this.#endSession(id);
     if (connection !== undefined) this.#drop(connection);
   }
 
-  /** A change by nobody in particular. */
+  /** Creates, updates or (with undefined) deletes a node outside any session. */
   change(path: string, data: Uint8Array | undefined): void {
     if (data === undefined) this.#delete(path, -1);
     else if (this.nodes.has(path)) this.#setData(path, data, -1);
@@ -156,7 +152,7 @@ export class ToyServer {
       session: undefined,
       dataWatches: new Set(),
       childWatches: new Set(),
-      lastingWatches: new Map(),
+      persistentWatches: new Map(),
       isOpen: true,
       hasSynced: false,
     };
@@ -173,32 +169,32 @@ export class ToyServer {
     for (;;) {
       const packet = connection.isOpen ? connection.decoder.next() : undefined;
       if (packet === undefined) return;
-      if (connection.session === undefined) this.#welcome(connection, packet);
+      if (connection.session === undefined) this.#handleConnect(connection, packet);
       else this.#handle(connection, connection.session, packet);
     }
   }
 
-  #welcome(connection: Connection, packet: Uint8Array): void {
+  #handleConnect(connection: Connection, packet: Uint8Array): void {
     const { sessionId, passwd = EMPTY_BYTES, lastZxidSeen } = decode(connectRequest, packet);
-    this.helloCount += 1;
+    this.connectCount += 1;
     if (this.isSilent) return;
-    if (this.isUnwilling || lastZxidSeen > this.zxid) {
+    if (this.rejectsSessions || lastZxidSeen > this.zxid) {
       this.#drop(connection);
       return;
     }
     const known = this.#sessions.get(sessionId);
     const session = sessionId === 0n ? this.#newSession() : known;
-    const isRight = session !== undefined && (sessionId === 0n || equal(session.password, passwd));
+    const isValid = session !== undefined && (sessionId === 0n || equal(session.password, passwd));
     this.#send(connection, (out) =>
       connectResponse.encode(out, {
         protocolVersion: 0,
-        timeOut: isRight ? this.timeoutMs : 0,
-        sessionId: isRight ? session.id : 0n,
-        passwd: isRight ? session.password : new Uint8Array(16),
+        timeOut: isValid ? this.timeoutMs : 0,
+        sessionId: isValid ? session.id : 0n,
+        passwd: isValid ? session.password : new Uint8Array(16),
         readOnly: false,
       }),
     );
-    if (!isRight) {
+    if (!isValid) {
       connection.stream.end();
       return;
     }
@@ -207,7 +203,7 @@ export class ToyServer {
     connection.session = session;
   }
 
-  #newSession(): ToySession {
+  #newSession(): FakeSession {
     this.#lastSession += 1n;
     this.zxid += 1;
     const id = this.#lastSession;
@@ -217,27 +213,27 @@ export class ToyServer {
     return session;
   }
 
-  #handle(connection: Connection, session: ToySession, packet: Uint8Array): void {
+  #handle(connection: Connection, session: FakeSession, packet: Uint8Array): void {
     const input = new Reader(packet);
     const { xid, type } = requestHeader.decode(input);
-    const name = present(opName(type), "an operation") as OperationName;
+    const name = assertDefined(opName(type), "an operation") as OperationName;
     const body = OPERATIONS[name].request.decode(input) as never;
-    const told = { op: name, path: (body as { path?: string }).path };
+    const seen = { op: name, path: (body as { path?: string }).path };
     if (this.isSilent) return;
-    if (this.losesRequest(told)) {
+    if (this.losesRequest(seen)) {
       this.#drop(connection);
       return;
     }
-    if (xid > 0) this.log.push(told.path === undefined ? name : `${name} ${told.path}`);
+    if (xid > 0) this.log.push(seen.path === undefined ? name : `${name} ${seen.path}`);
     let err = 0;
     let response: unknown;
     try {
       response = this.#perform(connection, session, name, body);
     } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
+      if (!(error instanceof ServerError)) throw error;
       err = error.code;
     }
-    if (this.losesReply(told)) {
+    if (this.losesReply(seen)) {
       this.#drop(connection);
       return;
     }
@@ -250,7 +246,7 @@ export class ToyServer {
 
   #perform(
     connection: Connection,
-    session: ToySession,
+    session: FakeSession,
     name: OperationName,
     body: {
       path: string;
@@ -307,7 +303,7 @@ export class ToyServer {
         this.#node(path).acl = body.acl;
         return { stat: this.#stat(path) };
       case "addWatch":
-        connection.lastingWatches.set(path, body.mode === ADD_WATCH_MODES.persistentRecursive);
+        connection.persistentWatches.set(path, body.mode === ADD_WATCH_MODES.persistentRecursive);
         return { err: 0 };
       case "multi":
         return this.#multi(body as unknown as readonly MultiOp[], session.id);
@@ -315,11 +311,11 @@ export class ToyServer {
         this.#setWatches(connection, body);
         return {};
       default:
-        throw new Refusal("UNIMPLEMENTED");
+        throw new ServerError("UNIMPLEMENTED");
     }
   }
 
-  /** All or nothing: it is tried on the tree, which is put back if a part fails. */
+  /** Applies the operations in place and rolls back if one fails. */
   #multi(ops: readonly MultiOp[], owner: bigint): MultiResult[] {
     const before = [...this.nodes].map(([path, node]) => [path, { ...node }] as const);
     const { zxid } = this;
@@ -329,7 +325,7 @@ export class ToyServer {
     try {
       for (const op of ops) results.push(this.#multiPart(op, owner));
     } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
+      if (!(error instanceof ServerError)) throw error;
       this.nodes.clear();
       for (const [path, node] of before) this.nodes.set(path, node);
       this.zxid = zxid;
@@ -360,20 +356,20 @@ export class ToyServer {
         this.#checkVersion(op.path, op.version);
         return { type: "check" };
       default:
-        throw new Refusal("UNIMPLEMENTED");
+        throw new ServerError("UNIMPLEMENTED");
     }
   }
 
-  #create({ path, data, flags, acl = OPEN_ACL }: Created, owner: bigint): string {
+  #create({ path, data, flags, acl = OPEN_ACL }: CreateRequest, owner: bigint): string {
     const parent = this.nodes.get(parentOf(path));
-    if (parent === undefined) throw new Refusal("NONODE");
-    if (parent.owner !== 0n) throw new Refusal("NOCHILDRENFOREPHEMERALS");
+    if (parent === undefined) throw new ServerError("NONODE");
+    if (parent.owner !== 0n) throw new ServerError("NOCHILDRENFOREPHEMERALS");
     const isSequential =
       flags === CREATE_FLAGS.EPHEMERAL_SEQUENTIAL || flags === CREATE_FLAGS.PERSISTENT_SEQUENTIAL;
     const isEphemeral =
       flags === CREATE_FLAGS.EPHEMERAL_SEQUENTIAL || flags === CREATE_FLAGS.EPHEMERAL;
     const full = isSequential ? sequentialPath(path, parent.cversion) : path;
-    if (this.nodes.has(full)) throw new Refusal("NODEEXISTS");
+    if (this.nodes.has(full)) throw new ServerError("NODEEXISTS");
     this.zxid += 1;
     const bytes = Uint8Array.from(data ?? EMPTY_BYTES);
     this.nodes.set(full, { ...newNode(isEphemeral ? owner : 0n, this.zxid, bytes), acl });
@@ -386,7 +382,7 @@ export class ToyServer {
 
   #delete(path: string, version: number): void {
     this.#checkVersion(path, version);
-    if (this.children(path).length > 0) throw new Refusal("NOTEMPTY");
+    if (this.children(path).length > 0) throw new ServerError("NOTEMPTY");
     this.zxid += 1;
     this.nodes.delete(path);
     this.#node(parentOf(path)).pzxid = this.zxid;
@@ -406,7 +402,7 @@ export class ToyServer {
   }
 
   #checkVersion(path: string, version: number): void {
-    if (version !== -1 && this.#node(path).version !== version) throw new Refusal("BADVERSION");
+    if (version !== -1 && this.#node(path).version !== version) throw new ServerError("BADVERSION");
     this.#node(path);
   }
 
@@ -442,7 +438,7 @@ export class ToyServer {
 
   #fire(type: EventType, path: string, kind: "dataWatches" | "childWatches"): void {
     for (const connection of this.#connections) {
-      if (!connection[kind].has(path) && !lasts(connection, type, path)) continue;
+      if (!connection[kind].has(path) && !hasPersistentWatch(connection, type, path)) continue;
       if (this.#heldEvents !== undefined) {
         this.#heldEvents.push([connection, type, path]);
         continue;
@@ -487,7 +483,7 @@ export class ToyServer {
 
   #node(path: string): Node {
     const node = this.nodes.get(path);
-    if (node === undefined) throw new Refusal("NONODE");
+    if (node === undefined) throw new ServerError("NONODE");
     return node;
   }
 
@@ -499,10 +495,14 @@ export class ToyServer {
   }
 }
 
-function lasts({ lastingWatches }: Connection, type: EventType, path: string): boolean {
-  if (lastingWatches.get(path) === false) return true;
+function hasPersistentWatch(
+  { persistentWatches: watches }: Connection,
+  type: EventType,
+  path: string,
+): boolean {
+  if (watches.get(path) === false) return true;
   if (type === "nodeChildrenChanged") return false;
-  const above = [...lastingWatches].filter(([, isRecursive]) => isRecursive);
+  const above = [...watches].filter(([, isRecursive]) => isRecursive);
   return above.some(([at]) => at === "/" || path === at || path.startsWith(`${at}/`));
 }
 

@@ -1,4 +1,4 @@
-/** A session core with a server that says what a test wants it to say, and effects as short lines. */
+/** Drives a session core with scripted server packets, and formats its effects as short strings. */
 import { createPrng } from "../../../../cluster/base/prng.ts";
 import type { Tick } from "../../../../cluster/runtime/core.ts";
 import { type Codec, encode } from "../../../../cluster/wire/codec.ts";
@@ -12,25 +12,21 @@ import {
   type SessionEvent,
   type SessionState,
 } from "../../../../cluster/zookeeper/client/session-state.ts";
-import {
-  replyHeader,
-  requestHeader,
-  XIDS,
-} from "../../../../cluster/zookeeper/protocol/header-records.ts";
-import { opName } from "../../../../cluster/zookeeper/protocol/op-codes.ts";
-import { PacketDecoder } from "../../../../cluster/zookeeper/protocol/packet-decoder.ts";
+import { PacketDecoder } from "../../../../cluster/zookeeper/protocol/packets.ts";
 import {
   connectRequest,
   connectResponse,
-} from "../../../../cluster/zookeeper/protocol/session-records.ts";
-import {
   EVENT_TYPES,
   type EventType,
   KEEPER_STATES,
+  opName,
+  replyHeader,
+  requestHeader,
   watcherEvent,
-} from "../../../../cluster/zookeeper/protocol/watch-records.ts";
+  XIDS,
+} from "../../../../cluster/zookeeper/protocol/records.ts";
 
-export const SESSION = 0x0100_0000_0000_0007n;
+const SESSION = 0x0100_0000_0000_0007n;
 
 export class ScriptedSession {
   readonly state: SessionState;
@@ -56,16 +52,16 @@ export class ScriptedSession {
     return this.step({ type: "tick", lateMs });
   }
 
-  /** From nothing to a session, as long as nothing else has happened. */
+  /** Takes a new core through the connect handshake. */
   connect(timeOut = 9000): string[] {
     return [
       ...this.tickAt(this.nowMs),
       ...this.step({ type: "connected", attempt: this.state.attempt }),
-      ...this.welcome(timeOut),
+      ...this.receiveConnectResponse(timeOut),
     ];
   }
 
-  welcome(timeOut = 9000, sessionId = SESSION): string[] {
+  receiveConnectResponse(timeOut = 9000, sessionId = SESSION): string[] {
     const passwd = new Uint8Array(16).fill(7);
     const body = { protocolVersion: 0, timeOut, sessionId, passwd, readOnly: false };
     return this.packet(encode(connectResponse, body));
@@ -96,7 +92,7 @@ export class ScriptedSession {
     return this.step({ type: "requested", id, operation, body, path, ...more });
   }
 
-  lose(): string[] {
+  loseConnection(): string[] {
     return this.step({ type: "disconnected", attempt: this.state.attempt, reason: "gone" });
   }
 }
@@ -132,24 +128,24 @@ function lineOf(effect: SessionEffect): string {
 
 function outcomeLine(outcome: Extract<SessionEffect, { type: "reply" }>["outcome"]): string {
   switch (outcome.type) {
-    case "answered":
-      return "answered";
-    case "refused":
-      return `refused ${outcome.code}`;
+    case "ok":
+      return "ok";
+    case "serverError":
+      return `error ${outcome.code}`;
     default:
-      return outcome.why;
+      return outcome.kind;
   }
 }
 
-/** A packet with its size in front, as it is sent. */
+/** Formats a length-prefixed packet. */
 export function packetLine(sent: Uint8Array): string {
   const decoder = new PacketDecoder();
   decoder.push(sent);
   const input = new Reader(decoder.next() ?? new Uint8Array());
   const { xid, type } = requestHeader.decode(input);
   const name = opName(type);
-  // A ConnectRequest has no header: its version and the high half of a zxid stand there.
-  if (xid === 0) return helloLine(sent);
+  // A ConnectRequest has no header. Its protocol version, 0, is read as the xid.
+  if (xid === 0) return connectRequestLine(sent);
   const body = OPERATIONS[name as OperationName].request.decode(input) as object;
   if (name === "setWatches" || name === "setWatches2") {
     const lists = Object.entries(body).map(([, list]) => String(list));
@@ -158,7 +154,7 @@ export function packetLine(sent: Uint8Array): string {
   return "path" in body ? `${xid} ${name} ${body.path}` : `${xid} ${name}`;
 }
 
-function helloLine(sent: Uint8Array): string {
+function connectRequestLine(sent: Uint8Array): string {
   const { sessionId, lastZxidSeen, timeOut } = connectRequest.decode(new Reader(sent.subarray(4)));
   return `hello ${sessionId.toString(16)} ${lastZxidSeen} ${timeOut}`;
 }

@@ -1,22 +1,30 @@
-/** Any session with any server, against the plainest account of what was asked, sent and answered. */
+/** Property tests of the session core against a simple model of requests and responses. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { wakeAtMs } from "../../../../cluster/zookeeper/client/session-core.ts";
 import type { SessionEffect } from "../../../../cluster/zookeeper/client/session-state.ts";
 import { packetLine, replyPacket, ScriptedSession } from "./scripted-session.ts";
 
-type Act =
+type Action =
   | {
-      readonly type: "ask" | "open" | "welcome" | "answer" | "garbage" | "lose" | "expire" | "wake";
+      readonly type:
+        | "request"
+        | "open"
+        | "acceptSession"
+        | "respond"
+        | "garbage"
+        | "lose"
+        | "expire"
+        | "wake";
     }
   | { readonly type: "pass"; readonly ms: number }
   | { readonly type: "refuse"; readonly err: number };
 
-const act: fc.Arbitrary<Act> = fc.oneof(
-  { weight: 6, arbitrary: fc.constant({ type: "ask" } as const) },
+const act: fc.Arbitrary<Action> = fc.oneof(
+  { weight: 6, arbitrary: fc.constant({ type: "request" } as const) },
   { weight: 3, arbitrary: fc.constant({ type: "open" } as const) },
-  { weight: 3, arbitrary: fc.constant({ type: "welcome" } as const) },
-  { weight: 6, arbitrary: fc.constant({ type: "answer" } as const) },
+  { weight: 3, arbitrary: fc.constant({ type: "acceptSession" } as const) },
+  { weight: 6, arbitrary: fc.constant({ type: "respond" } as const) },
   {
     weight: 1,
     arbitrary: fc.record({ type: fc.constant("refuse" as const), err: fc.constant(-101) }),
@@ -28,18 +36,22 @@ const act: fc.Arbitrary<Act> = fc.oneof(
   { weight: 2, arbitrary: fc.record({ type: fc.constant("pass" as const), ms: fc.nat(4000) }) },
 );
 
-class Account {
+class SessionModel {
   readonly session: ScriptedSession;
-  readonly asked: number[] = [];
+  readonly requested: number[] = [];
   readonly replies = new Map<number, string>();
   readonly sent = new Set<number>();
-  /** Of the present connection: xids that the server has not answered, pings aside. */
+  /** Requests on the current connection that have no response yet, excluding pings. */
   unanswered: { xid: number; id: number }[] = [];
   isOpen = false;
   isWelcome = false;
 
   constructor(renews: boolean) {
-    this.session = new ScriptedSession({ servers: ["a:1", "b:1"], renews, outstandingMax: 5 });
+    this.session = new ScriptedSession({
+      servers: ["a:1", "b:1"],
+      renews,
+      maxOutstandingRequests: 5,
+    });
   }
 
   take(effects: readonly SessionEffect[]): void {
@@ -51,14 +63,14 @@ class Account {
       }
       if (effect.type === "send") this.#takeSent(effect.packet);
       if (effect.type === "reply") {
-        expect(this.asked).toContain(effect.id);
+        expect(this.requested).toContain(effect.id);
         expect(this.replies.has(effect.id)).toBe(false);
         const { outcome } = effect;
-        this.replies.set(effect.id, outcome.type === "failed" ? outcome.why : outcome.type);
+        this.replies.set(effect.id, outcome.type === "failed" ? outcome.kind : outcome.type);
       }
     }
     const { state } = this.session;
-    expect(state.outstandingCount).toBe(this.asked.length - this.replies.size);
+    expect(state.outstandingCount).toBe(this.requested.length - this.replies.size);
     expect(state.outstandingCount).toBeLessThanOrEqual(5);
     if (state.outstandingCount === 0) expect(state.outstandingBytes).toBe(0);
     if (state.link.type !== "ended") expect(wakeAtMs(state)).toBeLessThan(Number.POSITIVE_INFINITY);
@@ -75,13 +87,13 @@ class Account {
     this.unanswered.push({ xid: Number(first), id });
   }
 
-  act(what: Act): void {
+  act(action: Action): void {
     const { session } = this;
     const { attempt } = session.state;
-    switch (what.type) {
-      case "ask": {
-        const id = this.asked.length + 1;
-        this.asked.push(id);
+    switch (action.type) {
+      case "request": {
+        const id = this.requested.length + 1;
+        this.requested.push(id);
         const path = `/${id}`;
         const body = { path, version: 0 };
         this.take(session.effects({ type: "requested", id, operation: "delete", body, path }));
@@ -92,17 +104,17 @@ class Account {
         this.isOpen = true;
         this.take(session.effects({ type: "connected", attempt }));
         break;
-      case "welcome":
+      case "acceptSession":
       case "expire":
         if (!this.isOpen || this.isWelcome) break;
-        this.isWelcome = what.type === "welcome";
-        this.#welcome(what.type === "welcome");
+        this.isWelcome = action.type === "acceptSession";
+        this.#welcome(action.type === "acceptSession");
         break;
-      case "answer":
-        this.#answer(0);
+      case "respond":
+        this.#respond(0);
         break;
       case "refuse":
-        this.#answer(what.err);
+        this.#respond(action.err);
         break;
       case "garbage":
         if (!this.isWelcome) break;
@@ -112,7 +124,7 @@ class Account {
         this.take(session.effects({ type: "disconnected", attempt, reason: "lost" }));
         break;
       case "pass":
-        session.nowMs += what.ms;
+        session.nowMs += action.ms;
         this.take(session.effects({ type: "tick", lateMs: 0 }));
         break;
       default:
@@ -121,7 +133,7 @@ class Account {
     }
   }
 
-  #welcome(isRight: boolean): void {
+  #welcome(isValid: boolean): void {
     const { session } = this;
     const { packet } = session;
     session.packet = (bytes) => {
@@ -130,11 +142,11 @@ class Account {
       );
       return [];
     };
-    session.welcome(isRight ? 6000 : 0);
+    session.receiveConnectResponse(isValid ? 6000 : 0);
     session.packet = packet;
   }
 
-  #answer(err: number): void {
+  #respond(err: number): void {
     const next = this.unanswered.shift();
     if (next === undefined || !this.isWelcome) return;
     const { session } = this;
@@ -142,43 +154,44 @@ class Account {
     const before = this.replies.size;
     this.take(session.effects({ type: "packetReceived", attempt: session.state.attempt, packet }));
     if (session.state.link.type === "live" && this.replies.size > before) {
-      expect(this.replies.get(next.id)).toBe(err === 0 ? "answered" : "refused");
+      expect(this.replies.get(next.id)).toBe(err === 0 ? "ok" : "serverError");
     }
   }
 }
 
-test("every request is sent at most once and answered exactly once, whatever happens", () => {
+test("every request is sent at most once and completed exactly once", () => {
   const acts = fc.array(act, { maxLength: 120 });
   fc.assert(
     fc.property(acts, fc.boolean(), (script, renews) => {
-      const account = new Account(renews);
-      for (const what of script) account.act(what);
-      account.take(account.session.effects({ type: "closeRequested" }));
-      account.session.nowMs += 60_000;
-      account.take(account.session.effects({ type: "tick", lateMs: 0 }));
-      expect(account.session.state.link.type).toBe("ended");
-      expect([...account.replies.keys()].toSorted((a, b) => a - b)).toEqual(account.asked);
-      // Nobody is told that something failed unsent which was sent.
-      for (const [id, reply] of account.replies) {
-        if (["unreachable", "overloaded"].includes(reply)) expect(account.sent.has(id)).toBe(false);
+      const model = new SessionModel(renews);
+      for (const action of script) model.act(action);
+      model.take(model.session.effects({ type: "closeRequested" }));
+      model.session.nowMs += 60_000;
+      model.take(model.session.effects({ type: "tick", lateMs: 0 }));
+      expect(model.session.state.link.type).toBe("ended");
+      expect([...model.replies.keys()].toSorted((a, b) => a - b)).toEqual(model.requested);
+      // A request that is reported as not sent was never sent.
+      for (const [id, reply] of model.replies) {
+        if (["unreachable", "overloaded"].includes(reply)) expect(model.sent.has(id)).toBe(false);
       }
     }),
     { numRuns: 400 },
   );
 });
 
-test("with a server that answers, everything is answered in the end", () => {
+test("requests eventually succeed once the server responds", () => {
   fc.assert(
     fc.property(fc.array(act, { maxLength: 60 }), (script) => {
-      const account = new Account(true);
-      for (const what of script) account.act(what);
-      const id = account.asked.length + 1;
+      const model = new SessionModel(true);
+      for (const action of script) model.act(action);
+      const id = model.requested.length + 1;
       for (let round = 0; round < 60; round++) {
-        for (const type of ["open", "welcome", "answer", "wake"] as const) account.act({ type });
+        for (const type of ["open", "acceptSession", "respond", "wake"] as const)
+          model.act({ type });
       }
-      account.act({ type: "ask" });
-      for (const type of ["open", "welcome", "answer"] as const) account.act({ type });
-      expect(account.replies.get(id)).toBe("answered");
+      model.act({ type: "request" });
+      for (const type of ["open", "acceptSession", "respond"] as const) model.act({ type });
+      expect(model.replies.get(id)).toBe("ok");
     }),
     { numRuns: 100 },
   );

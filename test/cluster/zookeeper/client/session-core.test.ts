@@ -3,31 +3,31 @@ import { wakeAtMs } from "../../../../cluster/zookeeper/client/session-core.ts";
 import { ScriptedSession } from "./scripted-session.ts";
 
 describe("a session", () => {
-  test("begins with a hello, and then sends what waits", () => {
+  test("sends a ConnectRequest, then the queued requests", () => {
     const session = new ScriptedSession({ sessionTimeoutMs: 6000 });
     expect(session.tickAt(0)).toEqual(["connect a:1"]);
     expect(session.request(1, "delete", "/a")).toEqual([]);
     expect(session.step({ type: "connected", attempt: 1 })).toEqual(["send hello 0 0 6000"]);
-    expect(session.welcome()).toEqual(["connected", "send 1 delete /a"]);
+    expect(session.receiveConnectResponse()).toEqual(["connected", "send 1 delete /a"]);
     expect(session.request(2, "sync", "/b")).toEqual(["send 2 sync /b"]);
-    expect(session.reply("delete", 1)).toEqual(["reply 1 answered"]);
-    expect(session.reply("sync", 2, { err: -101 })).toEqual(["reply 2 refused -101"]);
+    expect(session.reply("delete", 1)).toEqual(["reply 1 ok"]);
+    expect(session.reply("sync", 2, { err: -101 })).toEqual(["reply 2 error -101"]);
   });
 
-  test("goes on at another server with its id and the last zxid that it has seen", () => {
+  test("reconnects with its session ID and last zxid", () => {
     const session = new ScriptedSession({ servers: ["a:1", "b:1"] });
     session.connect();
     session.request(1, "delete", "/a");
     session.reply("delete", 1, { zxid: 77 });
     session.nowMs = 5000;
-    const [, , ...rest] = session.lose();
+    const [, , ...rest] = session.loseConnection();
     expect(rest).toEqual([expect.stringMatching(/^connect/)]);
     expect(session.step({ type: "connected", attempt: 2 })).toEqual([
       "send hello 100000000000007 77 10000",
     ]);
   });
 
-  test("does not go back to an older zxid", () => {
+  test("never lowers its last zxid", () => {
     const session = new ScriptedSession();
     session.connect();
     for (const [id, zxid] of [
@@ -41,11 +41,11 @@ describe("a session", () => {
     expect(session.state.lastZxid).toBe(50);
   });
 
-  test("hears nothing of an earlier connection", () => {
+  test("ignores events from an earlier connection", () => {
     const session = new ScriptedSession({ servers: ["a:1", "b:1"] });
     session.connect();
     session.nowMs = 5000;
-    session.lose();
+    session.loseConnection();
     expect(session.step({ type: "disconnected", attempt: 1, reason: "late" })).toEqual([]);
     expect(session.step({ type: "connected", attempt: 1 })).toEqual([]);
     const packet = new Uint8Array(16);
@@ -53,8 +53,8 @@ describe("a session", () => {
   });
 });
 
-describe("silence", () => {
-  test("of the client is broken by a ping, a third of the timeout after what it last sent", () => {
+describe("timeouts", () => {
+  test("an idle client pings after a third of the session timeout", () => {
     const session = new ScriptedSession();
     session.connect(9000);
     expect(wakeAtMs(session.state)).toBe(3000);
@@ -67,7 +67,7 @@ describe("silence", () => {
     expect(session.tickAt(7000)).toEqual(["send -2 ping"]);
   });
 
-  test("of the server ends the connection after two thirds of the timeout", () => {
+  test("a silent server is dropped after two thirds of the session timeout", () => {
     const session = new ScriptedSession();
     session.connect(9000);
     session.tickAt(3000);
@@ -75,7 +75,7 @@ describe("silence", () => {
     expect(session.tickAt(6000)).toEqual(["disconnect", "disconnected", "connect a:1"]);
   });
 
-  test("is not held against a server while the client itself stood still", () => {
+  test("a local stall does not count against the server", () => {
     const session = new ScriptedSession();
     session.connect(9000);
     expect(session.tickAt(8000, 5000)).toEqual(["send -2 ping"]);
@@ -83,7 +83,7 @@ describe("silence", () => {
     expect(session.tickAt(11_000)).toContain("disconnected");
   });
 
-  test("after a hello ends the attempt", () => {
+  test("a connection attempt without a ConnectResponse times out", () => {
     const session = new ScriptedSession({ servers: ["a:1", "b:1"], sessionTimeoutMs: 8000 });
     session.tickAt(0);
     session.step({ type: "connected", attempt: 1 });
@@ -92,8 +92,8 @@ describe("silence", () => {
   });
 });
 
-describe("what makes no sense", () => {
-  const ask = (session: ScriptedSession): void => {
+describe("protocol errors", () => {
+  const sendRequests = (session: ScriptedSession): void => {
     session.connect();
     session.nowMs = 2000;
     session.request(1, "exists", "/a");
@@ -102,19 +102,22 @@ describe("what makes no sense", () => {
   const lost = ["disconnect", "disconnected", "reply 1 connectionLost", "reply 2 connectionLost"];
 
   test.each<[string, (session: ScriptedSession) => string[]]>([
-    ["an answer out of order", (session) => session.reply("sync", 2, { body: { path: "/a" } })],
-    ["an answer to nothing", (session) => session.reply("sync", 9, { body: { path: "/a" } })],
-    ["a header that is cut off", (session) => session.packet(new Uint8Array(10))],
-    ["an answer that is cut off", (session) => session.reply("delete", 1)],
-  ])("%s ends the connection, and every request is told once", (_what, act) => {
+    ["an out-of-order response", (session) => session.reply("sync", 2, { body: { path: "/a" } })],
+    [
+      "a response with an unknown xid",
+      (session) => session.reply("sync", 9, { body: { path: "/a" } }),
+    ],
+    ["a truncated header", (session) => session.packet(new Uint8Array(10))],
+    ["a truncated response", (session) => session.reply("delete", 1)],
+  ])("%s closes the connection and fails each request once", (_what, act) => {
     const session = new ScriptedSession();
-    ask(session);
+    sendRequests(session);
     expect(act(session)).toEqual([...lost, "connect a:1"]);
     expect(session.state.outstandingCount).toBe(0);
     expect(session.state.outstandingBytes).toBe(0);
   });
 
-  test("an event of an unknown type tells nobody", () => {
+  test("an event of type none is ignored", () => {
     const session = new ScriptedSession();
     session.connect();
     expect(session.event("none", "/a")).toEqual([]);
@@ -122,18 +125,18 @@ describe("what makes no sense", () => {
 });
 
 describe("closing", () => {
-  test("waits for what was asked before", () => {
+  test("waits for earlier requests", () => {
     const session = new ScriptedSession();
     session.connect();
     session.request(1, "delete", "/a");
     expect(session.step({ type: "closeRequested" })).toEqual(["send 2 closeSession"]);
     expect(session.request(2, "delete", "/b")).toEqual(["reply 2 closed"]);
-    expect(session.reply("delete", 1)).toEqual(["reply 1 answered"]);
+    expect(session.reply("delete", 1)).toEqual(["reply 1 ok"]);
     expect(session.reply("closeSession", 2)).toEqual(["disconnect", "closed"]);
     expect(wakeAtMs(session.state)).toBe(Number.POSITIVE_INFINITY);
   });
 
-  test("before there is a session needs no server", () => {
+  test("completes immediately if there is no session yet", () => {
     const session = new ScriptedSession();
     session.tickAt(0);
     session.request(1, "delete", "/a");
@@ -145,22 +148,22 @@ describe("closing", () => {
     expect(session.step({ type: "closeRequested" })).toEqual([]);
   });
 
-  test("is over when the connection is lost meanwhile", () => {
+  test("completes if the connection is lost", () => {
     const session = new ScriptedSession();
     session.connect();
     session.nowMs = 2000;
     session.step({ type: "closeRequested" });
-    expect(session.lose()).toEqual(["disconnect", "disconnected", "closed"]);
+    expect(session.loseConnection()).toEqual(["disconnect", "disconnected", "closed"]);
   });
 
-  test("without a connection looks for one, but not for ever", () => {
+  test("reconnects if necessary, until a deadline", () => {
     const session = new ScriptedSession();
     session.connect();
     session.nowMs = 2000;
-    session.lose();
+    session.loseConnection();
     expect(session.step({ type: "closeRequested" })).toEqual([]);
     session.step({ type: "connected", attempt: session.state.attempt });
-    expect(session.welcome()).toEqual(["connected", "send 1 closeSession"]);
+    expect(session.receiveConnectResponse()).toEqual(["connected", "send 1 closeSession"]);
     expect(session.tickAt(6999)).toContain("send -2 ping");
     expect(session.tickAt(7000)).toEqual(["disconnect", "closed"]);
   });

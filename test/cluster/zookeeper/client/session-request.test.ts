@@ -1,13 +1,15 @@
 import { describe, expect, test } from "vitest";
-import { requestPacket } from "../../../../cluster/zookeeper/client/session-request.ts";
+import { encodeRequestPacket } from "../../../../cluster/zookeeper/client/session-request.ts";
 import { packetLine, ScriptedSession } from "./scripted-session.ts";
 
 test("a packet has a header and a body", () => {
-  expect(packetLine(requestPacket("delete", 7, { path: "/a", version: 1 }))).toBe("7 delete /a");
+  expect(packetLine(encodeRequestPacket("delete", 7, { path: "/a", version: 1 }))).toBe(
+    "7 delete /a",
+  );
 });
 
 describe("requests", () => {
-  test("are numbered from 1, and start over after the greatest int", () => {
+  test("get xids that wrap around to 1", () => {
     const session = new ScriptedSession();
     session.connect();
     session.state.lastXid = 2 ** 31 - 2;
@@ -15,18 +17,18 @@ describe("requests", () => {
     expect(session.request(2, "delete", "/a")).toEqual(["send 1 delete /a"]);
   });
 
-  test("that were sent are lost with the connection, those that were not wait", () => {
+  test("fail with the connection if sent, and wait if not", () => {
     const session = new ScriptedSession();
     session.connect();
     session.nowMs = 2000;
     session.request(1, "delete", "/a");
-    expect(session.lose()).toContain("reply 1 connectionLost");
+    expect(session.loseConnection()).toContain("reply 1 connectionLost");
     expect(session.request(2, "delete", "/b")).toEqual([]);
     session.step({ type: "connected", attempt: session.state.attempt });
-    expect(session.welcome()).toEqual(["connected", "send 2 delete /b"]);
+    expect(session.receiveConnectResponse()).toEqual(["connected", "send 2 delete /b"]);
   });
 
-  test("that were not sent in a session's time are given up", () => {
+  test("fail if they are not sent within the session timeout", () => {
     const session = new ScriptedSession({ sessionTimeoutMs: 4000 });
     session.tickAt(0);
     session.request(1, "delete", "/a");
@@ -38,8 +40,8 @@ describe("requests", () => {
   });
 
   test("are bounded in number and in bytes", () => {
-    const size = requestPacket("delete", 1, { path: "/a", version: -1 }).byteLength;
-    for (const bound of [{ outstandingMax: 2 }, { outstandingBytesMax: 2 * size }]) {
+    const size = encodeRequestPacket("delete", 1, { path: "/a", version: -1 }).byteLength;
+    for (const bound of [{ maxOutstandingRequests: 2 }, { maxOutstandingBytes: 2 * size }]) {
       const session = new ScriptedSession(bound);
       session.connect();
       session.request(1, "delete", "/a");
@@ -50,8 +52,8 @@ describe("requests", () => {
     }
   });
 
-  test("that are too large for any server are not sent", () => {
-    const session = new ScriptedSession({ requestSizeMax: 100 });
+  test("that exceed the server's size limit are not sent", () => {
+    const session = new ScriptedSession({ maxRequestSize: 100 });
     session.connect();
     const data = new Uint8Array(100);
     expect(session.request(1, "setData", "/a", { data })).toEqual(["reply 1 tooLarge"]);
@@ -79,7 +81,7 @@ describe("watches", () => {
     ["getData", 0, "nodeDeleted", { data: undefined, stat }],
     ["getChildren", 0, "nodeChildrenChanged", { children: [] }],
     ["getChildren2", 0, "nodeDeleted", { children: [], stat }],
-  ] as const)("of %s with error %i tell of %s, once", (operation, err, type, body) => {
+  ] as const)("set by %s with error %i fire once on %s", (operation, err, type, body) => {
     const session = new ScriptedSession();
     session.connect();
     session.request(1, operation, "/a", { watch: true, watcher: {} });
@@ -88,7 +90,7 @@ describe("watches", () => {
     expect(session.event(type, "/a")).toEqual([]);
   });
 
-  test("of a request that was refused are none", () => {
+  test("are not set by a failed getData", () => {
     const session = new ScriptedSession();
     session.connect();
     session.request(1, "getData", "/a", { watch: true, watcher: {} });
@@ -96,7 +98,7 @@ describe("watches", () => {
     expect(session.state.watches.size).toBe(0);
   });
 
-  test("that are added last, until they are removed", () => {
+  test("from addWatch persist until removed", () => {
     const session = new ScriptedSession();
     session.connect();
     session.request(1, "addWatch", "/a", { mode: 1, watcher: {}, watchOption: 1 });
@@ -107,10 +109,16 @@ describe("watches", () => {
     expect(session.event("nodeDataChanged", "/a")).toEqual(["notify 2 nodeDataChanged /a"]);
     expect(session.event("nodeChildrenChanged", "/a")).toEqual(["notify 1 nodeChildrenChanged /a"]);
     const body = { path: "/a", type: 3 };
-    const asked = { id: 3, operation: "removeWatches", body, path: "/a", watchOption: 3 } as const;
-    session.step({ type: "requested", ...asked });
+    const request = {
+      id: 3,
+      operation: "removeWatches",
+      body,
+      path: "/a",
+      watchOption: 3,
+    } as const;
+    session.step({ type: "requested", ...request });
     expect(session.reply("removeWatches", 3)).toEqual([
-      "reply 3 answered",
+      "reply 3 ok",
       "notify 1 persistentWatchRemoved /a",
       "notify 1 persistentWatchRemoved /a",
     ]);

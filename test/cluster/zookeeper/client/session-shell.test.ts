@@ -3,30 +3,30 @@ import { createPrng } from "../../../../cluster/base/prng.ts";
 import type { ByteStream, StreamHandler } from "../../../../cluster/net/stream.ts";
 import { SessionShell } from "../../../../cluster/zookeeper/client/session-shell.ts";
 import { createSessionState } from "../../../../cluster/zookeeper/client/session-state.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
+import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../../support/virtual-clock.ts";
 import { ScriptedSession } from "./scripted-session.ts";
 
-interface Rig {
+interface Harness {
   readonly scheduler: Scheduler;
   readonly shell: SessionShell;
   readonly writes: (readonly Uint8Array[])[];
-  readonly told: string[];
+  readonly events: string[];
   readonly handler: () => StreamHandler;
   readonly destroyed: () => number;
   connect: () => void;
 }
 
-function rig(): Rig {
+function createHarness(): Harness {
   const scheduler = new Scheduler();
   const writes: (readonly Uint8Array[])[] = [];
-  const told: string[] = [];
+  const seen: string[] = [];
   let handler: StreamHandler | undefined;
   let destroyed = 0;
-  /** As whoever awaits an answer does, through some functions of its own. */
+  /** Simulates a caller whose continuation takes several microtasks. */
   const follow = async (id: number): Promise<void> => {
     for (let hop = 0; hop < 20; hop++) await Promise.resolve();
-    told.push(`followed ${id}`);
+    seen.push(`followed ${id}`);
   };
   const opened: ((stream: ByteStream) => void)[] = [];
   const stream: ByteStream = {
@@ -50,66 +50,68 @@ function rig(): Rig {
       listen: () => Promise.reject(new Error("a client does not listen")),
       connect: () => new Promise((resolve) => opened.push(resolve)),
     },
-    responseSizeMax: 1000,
+    maxResponseSize: 1000,
     listener: {
       replied: (id) => {
-        told.push(`replied ${id}`);
+        seen.push(`replied ${id}`);
         follow(id).catch(() => {});
       },
-      notified: (_watchers, { type }) => told.push(type),
-      statusChanged: (status) => told.push(status),
+      notified: (_watchers, { type }) => seen.push(type),
+      statusChanged: (status) => seen.push(status),
     },
   });
   return {
     scheduler,
     shell,
     writes,
-    told,
+    events: seen,
     handler: () => handler as StreamHandler,
     destroyed: () => destroyed,
     connect: () => opened.shift()?.(stream),
   };
 }
 
-const settle = (of: Rig): Promise<unknown> => of.scheduler.run(() => false, of.scheduler.nowMs + 1);
+const settle = (harness: Harness): Promise<unknown> =>
+  harness.scheduler.run(() => false, harness.scheduler.nowMs + 1);
 
-/** What a server would send: made by a session that is scripted to receive the same. */
+/** Adds the length prefix. */
 function framed(packet: Uint8Array): Uint8Array {
   const size = Buffer.alloc(4);
   size.writeInt32BE(packet.byteLength);
   return Buffer.concat([size, packet]);
 }
 
-function packetOf(say: (script: ScriptedSession) => void): Uint8Array {
+function packetOf(build: (script: ScriptedSession) => void): Uint8Array {
   const script = new ScriptedSession();
   let packet = new Uint8Array();
   script.packet = (made) => {
     packet = Uint8Array.from(made);
     return [];
   };
-  say(script);
+  build(script);
   return framed(packet);
 }
 
-const welcomePacket = (): Uint8Array => packetOf((script) => script.welcome());
+const connectResponsePacket = (): Uint8Array =>
+  packetOf((script) => script.receiveConnectResponse());
 
-test("news behind an answer waits for those who awaited the answer, and answers behind news for it", async () => {
-  const on = rig();
-  await settle(on);
-  on.connect();
-  await settle(on);
-  on.handler().data(welcomePacket());
-  await settle(on);
+test("a watch event is delivered after the continuations of earlier responses, and before later ones", async () => {
+  const harness = createHarness();
+  await settle(harness);
+  harness.connect();
+  await settle(harness);
+  harness.handler().data(connectResponsePacket());
+  await settle(harness);
   const about = { operation: "exists", body: { path: "/a", watch: true }, path: "/a" } as const;
-  on.shell.submit({ type: "requested", id: 1, ...about, watcher: {} });
-  on.shell.submit({ type: "requested", id: 2, ...about });
-  await settle(on);
+  harness.shell.submit({ type: "requested", id: 1, ...about, watcher: {} });
+  harness.shell.submit({ type: "requested", id: 2, ...about });
+  await settle(harness);
   const first = packetOf((script) => script.reply("exists", 1, { err: -101 }));
   const event = packetOf((script) => script.event("nodeCreated", "/a"));
   const second = packetOf((script) => script.reply("exists", 2, { err: -101 }));
-  on.handler().data(Buffer.concat([first, event, second]));
-  await settle(on);
-  expect(on.told).toEqual([
+  harness.handler().data(Buffer.concat([first, event, second]));
+  await settle(harness);
+  expect(harness.events).toEqual([
     "connected",
     "replied 1",
     "followed 1",
@@ -119,42 +121,42 @@ test("news behind an answer waits for those who awaited the answer, and answers 
   ]);
 });
 
-test("what is asked in one turn leaves in one write", async () => {
-  const on = rig();
-  await settle(on);
-  on.connect();
-  await settle(on);
-  expect(on.writes).toHaveLength(1);
-  on.handler().data(welcomePacket());
-  await settle(on);
-  expect(on.told).toEqual(["connected"]);
+test("requests from one event loop iteration share one write", async () => {
+  const harness = createHarness();
+  await settle(harness);
+  harness.connect();
+  await settle(harness);
+  expect(harness.writes).toHaveLength(1);
+  harness.handler().data(connectResponsePacket());
+  await settle(harness);
+  expect(harness.events).toEqual(["connected"]);
   for (const id of [1, 2, 3]) {
     const body = { path: "/a", version: 0 };
-    on.shell.submit({ type: "requested", id, operation: "delete", body, path: "/a" });
+    harness.shell.submit({ type: "requested", id, operation: "delete", body, path: "/a" });
   }
-  await settle(on);
-  expect(on.writes).toHaveLength(2);
-  expect(on.writes[1]).toHaveLength(3);
+  await settle(harness);
+  expect(harness.writes).toHaveLength(2);
+  expect(harness.writes[1]).toHaveLength(3);
 });
 
-test("a connection that comes when nobody waits for it any more is ended", async () => {
-  const on = rig();
-  await settle(on);
-  on.shell.submit({ type: "closeRequested" });
-  await settle(on);
-  on.connect();
-  await settle(on);
-  expect(on.destroyed()).toBe(1);
-  expect(on.writes).toEqual([]);
-  expect(on.told).toEqual(["closed"]);
+test("a connection that completes after close is destroyed", async () => {
+  const harness = createHarness();
+  await settle(harness);
+  harness.shell.submit({ type: "closeRequested" });
+  await settle(harness);
+  harness.connect();
+  await settle(harness);
+  expect(harness.destroyed()).toBe(1);
+  expect(harness.writes).toEqual([]);
+  expect(harness.events).toEqual(["closed"]);
 });
 
-test("bytes that are no packet end the connection", async () => {
-  const on = rig();
-  await settle(on);
-  on.connect();
-  await settle(on);
-  on.handler().data(Uint8Array.of(0x7f, 0xff, 0xff, 0xff));
-  await settle(on);
-  expect(on.destroyed()).toBe(1);
+test("an invalid length prefix closes the connection", async () => {
+  const harness = createHarness();
+  await settle(harness);
+  harness.connect();
+  await settle(harness);
+  harness.handler().data(Uint8Array.of(0x7f, 0xff, 0xff, 0xff));
+  await settle(harness);
+  expect(harness.destroyed()).toBe(1);
 });

@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  SET_WATCHES_SIZE_MAX,
+  MAX_SET_WATCHES_SIZE,
   type WatchKind,
   WatchTable,
 } from "../../../../cluster/zookeeper/client/watch-table.ts";
-import type { EventType } from "../../../../cluster/zookeeper/protocol/watch-records.ts";
+import type { EventType } from "../../../../cluster/zookeeper/protocol/records.ts";
 
 const KINDS: readonly WatchKind[] = ["data", "exist", "child", "persistent", "recursive"];
 
@@ -41,20 +41,20 @@ describe("an event", () => {
     ["nodeChildrenChanged", "/a/b", [], []],
     ["nodeCreated", "/ab", [], []],
     ["nodeCreated", "/", [], []],
-  ])("%s %s is for %j, and again for %j", (type, path, first, second) => {
+  ])("%s %s fires %j, and if repeated %j", (type, path, first, second) => {
     const { table, watchers } = tableOfAll("/a");
     const kinds = (): unknown[] => table.fire(type, path).map((watcher) => watchers.get(watcher));
     expect(kinds()).toEqual(first);
     expect(kinds()).toEqual(second);
   });
 
-  test("below a recursive watch on the root is for it", () => {
+  test("fires a recursive watch on the root", () => {
     const { table } = tableOfAll("/");
     expect(table.fire("nodeCreated", "/x/y")).toHaveLength(1);
     expect(table.fire("nodeCreated", "/")).toHaveLength(4);
   });
 
-  test("tells a listener once, by how many ways it is for it", () => {
+  test("notifies a listener once, even if several of its watches match", () => {
     const table = new WatchTable();
     const watcher = {};
     for (const kind of KINDS) table.add(kind, "/a", watcher);
@@ -62,7 +62,7 @@ describe("an event", () => {
   });
 });
 
-describe("removing", () => {
+describe("removing watches", () => {
   test.each([
     ["data", ["dataWatchRemoved", "dataWatchRemoved"], 3],
     ["children", ["childWatchRemoved"], 4],
@@ -77,14 +77,14 @@ describe("removing", () => {
       ],
       0,
     ],
-  ] as const)("%s tells %j", (type, events, left) => {
+  ] as const)("of type %s reports %j", (type, events, left) => {
     const { table } = tableOfAll("/a");
     expect(table.remove("/a", type).map((removed) => removed.type)).toEqual(events);
     expect(table.size).toBe(left);
     expect(table.remove("/a", type)).toEqual([]);
   });
 
-  test("everything tells every listener once for each path", () => {
+  test("with clear reports each listener once per path", () => {
     const table = new WatchTable();
     const watcher = {};
     table.add("data", "/a", watcher);
@@ -98,12 +98,12 @@ describe("removing", () => {
   });
 });
 
-describe("setting all again", () => {
-  test("without any needs no request", () => {
+describe("replay", () => {
+  test("returns no requests if there are no watches", () => {
     expect(new WatchTable().replay(5)).toEqual([]);
   });
 
-  test("needs one, in which each kind has its list", () => {
+  test("lists each kind of watch in its own field", () => {
     const { table } = tableOfAll("/a");
     expect(table.replay(5)).toEqual([
       {
@@ -117,7 +117,7 @@ describe("setting all again", () => {
     ]);
   });
 
-  test("names every path once, in requests that no server finds too large", () => {
+  test("lists every watch once, in requests within the size limit", () => {
     const path = fc
       .tuple(fc.nat(5000), fc.constantFrom(1, 10, 2000))
       .map(([id, size]) => `/${id}${"x".repeat(size)}`);
@@ -136,7 +136,7 @@ describe("setting all again", () => {
         for (const entries of lists) {
           const sizes = entries.flatMap(([, paths]) => paths.map((at) => 4 + at.length));
           const size = sizes.reduce((sum, one) => sum + one, 0);
-          expect(size).toBeLessThanOrEqual(SET_WATCHES_SIZE_MAX);
+          expect(size).toBeLessThanOrEqual(MAX_SET_WATCHES_SIZE);
           expect(size).toBeGreaterThan(0);
         }
       }),

@@ -1,7 +1,11 @@
-/** Every record of the client protocol, as bytes that were put together by hand from zookeeper.jute. */
+/** Golden encodings of every client protocol record, assembled by hand from zookeeper.jute. */
+
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { AssertionError } from "../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, fromHex, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
-import { type Codec, decode, encode } from "../../../../cluster/wire/codec.ts";
+import { type Codec, decode, encode, record } from "../../../../cluster/wire/codec.ts";
+import { CodecError } from "../../../../cluster/wire/codec-error.ts";
 import {
   OPERATIONS,
   type OperationName,
@@ -10,17 +14,33 @@ import {
 } from "../../../../cluster/zookeeper/client/operations.ts";
 import { type Acl, PERMS } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import {
-  errorResponse,
-  replyHeader,
-  requestHeader,
-} from "../../../../cluster/zookeeper/protocol/header-records.ts";
-import type { Stat } from "../../../../cluster/zookeeper/protocol/node-records.ts";
-import { OPCODES } from "../../../../cluster/zookeeper/protocol/op-codes.ts";
+  bool,
+  buffer,
+  int,
+  long,
+  long64,
+  nonNullUstring,
+  nullableUstring,
+  ustring,
+  vector,
+} from "../../../../cluster/zookeeper/protocol/jute.ts";
+import {
+  multiRequest,
+  multiResponse,
+} from "../../../../cluster/zookeeper/protocol/multi-records.ts";
 import {
   connectRequest,
   connectResponse,
-} from "../../../../cluster/zookeeper/protocol/session-records.ts";
-import { watcherEvent } from "../../../../cluster/zookeeper/protocol/watch-records.ts";
+  EVENT_TYPES,
+  errorResponse,
+  eventTypeOf,
+  OPCODES,
+  opName,
+  replyHeader,
+  requestHeader,
+  type Stat,
+  watcherEvent,
+} from "../../../../cluster/zookeeper/protocol/records.ts";
 
 const PATH = "00000002 2f61"; // "/a"
 const DATA = "00000003 010203";
@@ -76,7 +96,7 @@ test("headers", () => {
   check(watcherEvent, { type: 3, state: 3, path: "/a" }, ["00000003", "00000003", PATH]);
 });
 
-describe("the start of a session", () => {
+describe("connect records", () => {
   const passwd = Uint8Array.from({ length: 16 }, (_, index) => index);
   const PASSWD = "00000010 000102030405060708090a0b0c0d0e0f";
   const request = {
@@ -302,8 +322,157 @@ describe("operations", () => {
     check(codecs.response as Codec<unknown>, response, responseParts);
   });
 
-  test("are all among these examples", () => {
+  test("all have a golden encoding", () => {
     const shown = new Set<string>(GOLDENS.map(([name]) => name));
     expect(Object.keys(OPERATIONS).filter((name) => !shown.has(name))).toEqual([]);
   });
+});
+
+test("every opcode that a client can send has codecs", () => {
+  const without = Object.keys(OPCODES).filter((name) => !(name in OPERATIONS));
+  expect(without).toEqual(["notification", "deleteContainer", "createSession", "error"]);
+});
+
+test("opName names every opcode and nothing else", () => {
+  for (const [name, code] of Object.entries(OPCODES)) expect(opName(code)).toBe(name);
+  expect(opName(10)).toBeUndefined();
+  expect(opName(999)).toBeUndefined();
+});
+
+test("eventTypeOf names every event type and nothing else", () => {
+  for (const [name, type] of Object.entries(EVENT_TYPES)) expect(eventTypeOf(type)).toBe(name);
+  expect(eventTypeOf(0)).toBeUndefined();
+  expect(eventTypeOf(8)).toBeUndefined();
+});
+
+describe("Jute", () => {
+  function bytesOf(hex: string): Uint8Array {
+    return fromHex(hex.replaceAll(" ", "")) ?? EMPTY_BYTES;
+  }
+
+  describe("encodings", () => {
+    const max = Number.MAX_SAFE_INTEGER;
+    const cases: [string, Codec<unknown>, unknown, string][] = [
+      ["int", int, 0x01020304, "01020304"],
+      ["int", int, -1, "ffffffff"],
+      ["int", int, -(2 ** 31), "80000000"],
+      ["long", long, 0x1_0000_0002, "0000000100000002"],
+      ["long", long, 0x8000_0000, "0000000080000000"],
+      ["long", long, -1, "ffffffffffffffff"],
+      ["long", long, -(2 ** 32) - 2, "fffffffefffffffe"],
+      ["long", long, max, "001fffffffffffff"],
+      ["long", long, -max, "ffe0000000000001"],
+      ["long64", long64, -2n, "fffffffffffffffe"],
+      ["long64", long64, 0x0102030405060708n, "0102030405060708"],
+      ["bool", bool, true, "01"],
+      ["bool", bool, false, "00"],
+      ["buffer", buffer, utf8("ab"), "00000002 6162"],
+      ["buffer", buffer, EMPTY_BYTES, "00000000"],
+      ["buffer, null", buffer, undefined, "ffffffff"],
+      ["ustring", ustring, "/é", "00000003 2fc3a9"],
+      ["ustring, empty", ustring, "", "00000000"],
+      ["nullable, null", nullableUstring, undefined, "ffffffff"],
+      ["nullable, empty", nullableUstring, "", "00000000"],
+      ["nullable", nullableUstring, "x", "00000001 78"],
+      ["non-null, empty", nonNullUstring, "", "00000000"],
+      ["present", nonNullUstring, "x", "00000001 78"],
+      ["vector", vector(int), [1, 2], "00000002 00000001 00000002"],
+      ["vector, empty", vector(ustring), [], "00000000"],
+    ];
+    test.each(cases)("%s %s %s", (_type, codec, value, hex) => {
+      expect(toHex(encode(codec, value))).toBe(hex.replaceAll(" ", ""));
+      expect(decode(codec, bytesOf(hex))).toEqual(value);
+    });
+
+    test("every safe integer round-trips", () => {
+      fc.assert(fc.property(fc.maxSafeInteger(), (n) => decode(long, encode(long, n)) === n));
+    });
+
+    test("every string round-trips", () => {
+      const text = fc.string({ unit: "binary", maxLength: 60 });
+      fc.assert(fc.property(text, (value) => decode(ustring, encode(ustring, value)) === value));
+    });
+
+    test("encoding an unsafe integer fails an assertion", () => {
+      expect(() => encode(long, 2 ** 53)).toThrow(AssertionError);
+      expect(() => encode(long, 0.5)).toThrow(AssertionError);
+    });
+  });
+
+  describe("lenient decoding", () => {
+    const cases: [string, Codec<unknown>, string, unknown][] = [
+      ["a long above the safe integers", long, "0020000000000000", Number.MAX_SAFE_INTEGER],
+      ["the greatest long", long, "7fffffffffffffff", Number.MAX_SAFE_INTEGER],
+      ["the least long", long, "8000000000000000", Number.MIN_SAFE_INTEGER],
+      ["a boolean other than 0 or 1", bool, "7f", true],
+      ["a null text", ustring, "ffffffff", ""],
+      ["invalid UTF-8", ustring, "00000003 61ff62", "a\ufffdb"],
+      [
+        "a long string of invalid UTF-8",
+        ustring,
+        `0000001e ${"ff".repeat(30)}`,
+        "\ufffd".repeat(30),
+      ],
+      ["a byte order mark", ustring, "00000004 efbbbf61", "\ufeffa"],
+      ["a null vector", vector(int), "ffffffff", []],
+    ];
+    test.each(cases)("%s is read as ZooKeeper reads it", (_what, codec, hex, value) => {
+      expect(decode(codec, bytesOf(hex))).toEqual(value);
+    });
+  });
+
+  describe("malformed input", () => {
+    const cases: [string, Codec<unknown>, string, string, string, number][] = [
+      ["a size below -1", buffer, "fffffffe", "OUT_OF_RANGE", "", 0],
+      ["a null where it is not allowed", nonNullUstring, "ffffffff", "OUT_OF_RANGE", "", 0],
+      ["a null list", vector(int, { nonNull: true }), "ffffffff", "OUT_OF_RANGE", "", 0],
+      ["a string longer than the input", ustring, "00000002 61", "TRUNCATED", "", 4],
+      ["the greatest size", ustring, "7fffffff 61", "TRUNCATED", "", 4],
+      ["a count beyond the input", vector(int), "00000003 0000000100000002", "TRUNCATED", "", 0],
+      ["the greatest count", vector(record({})), "7fffffff", "TOO_LARGE", "", 0],
+      ["more than allowed", vector(bool, { max: 1 }), "00000002 0101", "TOO_LARGE", "", 0],
+      ["a bad element", vector(buffer), "00000002 00000000 fffffffe", "OUT_OF_RANGE", "[1]", 8],
+    ];
+    test.each(cases)("%s", (_what, codec, hex, code, path, offset) => {
+      const attempt = (): unknown => decode(codec, bytesOf(hex));
+      expect(attempt).toThrow(CodecError);
+      expect(attempt).toThrow(expect.objectContaining({ code, path, offset }));
+    });
+  });
+});
+
+describe("malformed multi requests", () => {
+  const cases: [string, string, string, string][] = [
+    ["no terminator", "", "TRUNCATED", "[0].type"],
+    ["an operation without a body", `00000002 00 ffffffff`, "TRUNCATED", "[0].delete.path"],
+    ["an unknown operation", `00000063 00 ffffffff ${END}`, "UNKNOWN_TYPE", "[0]"],
+    ["an error among the requests", `ffffffff 00 ffffffff ${END}`, "UNKNOWN_TYPE", "[0]"],
+    ["trailing bytes", `${END} 00`, "TRAILING", ""],
+    [
+      "a truncated second operation",
+      "00000002 00 ffffffff 00000001 2f ffffffff 0000000d 00",
+      "TRUNCATED",
+      "[1].err",
+    ],
+  ];
+  test.each(cases)("%s", (_what, hex, code, path) => {
+    const bytes = fromHex(hex.replaceAll(" ", "")) ?? EMPTY_BYTES;
+    const attempt = (): unknown => decode(multiRequest, bytes);
+    expect(attempt).toThrow(CodecError);
+    expect(attempt).toThrow(expect.objectContaining({ code, path }));
+  });
+});
+
+test("a multi of 5,000 operations round-trips", () => {
+  const parts = Array.from({ length: 5000 }, (_, version) => ({
+    type: "check" as const,
+    path: "/a",
+    version,
+  }));
+  expect(decode(multiRequest, encode(multiRequest, parts))).toEqual(parts);
+});
+
+test("an error result takes its code from the body, not the header", () => {
+  const bytes = fromHex(`ffffffff00ffffff99ffffff9b${END.replaceAll(" ", "")}`) ?? EMPTY_BYTES;
+  expect(decode(multiResponse, bytes)).toEqual([{ type: "error", err: -101 }]);
 });

@@ -1,31 +1,36 @@
-/** The recipes on a real server of Apache ZooKeeper. */
+/** Tests the recipes against a real Apache ZooKeeper server. */
+
 import { randomBytes, randomUUID } from "node:crypto";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { textOf, utf8 } from "../../../../cluster/base/bytes.ts";
+import { decodeUtf8, utf8 } from "../../../../cluster/base/bytes.ts";
 import { tcpNetwork } from "../../../../cluster/net/tcp.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
-import { enterBarrier, leaveBarrier } from "../../../../cluster/zookeeper/recipe/barrier.ts";
 import {
   currentLeader,
   LeaderElection,
 } from "../../../../cluster/zookeeper/recipe/leader-election.ts";
-import { acquireLock } from "../../../../cluster/zookeeper/recipe/lock.ts";
 import { MemberList, Registration } from "../../../../cluster/zookeeper/recipe/service-registry.ts";
-import { WatchedValue } from "../../../../cluster/zookeeper/recipe/watched-value.ts";
-import { APACHE_ZOOKEEPER, ApacheZooKeeper } from "../../../support/apache-zookeeper.ts";
+import { Ensemble } from "../../../support/cluster/ensemble.ts";
+import {
+  APACHE,
+  APACHE_TOOL,
+  SHORT_SESSION_SETTINGS,
+} from "../../../support/cluster/server-kind.ts";
 import { GatedNetwork } from "../../../support/gated-network.ts";
 import { interopTool } from "../../../support/interop.ts";
+import { acquireLock } from "./lock.ts";
+import { WatchedValue } from "./watched-value.ts";
 
-interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
-  let server: ApacheZooKeeper;
+interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
+  let server: Ensemble;
   const clients: ZooKeeperClient[] = [];
   beforeAll(async () => {
-    server = await ApacheZooKeeper.start(1);
+    server = await Ensemble.start({ kind: APACHE, size: 1, settings: SHORT_SESSION_SETTINGS });
   }, 90_000);
   afterAll(async () => {
     await Promise.all(clients.map((client) => client.close()));
-    await server?.stop();
+    await server?.close();
   }, 30_000);
 
   function newClient(network = tcpNetwork, sessionTimeoutMs = 10_000): ZooKeeperClient {
@@ -41,7 +46,7 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
     return client;
   }
 
-  test("leadership goes to the next when the leader is cut off until its session expires", async () => {
+  test("leadership passes on when a partitioned leader's session expires", async () => {
     const gate = new GatedNetwork(tcpNetwork);
     const roles: string[] = [];
     const waits: { wanted: string; resolve: () => void }[] = [];
@@ -50,7 +55,7 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
         if (roles.includes(wanted)) resolve();
         else waits.push({ wanted, resolve });
       });
-    const stand = (name: string, client: ZooKeeperClient): LeaderElection =>
+    const addCandidate = (name: string, client: ZooKeeperClient): LeaderElection =>
       new LeaderElection({
         client,
         path: "/app/election",
@@ -62,22 +67,22 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
         },
       });
     const observer = newClient();
-    stand("a", newClient(gate, 2000));
+    addCandidate("a", newClient(gate, 2000));
     await until("a leading");
-    const second = stand("b", newClient());
+    const second = addCandidate("b", newClient());
     const leader = await currentLeader(observer, "/app/election");
-    expect(textOf(leader?.address ?? utf8(""))).toBe("a");
+    expect(decodeUtf8(leader?.address ?? utf8(""))).toBe("a");
     gate.close();
-    await until("a doubtful");
+    await until("a suspended");
     await until("b leading");
-    expect(roles).toEqual(["a leading", "a doubtful", "b leading"]);
+    expect(roles).toEqual(["a leading", "a suspended", "b leading"]);
     gate.open();
     await until("a waiting");
     await second.stop();
     await until("a leading");
   });
 
-  test("a lock is held by one at a time", async () => {
+  test("a lock is exclusive", async () => {
     let holders = 0;
     let uses = 0;
     const use = async (): Promise<void> => {
@@ -96,9 +101,9 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
     expect(uses).toBe(20);
   });
 
-  test("a registry lists its members, and a barrier waits for them", async () => {
+  test("a registry lists its members", async () => {
     const seen: string[] = [];
-    let look = (): void => {};
+    let check = (): void => {};
     const failed = (error: unknown): void => {
       throw error;
     };
@@ -106,17 +111,17 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
       client: newClient(),
       path: "/app/members",
       onChange: (members) => {
-        seen.push([...members].map(([name, data]) => `${name}=${textOf(data)}`).join(" "));
-        look();
+        seen.push([...members].map(([name, data]) => `${name}=${decodeUtf8(data)}`).join(" "));
+        check();
       },
       onFailure: failed,
     });
     const shows = (text: string): Promise<void> =>
       new Promise((resolve) => {
-        look = () => {
+        check = () => {
           if (seen.at(-1) === text) resolve();
         };
-        look();
+        check();
       });
     const members = ["a", "b", "c"].map((name) => ({ name, client: newClient() }));
     const registrations = members.map(
@@ -132,25 +137,22 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
     await shows("a=1 b=1 c=1");
     registrations[1]?.update(utf8("2"));
     await shows("a=1 b=2 c=1");
-    const path = "/app/barrier";
-    await Promise.all(members.map((member) => enterBarrier({ ...member, path, size: 3 })));
-    await Promise.all(members.map((member) => leaveBarrier({ ...member, path })));
     await registrations[0]?.stop();
     await shows("b=2 c=1");
     await Promise.all(registrations.map((registration) => registration.stop()));
     await list.stop();
   });
 
-  test("a value is told as it changes", async () => {
+  test("a watched value reports each change", async () => {
     const writer = newClient();
     const seen: string[] = [];
-    let look = (): void => {};
+    let check = (): void => {};
     const value = new WatchedValue({
       client: newClient(),
       path: "/value",
       onChange: (now) => {
-        seen.push(now === undefined ? "none" : textOf(now.data));
-        look();
+        seen.push(now === undefined ? "none" : decodeUtf8(now.data));
+        check();
       },
       onFailure: (error) => {
         throw error;
@@ -158,10 +160,10 @@ interopTool(APACHE_ZOOKEEPER)("with Apache ZooKeeper", () => {
     });
     const shows = (text: string): Promise<void> =>
       new Promise((resolve) => {
-        look = () => {
+        check = () => {
           if (seen.at(-1) === text) resolve();
         };
-        look();
+        check();
       });
     await shows("none");
     await writer.create("/value", utf8("1"));

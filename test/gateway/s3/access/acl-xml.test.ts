@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { aclOf, cannedAcl, grantTo, privateAcl } from "../../../../gateway/s3/access/acl.ts";
+import { cannedAcl, createAcl, grantTo, privateAcl } from "../../../../gateway/s3/access/acl.ts";
 import { aclXml, readAcl } from "../../../../gateway/s3/access/acl-xml.ts";
 import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
 import { accounts, codeOf } from "./fixture.ts";
 
 const XSI = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"';
 
-test("an ACL is written as S3 writes it, and read back", () => {
+test("writes an ACL as S3 does and parses it back", () => {
   const acl = cannedAcl("public-read", { owner: "bob-id", bucketOwner: "bob-id" });
   const text = writeXml(aclXml(acl ?? privateAcl(""), accounts));
   expect(text.split("\n").at(-1)).toBe(
@@ -34,10 +34,10 @@ function grant(type: string, who: string, permission = "READ"): string {
   return `<Grant>${grantee}<Permission>${permission}</Permission></Grant>`;
 }
 
-test("grants by e-mail address are kept by id, and there may be none", () => {
+test("resolves email grantees to IDs and accepts an empty grant list", () => {
   const email = "<EmailAddress>CAROL@example.com</EmailAddress>";
   const acl = readAcl(documentOf(grant("AmazonCustomerByEmail", email), ""), "bob-id", accounts);
-  expect(acl).toEqual(aclOf("bob-id", [grantTo("acme$carol", "READ")]));
+  expect(acl).toEqual(createAcl("bob-id", [grantTo("acme$carol", "READ")]));
   expect(readAcl(documentOf(""), "bob-id", accounts).grants).toEqual([]);
 });
 

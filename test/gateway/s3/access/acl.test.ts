@@ -3,44 +3,50 @@ import { expect, test } from "vitest";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import {
   type Acl,
-  aclOf,
   aclRecord,
   cannedAcl,
+  createAcl,
+  createCheckedAcl,
+  emailGrantee,
   GROUP_URIS,
   type Grant,
   type Group,
   grantTo,
+  groupGrantee,
   isGranted,
   isPublicAcl,
+  MAX_GRANTS,
   PERMISSIONS,
   privateAcl,
+  userGrantee,
 } from "../../../../gateway/s3/access/acl.ts";
+import { accounts } from "./fixture.ts";
 
 function canned(name: string, owner = "bob"): Acl {
-  return cannedAcl(name, { owner, bucketOwner: "alice" }) ?? privateAcl("nobody");
+  return cannedAcl(name, { owner, bucketOwner: "alice" }) ?? privateAcl("unknown");
 }
 
-const shown = ({ grants }: Acl) =>
+const grantPairs = ({ grants }: Acl) =>
   grants.map(({ grantee, permission }) => [
     grantee.type === "group" ? grantee.group : grantee.id,
     permission,
   ]);
 
-const OWNERS = ["bob", "FULL_CONTROL"];
+const OWNER_GRANT = ["bob", "FULL_CONTROL"];
 
 test.each([
-  ["private", [OWNERS]],
-  ["public-read", [["AllUsers", "READ"], OWNERS]],
-  ["public-read-write", [["AllUsers", "READ"], ["AllUsers", "WRITE"], OWNERS]],
-  ["authenticated-read", [["AuthenticatedUsers", "READ"], OWNERS]],
-  ["bucket-owner-read", [OWNERS, ["alice", "READ"]]],
-  ["bucket-owner-full-control", [OWNERS, ["alice", "FULL_CONTROL"]]],
-  ["log-delivery-write", [["LogDelivery", "WRITE"], ["LogDelivery", "READ_ACP"], OWNERS]],
+  ["private", [OWNER_GRANT]],
+  ["public-read", [["AllUsers", "READ"], OWNER_GRANT]],
+  ["public-read-write", [["AllUsers", "READ"], ["AllUsers", "WRITE"], OWNER_GRANT]],
+  ["authenticated-read", [["AuthenticatedUsers", "READ"], OWNER_GRANT]],
+  ["bucket-owner-read", [OWNER_GRANT, ["alice", "READ"]]],
+  ["bucket-owner-full-control", [OWNER_GRANT, ["alice", "FULL_CONTROL"]]],
+  ["log-delivery-write", [["LogDelivery", "WRITE"], ["LogDelivery", "READ_ACP"], OWNER_GRANT]],
 ])("%s grants %j", (name, grants) => {
-  expect(shown(canned(name))).toEqual(grants);
+  expect(grantPairs(canned(name))).toEqual(grants);
 });
 
-test("the owner of the bucket needs no second grant", () => {
+test("does not grant twice to an owner who also owns the bucket", () => {
   expect(canned("bucket-owner-read", "alice")).toEqual(privateAcl("alice"));
   expect(cannedAcl("toString", { owner: "bob", bucketOwner: "alice" })).toBeUndefined();
 });
@@ -54,22 +60,22 @@ test.each([
   ["log-delivery-write", "WRITE", "carol", false],
   ["bucket-owner-full-control", "READ_ACP", "alice", true],
   ["bucket-owner-read", "READ_ACP", "alice", false],
-] as const)("%s lets %s by %s: %s", (name, permission, requesterId, expected) => {
+] as const)("%s grants %s to %s: %s", (name, permission, requesterId, expected) => {
   expect(isGranted(canned(name), { permission, requesterId, ignoresPublic: false })).toBe(expected);
 });
 
-test("grants to everybody can be ignored", () => {
+test("can ignore public grants", () => {
   const check = { permission: "READ", requesterId: "carol", ignoresPublic: true } as const;
   expect(isGranted(canned("public-read"), check)).toBe(false);
   expect(isGranted(canned("private", "carol"), check)).toBe(true);
 });
 
-test("everybody with a key is as public as everybody", () => {
+test("treats authenticated-read as public", () => {
   const names = ["public-read", "authenticated-read", "log-delivery-write", "private"];
   expect(names.map((name) => isPublicAcl(canned(name)))).toEqual([true, true, false, false]);
 });
 
-test("an ACL is stored whole, and a private one in little", () => {
+test("round-trips ACLs through the codec and stores a private one compactly", () => {
   const ids = fc.constantFrom("alice", "bob");
   const groups = fc.constantFrom(...(Object.keys(GROUP_URIS) as Group[]));
   const grant: fc.Arbitrary<Grant> = fc.record({
@@ -81,13 +87,25 @@ test("an ACL is stored whole, and a private one in little", () => {
   });
   fc.assert(
     fc.property(ids, fc.array(grant, { maxLength: 3 }), (owner, grants) => {
-      const acl = aclOf(owner, grants);
+      const acl = createAcl(owner, grants);
       expect(decode(aclRecord, encode(aclRecord, acl))).toEqual(acl);
     }),
   );
   expect(encode(aclRecord, privateAcl("alice")).byteLength).toBe(4 + 5 + 1);
-  // Who may no longer do anything is not the owner of a private one.
-  const empty = aclOf("alice", []);
+  // An ACL without grants must not be confused with a private ACL.
+  const empty = createAcl("alice", []);
   expect(decode(aclRecord, encode(aclRecord, empty))).toEqual(empty);
   expect(grantTo("alice", "READ").permission).toBe("READ");
+});
+
+test("resolves grantees to a user ID or a group", () => {
+  expect(userGrantee("bob-id", accounts)).toEqual({ type: "user", id: "bob-id" });
+  expect(emailGrantee("BOB@example.com", accounts)).toEqual({ type: "user", id: "bob-id" });
+  expect(groupGrantee(GROUP_URIS.LogDelivery)).toEqual({ type: "group", group: "LogDelivery" });
+});
+
+test("limits the number of grants", () => {
+  const grants = new Array(MAX_GRANTS).fill(grantTo("bob-id", "READ"));
+  expect(createCheckedAcl("bob-id", grants).grants).toHaveLength(MAX_GRANTS);
+  expect(() => createCheckedAcl("bob-id", [...grants, ...grants])).toThrow("at most");
 });

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { conditionKey } from "../../../../gateway/s3/access/condition-keys.ts";
-import { ALICE, CAROL, factsOf, NOW_MS, requestOf } from "./fixture.ts";
+import { ALICE, CAROL, conditionContext, NOW_MS, requestContext } from "./fixture.ts";
 
-const REQUEST = requestOf({
+const REQUEST = requestContext({
   headers: {
     referer: "https://example.com/",
     "x-amz-acl": "private",
@@ -39,14 +39,14 @@ test.each([
 });
 
 test.each(["s3:prefx", "aws:Referer/x", "s3:x-amz-foo", "aws:x-amz-acl", "toString", ""])(
-  "there is no key %j",
+  "%j is not a condition key",
   (name) => {
     expect(conditionKey(name)).toBeUndefined();
   },
 );
 
-test("tags of a body count before those of a header", () => {
-  const facts = factsOf(
+test("tags in the body take precedence over the header", () => {
+  const facts = conditionContext(
     { headers: { "x-amz-tagging": "a=1" }, tags: new Map([["b", "2"]]) },
     ALICE,
   );

@@ -1,13 +1,23 @@
 import { describe, expect, test } from "vitest";
-import { parseConditions } from "../../../../gateway/s3/access/condition.ts";
-import type { RequestFacts } from "../../../../gateway/s3/access/condition-keys.ts";
-import { factsOf, variable } from "./fixture.ts";
+import {
+  isBroad,
+  isInRange,
+  parseConditions,
+  parseIpRange,
+} from "../../../../gateway/s3/access/condition.ts";
+import type { RequestContext } from "../../../../gateway/s3/access/condition-keys.ts";
+import { conditionContext, variable } from "./fixture.ts";
 
 const DIALECT = { hasVariables: true };
 
-function holds(operator: string, key: string, value: unknown, request: Partial<RequestFacts> = {}) {
+function holds(
+  operator: string,
+  key: string,
+  value: unknown,
+  request: Partial<RequestContext> = {},
+) {
   const conditions = parseConditions({ [operator]: { [key]: value } }, DIALECT);
-  return conditions.every((condition) => condition.holds(factsOf(request)));
+  return conditions.every((condition) => condition.holds(conditionContext(request)));
 }
 
 const PREFIX = {
@@ -51,11 +61,11 @@ test.each([
   ["ForAllValues:StringLike", "x", true],
   ["ForAnyValue:StringNotLike", "x", false],
   ["Null", "true", true],
-])("without a value %s %s: %s", (operator, value, expected) => {
+])("%s %s on an absent key: %s", (operator, value, expected) => {
   expect(holds(operator, "aws:Referer", value)).toBe(expected);
 });
 
-describe("of several tags", () => {
+describe("multivalued keys", () => {
   const tagged = {
     tags: new Map([
       ["owner", "x"],
@@ -74,22 +84,22 @@ describe("of several tags", () => {
 });
 
 test.each([
-  ["StringAlmost", "s3:prefix", "x", "operator StringAlmost is not known"],
-  ["toString", "s3:prefix", "x", "operator toString is not known"],
-  ["NullIfExists", "s3:prefix", "true", "operator NullIfExists is not known"],
-  ["StringEquals", "s3:prefx", "x", "condition key s3:prefx is not known"],
-  ["IpAddress", "aws:SourceIp", "10.0.0.0/40", 'cannot compare with "10.0.0.0/40"'],
-  ["NumericEquals", "s3:max-keys", "many", 'cannot compare with "many"'],
-  ["DateEquals", "aws:CurrentTime", "soon", 'cannot compare with "soon"'],
-  ["Bool", "aws:SecureTransport", "yes", 'cannot compare with "yes"'],
+  ["StringAlmost", "s3:prefix", "x", "Invalid Condition type: StringAlmost"],
+  ["toString", "s3:prefix", "x", "Invalid Condition type: toString"],
+  ["NullIfExists", "s3:prefix", "true", "Invalid Condition type: NullIfExists"],
+  ["StringEquals", "s3:prefx", "x", "invalid condition key: s3:prefx"],
+  ["IpAddress", "aws:SourceIp", "10.0.0.0/40", '"10.0.0.0/40" is not a valid value'],
+  ["NumericEquals", "s3:max-keys", "many", '"many" is not a valid value'],
+  ["DateEquals", "aws:CurrentTime", "soon", '"soon" is not a valid value'],
+  ["Bool", "aws:SecureTransport", "yes", '"yes" is not a valid value'],
   ["Null", "s3:prefix", "maybe", "either true or false"],
-  ["StringEquals", "s3:prefix", [], "must be compared with"],
-  ["StringEquals", "s3:prefix", { a: 1 }, "must be compared with"],
-])("%s %s %j is refused", (operator, key, value, reason) => {
+  ["StringEquals", "s3:prefix", [], "must be a string, number or boolean"],
+  ["StringEquals", "s3:prefix", { a: 1 }, "must be a string, number or boolean"],
+])("rejects %s %s %j", (operator, key, value, reason) => {
   expect(() => holds(operator, key, value)).toThrow(reason);
 });
 
-test("what would take long to compare is refused", () => {
+test("denies a request whose value is too long to compare", () => {
   const request = { headers: { referer: "a".repeat(2049) } };
   expect(() => holds("StringNotLike", "aws:Referer", "b", request)).toThrow("too long");
 });
@@ -103,7 +113,55 @@ test.each([
   ["StringLike", "aws:SourceVpc", "vpc-*", false],
   ["StringEquals", "aws:userid", variable("aws:userid"), false],
   ["StringLike", "aws:Referer", "https://example.com/", false],
-])("few pass %s %s %j: %s", (operator, key, value, expected) => {
+])("%s %s %j makes a statement non-public: %s", (operator, key, value, expected) => {
   const [condition] = parseConditions({ [operator]: { [key]: value } }, DIALECT);
   expect(condition?.isNarrow).toBe(expected);
+});
+
+test.each([
+  ["203.0.113.0/24", "203.0.113.255", true],
+  ["203.0.113.0/24", "203.0.114.0", false],
+  ["203.0.113.9", "203.0.113.9", true],
+  ["203.0.113.9/31", "203.0.113.8", true],
+  ["0.0.0.0/0", "203.0.113.9", true],
+  ["0.0.0.0/0", "2001:db8::1", false],
+  // A dual-stack socket reports IPv4 addresses in this form.
+  ["203.0.113.0/24", "::ffff:203.0.113.7", true],
+  ["2001:db8::/32", "2001:db8:ffff::1", true],
+  ["2001:db8::/33", "2001:db8:ffff::1", false],
+  ["fe80::/10", "fe80::1%eth0", true],
+  ["::1", "0:0:0:0:0:0:0:1", true],
+  ["10.0.0.0/8", "nonsense", false],
+])("%s contains %s: %s", (text, address, expected) => {
+  const range = parseIpRange(text);
+  expect(range && isInRange(address, range)).toBe(expected);
+});
+
+test.each([
+  "",
+  "10.0.0",
+  "10.0.0.256",
+  "10.0.0.0/33",
+  "10.0.0.0/",
+  "10.0.0.0/8/8",
+  "1:2:3",
+  "1::2::3",
+  "1:2:3:4:5:6:7:8:9",
+  "1:2:3:4:5:6:7::8",
+  "::/129",
+  "12345::",
+])("rejects the IP range %j", (text) => {
+  expect(parseIpRange(text)).toBeUndefined();
+});
+
+test.each([
+  ["0.0.0.0/0", true],
+  ["8.0.0.0/7", true],
+  ["10.0.0.0/8", false],
+  ["::/0", true],
+  ["2001:db8::/31", true],
+  ["2001:db8::/32", false],
+])("%s counts as public: %s", (text, expected) => {
+  const range = parseIpRange(text);
+  expect(range && isBroad(range)).toBe(expected);
 });

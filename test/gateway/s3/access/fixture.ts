@@ -1,11 +1,12 @@
-/** Two users, a third one of a tenant, and a request that says nothing in particular. */
+/** Users and a default request for the access control tests. Carol belongs to a tenant. */
+
+import type { Accounts } from "../../../../gateway/s3/access/acl.ts";
 import type {
-  ConditionFacts,
+  ConditionContext,
+  RequestContext,
   Requester,
-  RequestFacts,
 } from "../../../../gateway/s3/access/condition-keys.ts";
-import type { Accounts } from "../../../../gateway/s3/access/grantee.ts";
-import { S3Error } from "../../../../gateway/s3/protocol/s3-error.ts";
+import { S3Error } from "../../../../gateway/s3/s3-error.ts";
 
 export const ALICE: Requester = { id: "alice-id", name: "alice", tenant: "" };
 export const BOB: Requester = { id: "bob-id", name: "bob", tenant: "" };
@@ -20,7 +21,7 @@ export const accounts: Accounts = {
 
 export const NOW_MS = 1_800_000_000_000; // 15 January 2027, 08:00 UTC
 
-export function requestOf(given: Partial<RequestFacts> = {}): RequestFacts {
+export function requestContext(overrides: Partial<RequestContext> = {}): RequestContext {
   return {
     headers: {},
     query: new Map(),
@@ -28,15 +29,18 @@ export function requestOf(given: Partial<RequestFacts> = {}): RequestFacts {
     isSecure: false,
     nowMs: NOW_MS,
     signature: { scheme: "v4", via: "header", signedMs: NOW_MS - 1000 },
-    ...given,
+    ...overrides,
   };
 }
 
-export function factsOf(request: Partial<RequestFacts> = {}, requester = BOB): ConditionFacts {
-  return { requester, request: requestOf(request) };
+export function conditionContext(
+  request: Partial<RequestContext> = {},
+  requester = BOB,
+): ConditionContext {
+  return { requester, request: requestContext(request) };
 }
 
-/** As policies write it. */
+/** Formats a policy variable. */
 export function variable(name: string): string {
   return `$\{${name}}`;
 }

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import {
-  POLICY_SIZE_MAX,
+  asStrings,
+  MAX_POLICY_BYTES,
   readPolicyJson,
-  textsIn,
 } from "../../../../gateway/s3/access/policy-json.ts";
 import { codeOf } from "./fixture.ts";
 
-test("a name that would push out another one is refused, however it is written", () => {
+test("rejects duplicate keys, even if they are escaped differently", () => {
   const conditions = (first: string, second: string) =>
     `{"Condition": {"${first}": {"a": "{\\"x"}, "${second}": {"a": "2"}}}`;
   expect(codeOf(() => readPolicyJson(conditions("Bool", "Null")))).toBe("none");
@@ -15,15 +15,17 @@ test("a name that would push out another one is refused, however it is written",
 });
 
 test.each([
-  ["no JSON", "{"],
-  ["no object", "[]"],
-  ["too long", `{"Id": "${"a".repeat(POLICY_SIZE_MAX)}"}`],
-])("a policy is refused that is %s", (_, text) => {
+  ["not JSON", "{"],
+  ["not an object", "[]"],
+  ["too long", `{"Id": "${"a".repeat(MAX_POLICY_BYTES)}"}`],
+])("rejects a policy that is %s", (_, text) => {
   expect(codeOf(() => readPolicyJson(text))).toBe("MalformedPolicy");
 });
 
-test("one text stands for a list of it", () => {
-  expect(textsIn("a", "Action")).toEqual(["a"]);
-  expect(() => textsIn(["a", 1], "Action")).toThrow("Action must be a text or a list of texts");
-  expect(() => textsIn([], "Action")).toThrow();
+test("accepts a single string in place of a list", () => {
+  expect(asStrings("a", "Action")).toEqual(["a"]);
+  expect(() => asStrings(["a", 1], "Action")).toThrow(
+    "Action must be a string or a list of strings",
+  );
+  expect(() => asStrings([], "Action")).toThrow();
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { matchesText, parsePolicyText } from "../../../../gateway/s3/access/policy-text.ts";
-import { factsOf, variable } from "./fixture.ts";
+import { conditionContext, variable } from "./fixture.ts";
 
 const WITH_ALL = { hasWildcards: true, hasVariables: true };
 
@@ -12,20 +12,20 @@ test.each([
   [`a${variable("*")}b${variable("?")}${variable("$")}`, "a*b?$", true],
   [`a${variable("*")}b${variable("?")}${variable("$")}`, "axb?$", false],
 ])("%s matches %s: %s", (text, actual, expected) => {
-  expect(matchesText(parsePolicyText(text, WITH_ALL), actual, factsOf())).toBe(expected);
+  expect(matchesText(parsePolicyText(text, WITH_ALL), actual, conditionContext())).toBe(expected);
 });
 
-test("what a client says in a variable is no wildcard", () => {
+test("does not interpret wildcards in the value of a variable", () => {
   const text = parsePolicyText(variable("s3:prefix"), WITH_ALL);
-  const facts = factsOf({ query: new Map([["prefix", "*"]]) });
+  const facts = conditionContext({ query: new Map([["prefix", "*"]]) });
   expect(matchesText(text, "secret", facts)).toBe(false);
   expect(matchesText(text, "*", facts)).toBe(true);
 });
 
-test("a variable that does not exist is refused, but in old policies it is text", () => {
+test("rejects unknown variables, which are literal text in 2008 policies", () => {
   expect(() => parsePolicyText(variable("aws:user"), WITH_ALL)).toThrow(
-    `${variable("aws:user")} is not known`,
+    `Invalid policy variable: ${variable("aws:user")}`,
   );
   const old = parsePolicyText(variable("aws:user"), { hasWildcards: true, hasVariables: false });
-  expect(matchesText(old, variable("aws:user"), factsOf())).toBe(true);
+  expect(matchesText(old, variable("aws:user"), conditionContext())).toBe(true);
 });

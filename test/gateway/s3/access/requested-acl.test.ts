@@ -1,52 +1,53 @@
 import { describe, expect, test } from "vitest";
-import { cannedAcl, privateAcl } from "../../../../gateway/s3/access/acl.ts";
-import type { BucketFacts } from "../../../../gateway/s3/access/authorize.ts";
-import type { Ownership } from "../../../../gateway/s3/access/ownership.ts";
+import { cannedAcl, GROUP_URIS, privateAcl } from "../../../../gateway/s3/access/acl.ts";
+import type { BucketAccessSettings } from "../../../../gateway/s3/access/authorize.ts";
+import type { Ownership } from "../../../../gateway/s3/access/bucket-controls.ts";
 import { parseBucketPolicy } from "../../../../gateway/s3/access/policy.ts";
 import {
-  changedAcl,
+  aclFromHeaders,
   checkPolicyNotBlocked,
   newBucketAcl,
   newObjectAcl,
+  resolveAclUpdate,
 } from "../../../../gateway/s3/access/requested-acl.ts";
 import { ALICE, accounts, BOB, codeOf } from "./fixture.ts";
 
-const BUCKET: BucketFacts = { name: "photos", acl: privateAcl(ALICE.id) };
-const HANDED_OVER = "bucket-owner-full-control";
+const BUCKET: BucketAccessSettings = { name: "photos", acl: privateAcl(ALICE.id) };
+const FULL_CONTROL = "bucket-owner-full-control";
 
-function asked(canned: string | undefined) {
+function aclRequest(canned: string | undefined) {
   return { headers: canned === undefined ? {} : { "x-amz-acl": canned }, accounts };
 }
 
-function newObject(canned: string | undefined, bucket: BucketFacts, writerId?: string) {
-  return newObjectAcl({ ...asked(canned), bucket, writerId });
+function newObject(canned: string | undefined, bucket: BucketAccessSettings, writerId?: string) {
+  return newObjectAcl({ ...aclRequest(canned), bucket, writerId });
 }
 
 describe("Bob writes into Alice's bucket", () => {
   test.each<readonly [Ownership | undefined, string | undefined, string]>([
     [undefined, undefined, BOB.id],
-    [undefined, HANDED_OVER, BOB.id],
-    ["ObjectWriter", HANDED_OVER, BOB.id],
+    [undefined, FULL_CONTROL, BOB.id],
+    ["ObjectWriter", FULL_CONTROL, BOB.id],
     ["BucketOwnerPreferred", undefined, BOB.id],
     ["BucketOwnerPreferred", "private", BOB.id],
-    ["BucketOwnerPreferred", HANDED_OVER, ALICE.id],
+    ["BucketOwnerPreferred", FULL_CONTROL, ALICE.id],
     ["BucketOwnerEnforced", undefined, ALICE.id],
-    ["BucketOwnerEnforced", HANDED_OVER, ALICE.id],
+    ["BucketOwnerEnforced", FULL_CONTROL, ALICE.id],
     ["BucketOwnerEnforced", "private", "AccessControlListNotSupported"],
-  ])("with %s and the ACL %s: the object is %s's", (ownership, canned, expected) => {
+  ])("ownership %s with ACL %s results in %s", (ownership, canned, expected) => {
     const write = () => newObject(canned, { ...BUCKET, ownership }, BOB.id);
     const code = codeOf(write);
     expect(code === "none" ? write().owner : code).toBe(expected);
   });
 });
 
-test("what nobody wrote is the bucket owner's", () => {
+test("the bucket owner owns objects written anonymously", () => {
   expect(newObject(undefined, BUCKET)).toEqual(privateAcl(ALICE.id));
   const open = cannedAcl("public-read", { owner: ALICE.id, bucketOwner: ALICE.id });
   expect(newObject("public-read", BUCKET)).toEqual(open);
 });
 
-describe("where public access is blocked", () => {
+describe("with public access blocked", () => {
   const publicAccessBlock = {
     blockPublicAcls: true,
     ignorePublicAcls: false,
@@ -55,16 +56,13 @@ describe("where public access is blocked", () => {
   };
   const bucket = { ...BUCKET, publicAccessBlock };
 
-  test.each(["public-read", "public-read-write", "authenticated-read"])(
-    "%s is refused",
-    (canned) => {
-      const change = { ...asked(canned), bucket, current: bucket.acl, body: "" };
-      expect(codeOf(() => newObject(canned, bucket, ALICE.id))).toBe("AccessDenied");
-      expect(codeOf(() => changedAcl(change))).toBe("AccessDenied");
-    },
-  );
+  test.each(["public-read", "public-read-write", "authenticated-read"])("rejects %s", (canned) => {
+    const change = { ...aclRequest(canned), bucket, current: bucket.acl, body: "" };
+    expect(codeOf(() => newObject(canned, bucket, ALICE.id))).toBe("AccessDenied");
+    expect(codeOf(() => resolveAclUpdate(change))).toBe("AccessDenied");
+  });
 
-  test("a policy is refused that lets everybody in", () => {
+  test("rejects a public policy", () => {
     const allowing = (principal: object) => {
       const Resource = "arn:aws:s3:::photos/*";
       const Statement = { Effect: "Allow", Principal: principal, Action: "s3:GetObject", Resource };
@@ -78,24 +76,28 @@ describe("where public access is blocked", () => {
   });
 });
 
-describe("an ACL changes", () => {
-  const change = (canned: string | undefined, body = "", given: Partial<BucketFacts> = {}) =>
-    changedAcl({
-      ...asked(canned),
-      bucket: { ...BUCKET, ...given },
+describe("changing an ACL", () => {
+  const change = (
+    canned: string | undefined,
+    body = "",
+    overrides: Partial<BucketAccessSettings> = {},
+  ) =>
+    resolveAclUpdate({
+      ...aclRequest(canned),
+      bucket: { ...BUCKET, ...overrides },
       current: privateAcl(BOB.id),
       body,
     });
   const EMPTY = "<AccessControlPolicy><AccessControlList/></AccessControlPolicy>";
 
-  test("by its headers or its body, and the owner stays", () => {
+  test("takes the ACL from the headers or the body, and keeps the owner", () => {
     expect(change("bucket-owner-read")).toEqual(
       cannedAcl("bucket-owner-read", { owner: BOB.id, bucketOwner: ALICE.id }),
     );
     expect(change(undefined, EMPTY)).toEqual({ owner: BOB.id, grants: [] });
   });
 
-  test("not by both, by none or where there are no ACLs", () => {
+  test("fails if both or neither of headers and body give an ACL, or if ACLs are disabled", () => {
     expect(codeOf(() => change("private", EMPTY))).toBe("UnexpectedContent");
     expect(codeOf(() => change(undefined))).toBe("MissingSecurityHeader");
     expect(codeOf(() => change("private", "", { ownership: "BucketOwnerEnforced" }))).toBe(
@@ -104,9 +106,46 @@ describe("an ACL changes", () => {
   });
 });
 
-test("a new bucket without ACLs cannot have one that grants something", () => {
+test("rejects a new BucketOwnerEnforced bucket with a public ACL", () => {
   const create = (canned: string | undefined) =>
-    newBucketAcl({ ...asked(canned), owner: ALICE.id, ownership: "BucketOwnerEnforced" });
+    newBucketAcl({ ...aclRequest(canned), owner: ALICE.id, ownership: "BucketOwnerEnforced" });
   expect(create(undefined)).toEqual(privateAcl(ALICE.id));
   expect(codeOf(() => create("public-read"))).toBe("InvalidBucketAclWithObjectOwnership");
+});
+
+const OWNERS = { owner: "alice-id", bucketOwner: "alice-id" };
+
+function read(headers: Readonly<Record<string, string>>) {
+  return aclFromHeaders(headers, OWNERS, accounts);
+}
+
+test("parses grant headers, sorts groups first and adds no grant for the owner", () => {
+  const acl = read({
+    "x-amz-grant-full-control": "id=bob-id",
+    "x-amz-grant-read": `emailAddress="CAROL@example.com" , uri="${GROUP_URIS.AllUsers}",id="bob-id"`,
+  });
+  expect(acl?.grants).toEqual([
+    { grantee: { type: "group", group: "AllUsers" }, permission: "READ" },
+    { grantee: { type: "user", id: "acme$carol" }, permission: "READ" },
+    { grantee: { type: "user", id: "bob-id" }, permission: "READ" },
+    { grantee: { type: "user", id: "bob-id" }, permission: "FULL_CONTROL" },
+  ]);
+});
+
+test("returns undefined without ACL headers", () => {
+  expect(read({ "x-amz-meta-acl": "private" })).toBeUndefined();
+});
+
+test.each([
+  ["InvalidArgument", { "x-amz-acl": "public-ready" }],
+  ["InvalidArgument", { "x-amz-grant-read": "id=mallory" }],
+  ["InvalidArgument", { "x-amz-grant-read": 'uri="http://example.com/"' }],
+  ["InvalidArgument", { "x-amz-grant-read": "" }],
+  ["InvalidArgument", { "x-amz-grant-read": "bob-id" }],
+  ["InvalidArgument", { "x-amz-grant-read": "id=bob-id id=bob-id" }],
+  ["InvalidArgument", { "x-amz-grant-read": Array(101).fill("id=bob-id").join() }],
+  ["UnresolvableGrantByEmailAddress", { "x-amz-grant-read": "emailAddress=x@example.com" }],
+  ["InvalidRequest", { "x-amz-grant-read": "id=bob-id", "x-amz-acl": "private" }],
+] as const)("%s: %j", (code, headers) => {
+  expect(codeOf(() => read(headers))).toBe(code);
 });

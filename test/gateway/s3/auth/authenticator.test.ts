@@ -1,8 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { Secret } from "../../../../cluster/config/config-value.ts";
-import { Authenticator } from "../../../../gateway/s3/auth/authenticator.ts";
-import type { HttpRequest } from "../../../../gateway/s3/protocol/http-request.ts";
+import { Authenticator, hoistHeaders } from "../../../../gateway/s3/auth/authenticator.ts";
+import { parseQuery } from "../../../../gateway/s3/auth/signature-v4.ts";
+import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
 import {
   EXAMPLE_CREDENTIALS,
   httpRequest,
@@ -16,7 +17,7 @@ const nowMs = Date.UTC(2013, 4, 24);
 const signing = { ...EXAMPLE_CREDENTIALS, nowMs };
 const { accessKey, secretKey } = EXAMPLE_CREDENTIALS;
 const authenticator = new Authenticator({
-  keyOf: (key) => (key === accessKey ? { secretKey: new Secret(secretKey) } : undefined),
+  findKey: (key) => (key === accessKey ? { secretKey: new Secret(secretKey) } : undefined),
   publicUrls: [{ isSecure: true, host: "files.example", pathPrefix: "" }],
 });
 
@@ -36,45 +37,52 @@ const SIGNED = {
   "v2 query": presignV2(plain, signing, nowMs / 1000 + 60),
 };
 
-test.each(Object.entries(SIGNED))("knows who signed by %s", (kind, request) => {
+test.each(Object.entries(SIGNED))("authenticates a request signed by %s", (kind, request) => {
   const [scheme, via] = kind.split(" ");
   expect(authenticate(request)).toMatchObject({ accessKey, scheme, via });
 });
 
-test.each(Object.entries(SIGNED))("nothing signed by %s can be changed", (kind, request) => {
-  // Version 2 is not over the host, and its URLs are not over the date.
-  const free = { "v2 header": ["host"], "v2 query": ["host", "date"] }[kind] ?? [];
-  const names = Object.keys(request.headers).filter((name) => !free.includes(name));
-  const texts = {
-    method: request.method,
-    rawPath: request.rawPath,
-    rawQuery: request.rawQuery,
-    ...Object.fromEntries(names.map((name) => [name, request.headers[name] ?? ""])),
-  };
-  const places = Object.entries(texts).flatMap(([name, text]) =>
-    Array.from(text, (_, index) => [name, index] as const),
-  );
-  fc.assert(
-    fc.property(fc.constantFrom(...places), fc.constantFrom(..."q7/"), ([name, index], other) => {
-      const text = texts[name as keyof typeof texts];
-      fc.pre(text[index]?.toLowerCase() !== other);
-      const changed = text.slice(0, index) + other + text.slice(index + 1);
-      const all = { ...request, headers: { ...request.headers } };
-      if (name in request.headers) all.headers[name] = changed;
-      else Object.assign(all, { [name]: changed });
-      let identity: { readonly accessKey: string | undefined } | undefined;
-      try {
-        identity = authenticate(all);
-      } catch (error) {
-        expect(error).toMatchObject({ name: "S3Error" });
-      }
-      expect(identity?.accessKey).toBeUndefined();
-    }),
-    { numRuns: 500 },
-  );
-});
+test.each(Object.entries(SIGNED))(
+  "detects any change to a request signed by %s",
+  (kind, request) => {
+    // SigV2 does not sign the host, and its presigned URLs do not sign the date.
+    const unsigned = { "v2 header": ["host"], "v2 query": ["host", "date"] }[kind] ?? [];
+    const names = Object.keys(request.headers).filter((name) => !unsigned.includes(name));
+    const texts = {
+      method: request.method,
+      rawPath: request.rawPath,
+      rawQuery: request.rawQuery,
+      ...Object.fromEntries(names.map((name) => [name, request.headers[name] ?? ""])),
+    };
+    const positions = Object.entries(texts).flatMap(([name, text]) =>
+      Array.from(text, (_, index) => [name, index] as const),
+    );
+    fc.assert(
+      fc.property(
+        fc.constantFrom(...positions),
+        fc.constantFrom(..."q7/"),
+        ([name, index], other) => {
+          const text = texts[name as keyof typeof texts];
+          fc.pre(text[index]?.toLowerCase() !== other);
+          const changed = text.slice(0, index) + other + text.slice(index + 1);
+          const all = { ...request, headers: { ...request.headers } };
+          if (name in request.headers) all.headers[name] = changed;
+          else Object.assign(all, { [name]: changed });
+          let identity: { readonly accessKey: string | undefined } | undefined;
+          try {
+            identity = authenticate(all);
+          } catch (error) {
+            expect(error).toMatchObject({ name: "S3Error" });
+          }
+          expect(identity?.accessKey).toBeUndefined();
+        },
+      ),
+      { numRuns: 500 },
+    );
+  },
+);
 
-test("whoever does not sign is nobody", () => {
+test("treats an unsigned request as anonymous", () => {
   expect(authenticate(plain)).toMatchObject({
     accessKey: undefined,
     scheme: "anonymous",
@@ -82,7 +90,7 @@ test("whoever does not sign is nobody", () => {
   });
 });
 
-test("a header that was added to what is signed is refused by name", () => {
+test("rejects an unsigned x-amz-* header and names it", () => {
   for (const request of [SIGNED["v4 header"], SIGNED["v4 query"]]) {
     const headers = {
       ...request.headers,
@@ -102,7 +110,7 @@ test("a header that was added to what is signed is refused by name", () => {
 test.each([
   ["x-amz-date", "20130523T235959Z", "20130524T000000Z"],
   ["x-amz-content-sha256", "0".repeat(64), "UNSIGNED-PAYLOAD"],
-])("beside a presigned URL, %s cannot say something else than its query", (name, other, same) => {
+])("rejects an unsigned %s header that differs from the presigned URL", (name, other, same) => {
   const url = "http://s3.example/b/k?X-Amz-Content-Sha256=UNSIGNED-PAYLOAD";
   const request = presignV4(httpRequest("GET", url), signing, 60);
   const send = (value: string) =>
@@ -113,7 +121,7 @@ test.each([
   expect(send(same)).toMatchObject({ accessKey, signedMs: nowMs });
 });
 
-test("when a request was signed only its signature says", () => {
+test("takes the signing time only from signed values", () => {
   const timeOf = (kind: keyof typeof SIGNED) => authenticate(SIGNED[kind]).signedMs;
   expect(timeOf("v4 header")).toBe(nowMs);
   expect(timeOf("v4 query")).toBe(nowMs);
@@ -123,14 +131,14 @@ test("when a request was signed only its signature says", () => {
   expect(authenticate({ ...plain, headers }).signedMs).toBeUndefined();
 });
 
-test("a signature that leaves out the host is refused: it would be good for any bucket", () => {
+test("rejects a signature that omits the host", () => {
   const { host: _, ...headers } = plain.headers;
   expect(() => authenticate(presignV4({ ...plain, headers }, signing, 60))).toThrow(
     expect.objectContaining({ details: { HeadersNotSigned: "host" } }),
   );
 });
 
-test("a public address stands for the gateway, not for one of its buckets", () => {
+test("does not substitute a public URL for a virtual-hosted-style host", () => {
   const { headers, ...request } = signV4(httpRequest("GET", "http://files.example/b/k"), signing);
   const forwarded = { ...request, headers: { ...headers, host: "b2.gateway" } };
   expect(authenticate(forwarded)).toMatchObject({ accessKey });
@@ -139,7 +147,7 @@ test("a public address stands for the gateway, not for one of its buckets", () =
   );
 });
 
-test("headers in a presigned URL are among those of the request", () => {
+test("treats x-amz-* query parameters of a presigned URL as headers", () => {
   const url = "http://s3.example/b/k?x-amz-acl=public-read";
   const { headers } = authenticate(presignV4(httpRequest("PUT", url), signing, 60));
   expect(headers).toEqual({ host: "s3.example", "x-amz-acl": "public-read" });
@@ -148,7 +156,7 @@ test("headers in a presigned URL are among those of the request", () => {
   );
 });
 
-test("without a body its hash may be missing, with one not", () => {
+test("requires x-amz-content-sha256 only if there is a body", () => {
   const { headers, ...request } = signV4(httpRequest("GET", "http://h/b/k"), signing);
   const { "x-amz-content-sha256": hash, ...others } = headers;
   const send = (more: object) => authenticate({ ...request, headers: { ...others, ...more } });
@@ -169,19 +177,19 @@ test.each([
   ["AWS4-HMAC-SHA256 x", "AuthorizationHeaderMalformed"],
   ["AWS4-ECDSA-P256-SHA256 Credential=x", "NotImplemented"],
   ["AWS unknown:signature", "InvalidAccessKeyId"],
-])("Authorization: %s is answered with %s", (authorization, code) => {
+])("Authorization: %s fails with %s", (authorization, code) => {
   const headers = { ...plain.headers, authorization };
   expect(() => authenticate({ ...plain, headers })).toThrow(expect.objectContaining({ code }));
 });
 
-test("a request is not signed in two ways", () => {
+test("rejects a request signed in both the header and the query", () => {
   const { rawQuery } = SIGNED["v4 query"];
   expect(() => authenticate({ ...SIGNED["v4 header"], rawQuery })).toThrow(
     expect.objectContaining({ code: "InvalidArgument" }),
   );
 });
 
-test("a form is signed by its fields", () => {
+test("authenticates a form by its fields", () => {
   const fields = new Map([["key", "k"]]);
   expect(authenticator.authenticateForm({ fields, bucket: "b", nowMs })).toMatchObject({
     scheme: "anonymous",
@@ -196,3 +204,28 @@ test("a form is signed by its fields", () => {
     expect.objectContaining({ code: "InvalidAccessKeyId" }),
   );
 });
+
+test("real headers take precedence over x-amz-* query parameters", () => {
+  const query =
+    "X-Amz-Expires=9&x-amz-acl=private&X-Amz-Meta-A=a%20b&content-type=a/b&prefix=p&x-amz-tagging=t";
+  expect(hoistHeaders({ host: "h", "x-amz-tagging": "own" }, parseQuery(query))).toEqual({
+    host: "h",
+    "x-amz-acl": "private",
+    "x-amz-meta-a": "a b",
+    "x-amz-tagging": "own",
+    "content-type": "a/b",
+  });
+});
+
+test("ignores the placeholder checksum in the query of a presigned upload", () => {
+  const query = "x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32";
+  expect(hoistHeaders({}, parseQuery(query))).toEqual({});
+});
+
+test.each(["algorithm", "mode", "type"])(
+  "treats the query parameter x-amz-checksum-%s as a header",
+  (option) => {
+    const name = `x-amz-checksum-${option}`;
+    expect(hoistHeaders({}, parseQuery(`${name}=X`))).toEqual({ [name]: "X" });
+  },
+);

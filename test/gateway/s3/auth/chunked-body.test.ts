@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { ChunkedForm } from "../../../../gateway/s3/auth/body-form.ts";
-import { ChunkedBody } from "../../../../gateway/s3/auth/chunked-body.ts";
-import { SigningKeys } from "../../../../gateway/s3/auth/signing-keys.ts";
-import { chunkedBody, EXAMPLE_CREDENTIALS, httpRequest, signV4 } from "./signer.ts";
+import { ChunkDecoder, ChunkSignatures } from "../../../../gateway/s3/auth/chunked-body.ts";
+import type { ChunkedPayload } from "../../../../gateway/s3/auth/payload-mode.ts";
+import { EMPTY_SHA256, SigningKeys } from "../../../../gateway/s3/auth/signing-keys.ts";
+import { chunkedBody, EXAMPLE_CREDENTIALS, httpRequest, sha256, signV4 } from "./signer.ts";
 
 const signing = { ...EXAMPLE_CREDENTIALS, nowMs: Date.UTC(2013, 4, 24) };
 const chunks = [Buffer.from("hello, "), Buffer.from("world"), Buffer.alloc(100, "!")];
@@ -11,7 +11,7 @@ const data = Buffer.concat(chunks).toString();
 const checksum = { "x-amz-checksum-crc32": "sOO8/Q==" };
 const scope = "20130524/us-east-1/s3/aws4_request";
 
-function example(payload: string): { readonly form: ChunkedForm; readonly body: Uint8Array } {
+function example(payload: string): { readonly form: ChunkedPayload; readonly body: Uint8Array } {
   const signed = signV4(httpRequest("PUT", "http://h/b/k"), signing, payload);
   const { authorization = "" } = signed.headers;
   const hasTrailer = payload.endsWith("TRAILER");
@@ -24,7 +24,7 @@ function example(payload: string): { readonly form: ChunkedForm; readonly body: 
       signing: payload.includes("UNSIGNED")
         ? undefined
         : {
-            key: new SigningKeys().find(signing.secretKey, scope),
+            key: new SigningKeys().getOrDerive(signing.secretKey, scope),
             scope,
             timestamp: "20130524T000000Z",
             seedSignature: authorization.slice(-64),
@@ -33,9 +33,9 @@ function example(payload: string): { readonly form: ChunkedForm; readonly body: 
   };
 }
 
-function decode(form: ChunkedForm, pieces: readonly Uint8Array[]): [string, object] {
-  const decoder = new ChunkedBody(form);
-  const slices = pieces.flatMap((piece) => decoder.push(piece));
+function decode(form: ChunkedPayload, chunks: readonly Uint8Array[]): [string, object] {
+  const decoder = new ChunkDecoder(form);
+  const slices = chunks.flatMap((chunk) => decoder.push(chunk));
   return [Buffer.concat(slices).toString(), Object.fromEntries(decoder.end())];
 }
 
@@ -49,13 +49,13 @@ test.each(FORMS)("%s decodes the same however it is split", (payload) => {
   fc.assert(
     fc.property(fc.array(fc.nat(body.length)), (cuts) => {
       const ends = [...cuts.sort((a, b) => a - b), body.length];
-      const pieces = ends.map((end, index) => body.subarray(ends[index - 1] ?? 0, end));
-      expect(decode(form, pieces)).toEqual(expected);
+      const chunks = ends.map((end, index) => body.subarray(ends[index - 1] ?? 0, end));
+      expect(decode(form, chunks)).toEqual(expected);
     }),
   );
 });
 
-test.each([SIGNED, `${SIGNED}-TRAILER`])("no byte of %s can be changed", (payload) => {
+test.each([SIGNED, `${SIGNED}-TRAILER`])("detects a change to any byte of %s", (payload) => {
   const { form, body } = example(payload);
   for (const [index, byte] of body.entries()) {
     const changed = Uint8Array.from(body);
@@ -66,7 +66,7 @@ test.each([SIGNED, `${SIGNED}-TRAILER`])("no byte of %s can be changed", (payloa
   }
 });
 
-test.each(FORMS)("%s that ends early is refused wherever it ends", (payload) => {
+test.each(FORMS)("rejects %s truncated at any offset", (payload) => {
   const { form, body } = example(payload);
   for (let end = 0; end < body.length; end++) {
     expect(() => decode(form, [body.subarray(0, end)]), `${end} bytes`).toThrow(
@@ -75,7 +75,7 @@ test.each(FORMS)("%s that ends early is refused wherever it ends", (payload) => 
   }
 });
 
-const unsigned: ChunkedForm = {
+const unsigned: ChunkedPayload = {
   type: "chunked",
   decodedLength: 3,
   trailerNames: ["x-a"],
@@ -104,14 +104,39 @@ test.each([
   else expect(read).toThrow(expect.objectContaining({ code }));
 });
 
-test("data is not copied, but for chunks so small that a list of them would be larger", () => {
-  const decoder = new ChunkedBody({ ...unsigned, decodedLength: 3000 });
+test("does not copy data unless the chunks are tiny", () => {
+  const decoder = new ChunkDecoder({ ...unsigned, decodedLength: 3000 });
   const large = Buffer.concat([Buffer.from("3e8\r\n"), Buffer.alloc(1000), Buffer.from("\r\n")]);
   expect(decoder.push(large).map((slice) => slice.buffer)).toEqual([large.buffer]);
   expect(decoder.push(Buffer.from("1\r\na\r\n".repeat(1000)))).toHaveLength(1);
 });
 
-test("hands data on before its chunk is whole", () => {
-  const decoder = new ChunkedBody({ ...unsigned, decodedLength: 2 ** 40 });
+test("passes data on before its chunk is complete", () => {
+  const decoder = new ChunkDecoder({ ...unsigned, decodedLength: 2 ** 40 });
   expect(decoder.push(Buffer.from("10000000000\r\nab")).map(String)).toEqual(["ab"]);
+});
+
+const EXAMPLE_SCOPE = "20130524/us-east-1/s3/aws4_request";
+/** AWS's example without a trailer. */
+const exampleSignatures = () =>
+  new ChunkSignatures({
+    key: new SigningKeys().getOrDerive(EXAMPLE_CREDENTIALS.secretKey, EXAMPLE_SCOPE),
+    scope: EXAMPLE_SCOPE,
+    timestamp: "20130524T000000Z",
+    seedSignature: "4f232c4386841ef735655705268965c44a0e4690baa4adea153f7db9fa80a0a9",
+  });
+const FIRST = "ad80c730a21e5b8d04586a2213dd63b9a0e99e0e2307b0ade35a65485a288648";
+const SECOND = "0055627c9e194cb4542bae2aa5492e3c1575bbb81b612b7d234b86a503ef5497";
+const LAST = "b6c6ea8a5354eaf15b3cb7646744f4275b71ea724fed81ceb9323e279d449df9";
+
+test("verifies the chunk signatures of AWS's example", () => {
+  const signatures = exampleSignatures();
+  signatures.checkChunk(FIRST, sha256(Buffer.alloc(65_536, "a")));
+  signatures.checkChunk(SECOND, sha256(Buffer.alloc(1024, "a")));
+  signatures.checkChunk(LAST, EMPTY_SHA256);
+});
+
+test("rejects a chunk that is out of order", () => {
+  const second = () => exampleSignatures().checkChunk(SECOND, sha256(Buffer.alloc(1024, "a")));
+  expect(second).toThrow(expect.objectContaining({ code: "SignatureDoesNotMatch" }));
 });

@@ -1,5 +1,13 @@
+import { createHmac } from "node:crypto";
 import { expect, test } from "vitest";
-import { ANY_SIZE, checkFileSize, checkPolicy } from "../../../../gateway/s3/auth/post-policy.ts";
+import {
+  ANY_SIZE,
+  authenticateForm,
+  checkFileSize,
+  checkPolicy,
+} from "../../../../gateway/s3/auth/post-policy.ts";
+import { SigningKeys } from "../../../../gateway/s3/auth/signing-keys.ts";
+import { EXAMPLE_CREDENTIALS } from "./signer.ts";
 
 const nowMs = Date.UTC(2013, 4, 24);
 const expiration = "2013-05-24T00:00:00.000Z";
@@ -21,13 +29,13 @@ const withConditions = (...more: readonly unknown[]) => ({
   conditions: [...CONDITIONS, ...more],
 });
 
-test("a form that its policy describes is taken, whatever the case of names", () => {
+test("accepts a form that satisfies its policy, ignoring the case of names", () => {
   expect(check(withConditions())).toEqual(ANY_SIZE);
   const conditions = [{ bUcKeT: "b" }, ["StArTs-WiTh", "$KeY", "foo"], ...CONDITIONS.slice(2)];
   expect(check({ expiration, conditions })).toEqual(ANY_SIZE);
 });
 
-test("the size has to be in all ranges, given as numbers or as text", () => {
+test("intersects all content-length-range conditions, given as numbers or strings", () => {
   const ranges = [
     ["content-length-range", 5, "10"],
     ["content-length-range", 0, 100],
@@ -51,13 +59,13 @@ test.each([
   [["eq", "$key", "foo"], 'failed: ["eq", "$key", "foo"]'],
   [{ acl: "Private" }, 'failed: ["eq", "$acl", "Private"]'],
   [["starts-with", "$content-type", "text/plain,"], "failed"],
-])("the condition %j does not hold", (condition, message) => {
+])("denies a form that fails the condition %j", (condition, message) => {
   expect(() => check(withConditions(condition))).toThrow(
     expect.objectContaining({ code: "AccessDenied", message: expect.stringContaining(message) }),
   );
 });
 
-test("every field must be in a condition, but for those that only add a check", () => {
+test("requires a condition for every field that is not exempt", () => {
   const free = { policy: "", signature: "", "x-ignore-foo": "", "x-amz-checksum-sha256": "" };
   check(withConditions(), { ...FORM, ...free });
   expect(() => check(withConditions(), { ...FORM, "x-amz-meta-a": "", tagging: "" })).toThrow(
@@ -66,11 +74,11 @@ test("every field must be in a condition, but for those that only add a check", 
   expect(() => check({ expiration, conditions: CONDITIONS.slice(1) })).toThrow("fields: bucket");
 });
 
-test("a field that is not there is as an empty one", () => {
+test("treats a missing field as empty", () => {
   check(withConditions(["starts-with", "$x-amz-server-side-encryption", ""]));
 });
 
-test("a policy expires", () => {
+test("rejects an expired policy", () => {
   expect(() => check({ ...withConditions(), expiration: "2013-05-23T23:59:59Z" })).toThrow(
     expect.objectContaining({ code: "AccessDenied", message: expect.stringContaining("expired") }),
   );
@@ -97,11 +105,11 @@ test.each([
     ["content-length-range", -1, 0],
     ["content-length-range", 0, "a"],
   ].map((condition) => withConditions(condition)),
-])("%j is no policy", (policy) => {
+])("rejects the policy %j", (policy) => {
   expect(() => check(policy)).toThrow(expect.objectContaining({ code: "InvalidPolicyDocument" }));
 });
 
-test("what is no JSON is no policy", () => {
+test("rejects a policy that is not JSON", () => {
   expect(() => checkPolicy("AAAA", new Map(), nowMs)).toThrow(
     expect.objectContaining({ code: "InvalidPolicyDocument" }),
   );
@@ -114,3 +122,81 @@ test.each([[[{ toString: 0 }]], [["content-length-range", 0, { toString: 0 }]]])
     expect(() => checkPolicy(btoa(json), new Map(), 0)).toThrow("Invalid Policy");
   },
 );
+
+const { accessKey, secretKey } = EXAMPLE_CREDENTIALS;
+const bucket = "sigv4examplebucket";
+const redirect = "http://sigv4examplebucket.s3.amazonaws.com/successful_upload.html";
+
+/** AWS's example, which has CRLF line endings. */
+const POLICY = `{ "expiration": "2015-12-30T12:00:00.000Z",
+  "conditions": [
+    {"bucket": "sigv4examplebucket"},
+    ["starts-with", "$key", "user/user1/"],
+    {"acl": "public-read"},
+    {"success_action_redirect": "${redirect}"},
+    ["starts-with", "$Content-Type", "image/"],
+    {"x-amz-meta-uuid": "14365123651274"},
+    {"x-amz-server-side-encryption": "AES256"},
+    ["starts-with", "$x-amz-meta-tag", ""],
+
+    {"x-amz-credential": "AKIAIOSFODNN7EXAMPLE/20151229/us-east-1/s3/aws4_request"},
+    {"x-amz-algorithm": "AWS4-HMAC-SHA256"},
+    {"x-amz-date": "20151229T000000Z" }
+  ]
+}`.replaceAll("\n", "\r\n");
+
+const FIELDS = {
+  key: "user/user1/photo.jpg",
+  acl: "public-read",
+  success_action_redirect: redirect,
+  "content-type": "image/jpeg",
+  "x-amz-meta-uuid": "14365123651274",
+  "x-amz-server-side-encryption": "AES256",
+  "x-amz-credential": "AKIAIOSFODNN7EXAMPLE/20151229/us-east-1/s3/aws4_request",
+  "x-amz-algorithm": "AWS4-HMAC-SHA256",
+  "x-amz-date": "20151229T000000Z",
+  policy: Buffer.from(POLICY).toString("base64"),
+  "x-amz-signature": "8afdbf4008c03f22c2cd3cdb72e4afbb1f6a588f3255ac628749a66d7f09699e",
+};
+
+const authenticate = (fields: Readonly<Record<string, string>>, into = bucket) =>
+  authenticateForm(
+    { fields: new Map(Object.entries(fields)), bucket: into, nowMs: Date.UTC(2015, 11, 29) },
+    () => secretKey,
+    new SigningKeys(),
+  );
+
+test("accepts AWS's example, but not for another bucket", () => {
+  expect(authenticate(FIELDS)).toMatchObject({ accessKey, scheme: "v4", via: "form" });
+  expect(() => authenticate({ ...FIELDS, bucket }, "another")).toThrow('["eq", "$bucket"');
+});
+
+test("verifies the signature over the policy exactly as sent", () => {
+  const policy = `${FIELDS.policy} `;
+  expect(() => authenticate({ ...FIELDS, policy })).toThrow(
+    expect.objectContaining({
+      code: "SignatureDoesNotMatch",
+      details: expect.objectContaining({ StringToSign: policy, AWSAccessKeyId: accessKey }),
+    }),
+  );
+});
+
+test("accepts SigV2 forms", () => {
+  const conditions = [{ bucket }, { key: "k" }];
+  const document = JSON.stringify({ expiration: "2015-12-30T12:00:00Z", conditions });
+  const policy = Buffer.from(document).toString("base64");
+  const signature = createHmac("sha1", secretKey).update(policy).digest("base64");
+  const fields = { key: "k", awsaccesskeyid: accessKey, policy, signature };
+  expect(authenticate(fields)).toMatchObject({ accessKey, scheme: "v2" });
+  expect(() => authenticate({ ...fields, signature: `${signature}=` })).toThrow(
+    expect.objectContaining({ code: "SignatureDoesNotMatch" }),
+  );
+});
+
+test("rejects an incomplete signature instead of treating the form as anonymous", () => {
+  const { "x-amz-signature": _, ...fields } = FIELDS;
+  for (const half of [fields, { awsaccesskeyid: accessKey, policy: "" }]) {
+    expect(() => authenticate(half)).toThrow(expect.objectContaining({ code: "InvalidArgument" }));
+  }
+  expect(authenticate({ key: "k" })).toMatchObject({ accessKey: undefined, scheme: "anonymous" });
+});

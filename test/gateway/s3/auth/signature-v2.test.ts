@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { fromHeaderV2, fromQueryV2, verifyV2 } from "../../../../gateway/s3/auth/signature-v2.ts";
-import { parseQuery } from "../../../../gateway/s3/auth/uri-encoding.ts";
-import type { HttpRequest } from "../../../../gateway/s3/protocol/http-request.ts";
+import { parseHeaderV2, parseQueryV2, verifyV2 } from "../../../../gateway/s3/auth/signature-v2.ts";
+import { parseQuery } from "../../../../gateway/s3/auth/signature-v4.ts";
+import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
 import { EXAMPLE_CREDENTIALS, httpRequest } from "./signer.ts";
 
 const { secretKey } = EXAMPLE_CREDENTIALS;
@@ -79,38 +79,38 @@ test.each([
   }
 });
 
-test("a bucket's path may be signed with a slash that is not sent", () => {
+test("accepts a bucket path that was signed with a trailing slash", () => {
   const date = "Tue, 27 Mar 2007 19:42:41 +0000";
   const request = httpRequest("GET", "http://s3.amazonaws.com/johnsmith", { date });
   verify(request, "htDYFYduRNen8P9ZfE/s9SuKy0U=", undefined);
 });
 
-test("the header has a key and a signature, and needs a date", () => {
+test("parses the header and requires a date", () => {
   const date = "Tue, 27 Mar 2007 21:00:00 +0000";
-  expect(fromHeaderV2({ date }, "a:b:c=", MARCH_27)).toEqual({
+  expect(parseHeaderV2({ date }, "a:b:c=", MARCH_27)).toEqual({
     accessKey: "a:b",
     signature: "c=",
     signedMs: MARCH_27,
     date,
   });
-  expect(fromHeaderV2({ date: "any", "x-amz-date": date }, "a:b", MARCH_27).date).toBe("");
-  expect(() => fromHeaderV2({ date }, "HAHAHA", MARCH_27)).toThrow(
+  expect(parseHeaderV2({ date: "any", "x-amz-date": date }, "a:b", MARCH_27).date).toBe("");
+  expect(() => parseHeaderV2({ date }, "HAHAHA", MARCH_27)).toThrow(
     expect.objectContaining({ code: "InvalidArgument" }),
   );
-  expect(() => fromHeaderV2({}, "a:b", MARCH_27)).toThrow(
+  expect(() => parseHeaderV2({}, "a:b", MARCH_27)).toThrow(
     expect.objectContaining({ code: "AccessDenied" }),
   );
 });
 
-test("a presigned URL ends when it says", () => {
+test("enforces the expiry of a presigned URL", () => {
   const parameters = parseQuery("AWSAccessKeyId=a&Signature=b%3D&Expires=1175029200");
-  expect(fromQueryV2(parameters, MARCH_27)).toEqual({
+  expect(parseQueryV2(parameters, MARCH_27)).toEqual({
     accessKey: "a",
     signature: "b=",
     date: "1175029200",
   });
-  expect(() => fromQueryV2(parameters, MARCH_27 + 1)).toThrow("has expired");
-  expect(() => fromQueryV2(parameters.slice(1), MARCH_27)).toThrow(
+  expect(() => parseQueryV2(parameters, MARCH_27 + 1)).toThrow("has expired");
+  expect(() => parseQueryV2(parameters.slice(1), MARCH_27)).toThrow(
     expect.objectContaining({ code: "AccessDenied" }),
   );
 });

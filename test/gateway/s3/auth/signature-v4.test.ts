@@ -1,10 +1,16 @@
+import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { AuthorizationV4 } from "../../../../gateway/s3/auth/authorization-v4.ts";
-import { verifyV4 } from "../../../../gateway/s3/auth/signature-v4.ts";
+import {
+  type AuthorizationV4,
+  canonicalPath,
+  canonicalQuery,
+  parseHeaderV4,
+  parseQuery,
+  parseQueryV4,
+  verifyV4,
+} from "../../../../gateway/s3/auth/signature-v4.ts";
 import { EMPTY_SHA256, SigningKeys } from "../../../../gateway/s3/auth/signing-keys.ts";
-import { parseQuery } from "../../../../gateway/s3/auth/uri-encoding.ts";
-import type { HttpRequest } from "../../../../gateway/s3/protocol/http-request.ts";
-import type { PublicUrl } from "../../../../gateway/s3/protocol/public-url.ts";
+import type { HttpRequest, PublicUrl } from "../../../../gateway/s3/protocol/request.ts";
 import { EXAMPLE_CREDENTIALS, httpRequest, sha256, signV4 } from "./signer.ts";
 
 const { accessKey, secretKey } = EXAMPLE_CREDENTIALS;
@@ -13,7 +19,7 @@ const AMAZON = { "x-amz-content-sha256": EMPTY_SHA256, "x-amz-date": "20130524T0
 
 function verify(
   request: HttpRequest,
-  given: Partial<AuthorizationV4>,
+  overrides: Partial<AuthorizationV4>,
   publicUrls: readonly PublicUrl[] = [],
 ): Uint8Array {
   const authorization: AuthorizationV4 = {
@@ -22,7 +28,7 @@ function verify(
     signedHeaders: Object.keys(request.headers).sort(),
     timestamp: "20130524T000000Z",
     signature: "",
-    ...given,
+    ...overrides,
   };
   const payload = request.headers["x-amz-content-sha256"] ?? "";
   const parameters = parseQuery(request.rawQuery);
@@ -63,8 +69,12 @@ test.each([
 
 const signing = { ...EXAMPLE_CREDENTIALS, nowMs: Date.UTC(2013, 4, 24) };
 
-/** Signed as one request, arrived as another. */
-function arrives(sent: HttpRequest, changed: object, publicUrls?: readonly PublicUrl[]): boolean {
+/** Signs `sent`, applies the changes that a proxy might make, and returns whether it verifies. */
+function verifiesAfter(
+  sent: HttpRequest,
+  changed: object,
+  publicUrls?: readonly PublicUrl[],
+): boolean {
   const signed = signV4(sent, signing);
   const { authorization = "", ...headers } = signed.headers;
   const signedHeaders = Object.keys(headers).sort();
@@ -79,27 +89,29 @@ function arrives(sent: HttpRequest, changed: object, publicUrls?: readonly Publi
   }
 }
 
-test("proxies may take the default port off the host, put it there, or be known by name", () => {
+test("tolerates proxies that add or remove the default port, or serve a configured public URL", () => {
   const sent = httpRequest("GET", "http://s3.example/files/b/k");
   const publicUrls = [{ isSecure: true, host: "s3.example", pathPrefix: "/files" }];
   const internal = { host: "gateway:8080", rawPath: "/b/k" };
-  expect(arrives(sent, { host: "s3.example:443" })).toBe(true);
-  expect(arrives(httpRequest("GET", "http://s3.example:80/"), { host: "s3.example" })).toBe(true);
-  expect(arrives(sent, { host: "s3.example:8080" })).toBe(false);
-  expect(arrives(sent, internal, publicUrls)).toBe(true);
-  expect(arrives(sent, internal)).toBe(false);
+  expect(verifiesAfter(sent, { host: "s3.example:443" })).toBe(true);
+  expect(verifiesAfter(httpRequest("GET", "http://s3.example:80/"), { host: "s3.example" })).toBe(
+    true,
+  );
+  expect(verifiesAfter(sent, { host: "s3.example:8080" })).toBe(false);
+  expect(verifiesAfter(sent, internal, publicUrls)).toBe(true);
+  expect(verifiesAfter(sent, internal)).toBe(false);
 });
 
-test("headers count without padding, and a repeated one however its values are joined", () => {
+test("normalizes whitespace and the separator of repeated headers", () => {
   const header = (value: string) => httpRequest("GET", "http://h/", { "x-amz-meta-a": value });
-  expect(arrives(header("a b"), { "x-amz-meta-a": " a   b " })).toBe(true);
-  expect(arrives(header("a,b"), { "x-amz-meta-a": "a, b" })).toBe(true);
-  expect(arrives(header("a,b"), { "x-amz-meta-a": "a b" })).toBe(false);
+  expect(verifiesAfter(header("a b"), { "x-amz-meta-a": " a   b " })).toBe(true);
+  expect(verifiesAfter(header("a,b"), { "x-amz-meta-a": "a, b" })).toBe(true);
+  expect(verifiesAfter(header("a,b"), { "x-amz-meta-a": "a b" })).toBe(false);
   const utf8 = Buffer.from("à").toString("latin1");
-  expect(arrives(header("à"), { "x-amz-meta-a": utf8 })).toBe(true);
+  expect(verifiesAfter(header("à"), { "x-amz-meta-a": utf8 })).toBe(true);
 });
 
-test("headers that are listed but did not come are no part of it, whatever they are called", () => {
+test('omits absent signed headers from the canonical request, even one named "constructor"', () => {
   const request = httpRequest("GET", "http://h/", AMAZON);
   const signedHeaders = ["constructor", "host", "x-amz-content-sha256", "x-amz-date"];
   expect(() => verify(request, { signedHeaders })).toThrow(
@@ -110,6 +122,137 @@ test("headers that are listed but did not come are no part of it, whatever they 
           ...["x-amz-date:20130524T000000Z", "", signedHeaders.join(";"), EMPTY_SHA256],
         ].join("\n"),
       }),
+    }),
+  );
+});
+
+const MAY_24 = Date.UTC(2013, 4, 24);
+const MINUTE = 60_000;
+const DAY = 1440 * MINUTE;
+const CREDENTIAL = "Credential=A/K/20130524/anywhere/s3/aws4_request";
+
+const fromHeader = (text: string, headers = {}, nowMs = MAY_24) =>
+  parseHeaderV4({ "x-amz-date": "20130524T000000Z", ...headers }, text, nowMs);
+
+test("parses the header regardless of spacing and order", () => {
+  expect(fromHeader(`Signature=ab,SignedHeaders=host;Range , ${CREDENTIAL}`)).toEqual({
+    accessKey: "A/K",
+    scope: "20130524/anywhere/s3/aws4_request",
+    signedHeaders: ["host", "range"],
+    signature: "ab",
+    timestamp: "20130524T000000Z",
+  });
+});
+
+test("accepts Date in place of x-amz-date", () => {
+  const headers = { "x-amz-date": undefined, date: "Fri, 24 May 2013 00:00:01 GMT" };
+  const { timestamp } = fromHeader(`${CREDENTIAL},SignedHeaders=host,Signature=ab`, headers);
+  expect(timestamp).toBe("20130524T000001Z");
+});
+
+test.each([
+  "",
+  `${CREDENTIAL}, SignedHeaders=host`,
+  `${CREDENTIAL}, Signature=ab`,
+  "Credential=K/20130524/r/s3/aws4_request, SignedHeaders=, Signature=ab",
+  "Credential=20130524/r/s3/aws4_request, SignedHeaders=host, Signature=ab",
+  "Credential=K/20130525/r/s3/aws4_request, SignedHeaders=host, Signature=ab",
+  "Credential=K/20130524/r/iam/aws4_request, SignedHeaders=host, Signature=ab",
+  "Credential=K/20130524/r/s3/aws5_request, SignedHeaders=host, Signature=ab",
+])("%j is malformed", (text) => {
+  expect(() => fromHeader(text)).toThrow(
+    expect.objectContaining({ code: "AuthorizationHeaderMalformed" }),
+  );
+});
+
+test("allows 15 minutes of clock skew, and reports the server time beyond that", () => {
+  const text = `${CREDENTIAL},SignedHeaders=host,Signature=ab`;
+  for (const sign of [-1, 1]) {
+    fromHeader(text, {}, MAY_24 + sign * 15 * MINUTE);
+    expect(() => fromHeader(text, {}, MAY_24 + sign * (15 * MINUTE + 1))).toThrow(
+      expect.objectContaining({
+        code: "RequestTimeTooSkewed",
+        details: {
+          RequestTime: "20130524T000000Z",
+          ServerTime: sign < 0 ? "2013-05-23T23:44:59Z" : "2013-05-24T00:15:00Z",
+          MaxAllowedSkewMilliseconds: "900000",
+        },
+      }),
+    );
+  }
+});
+
+test.each(["", "Bad Date", "Tue, 07 Jul 1950 21:53:04 GMT"])("rejects the date %j", (date) => {
+  const text = `${CREDENTIAL},SignedHeaders=host,Signature=ab`;
+  expect(() => fromHeader(text, { "x-amz-date": date, date: "20130524T000000Z" })).toThrow(
+    expect.objectContaining({ code: "AccessDenied" }),
+  );
+});
+
+const URL_QUERY = {
+  "X-Amz-Algorithm": "AWS4-HMAC-SHA256",
+  "X-Amz-Credential": "K/20130524/r/s3/aws4_request",
+  "X-Amz-Date": "20130524T000000Z",
+  "X-Amz-Expires": "604800",
+  "X-Amz-SignedHeaders": "host",
+  "X-Amz-Signature": "ab",
+};
+
+const fromUrl = (changes: Readonly<Record<string, string>>, nowMs = MAY_24) =>
+  parseQueryV4(parseQuery(new URLSearchParams({ ...URL_QUERY, ...changes }).toString()), nowMs);
+
+test("enforces the validity period of a presigned URL", () => {
+  expect(fromUrl({}, MAY_24 + 7 * DAY)).toMatchObject({ accessKey: "K", signature: "ab" });
+  expect(() => fromUrl({}, MAY_24 + 7 * DAY + 1)).toThrow(
+    expect.objectContaining({
+      code: "AccessDenied",
+      details: {
+        "X-Amz-Expires": "604800",
+        Expires: "2013-05-31T00:00:00Z",
+        ServerTime: "2013-05-31T00:00:00Z",
+      },
+    }),
+  );
+  expect(() => fromUrl({}, MAY_24 - 16 * MINUTE)).toThrow("not valid yet");
+});
+
+test.each([
+  [{ "X-Amz-Expires": "0" }, "AccessDenied"],
+  [{ "X-Amz-Expires": "-7" }, "AccessDenied"],
+  [{ "X-Amz-Expires": "604801" }, "AccessDenied"],
+  [{ "X-Amz-Expires": "" }, "AuthorizationQueryParametersError"],
+  [{ "x-amz-expires": "1" }, "AuthorizationQueryParametersError"],
+  [{ "X-Amz-Date": "yesterday" }, "AuthorizationQueryParametersError"],
+  [{ "X-Amz-Algorithm": "ROT13" }, "AuthorizationQueryParametersError"],
+  [{ "X-Amz-Algorithm": "AWS4-ECDSA-P256-SHA256" }, "NotImplemented"],
+] as const)("a presigned URL with %j: %s", (changes, code) => {
+  expect(() => fromUrl(changes)).toThrow(expect.objectContaining({ code }));
+});
+
+test.each([
+  ["/", "/"],
+  ["/b//a/../k/", "/b//a/../k/"],
+  ["/b/a%2fb c+%c3%bc", "/b/a%2Fb%20c%2B%C3%BC"],
+  ["/b/100%", "/b/100%25"],
+])("canonicalizes the path %s as %s", (rawPath, canonical) => {
+  expect(canonicalPath(rawPath)).toBe(canonical);
+});
+
+test("sorts the canonical query by encoded name and value, keeping duplicates and empty values", () => {
+  const query = "prefix=a/b&acl&x=2&x=%31&prefix=&a%2Db=1+2&&%7e=~";
+  expect(canonicalQuery(parseQuery(query))).toBe("a-b=1%202&acl=&prefix=&prefix=a%2Fb&x=1&x=2&~=~");
+});
+
+test("the canonical path does not depend on which characters the client escaped", () => {
+  const escaped = (character: string): string =>
+    Array.from(Buffer.from(character), (byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
+  const character = fc.tuple(fc.string({ minLength: 1, maxLength: 1 }), fc.boolean());
+  fc.assert(
+    fc.property(fc.array(character), (characters) => {
+      const names = characters.filter(([one]) => one !== "/" && one !== "%");
+      const some = names.map(([one, isEscaped]) => (isEscaped ? escaped(one) : one)).join("");
+      const all = names.map(([one]) => escaped(one)).join("");
+      expect(canonicalPath(`/${some}`)).toBe(canonicalPath(`/${all}`));
     }),
   );
 });

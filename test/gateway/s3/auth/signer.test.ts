@@ -54,7 +54,7 @@ test("signs AWS's chunks and their trailer as documented", () => {
   );
 });
 
-test("signs AWS's GET of an object by version 2 as documented", () => {
+test("signs AWS's SigV2 example as documented", () => {
   const date = "Tue, 27 Mar 2007 19:36:42 +0000";
   const request = httpRequest("GET", "http://johnsmith.s3.amazonaws.com/photos/puppy.jpg", {
     date,

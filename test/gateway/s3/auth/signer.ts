@@ -1,16 +1,16 @@
 /**
- * Signs requests as clients do, for tests. Written from AWS's documentation without the code it tests; the published examples in
- * signer.test.ts hold it to that.
+ * A client-side request signer for tests. It is written from the AWS documentation, independently
+ * of the gateway, and signer.test.ts checks it against the published examples.
  */
 import { createHash, createHmac } from "node:crypto";
-import type { HttpRequest } from "../../../../gateway/s3/protocol/http-request.ts";
+import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
 
 export interface Credentials {
   readonly accessKey: string;
   readonly secretKey: string;
 }
 
-/** Those of AWS's examples. */
+/** The credentials used in the AWS documentation. */
 export const EXAMPLE_CREDENTIALS: Credentials = {
   accessKey: "AKIAIOSFODNN7EXAMPLE",
   secretKey: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
@@ -23,7 +23,7 @@ export interface Signing extends Credentials {
 
 type Headers = Readonly<Record<string, string>>;
 
-/** "PUT", "http://localhost/bucket/key?acl": the host becomes a header. */
+/** Builds a request from a URL such as "http://localhost/bucket/key?acl". */
 export function httpRequest(method: string, url: string, headers: Headers = {}): HttpRequest {
   const [, host = "", rawPath = "", rawQuery = ""] =
     /^https?:\/\/([^/]+)([^?]*)\??(.*)$/.exec(url) ?? [];
@@ -37,7 +37,7 @@ export function httpRequest(method: string, url: string, headers: Headers = {}):
   };
 }
 
-/** The payload is the body, or a text that stands for it in x-amz-content-sha256: "UNSIGNED-PAYLOAD" or a STREAMING one. */
+/** `payload` is the body, or a literal x-amz-content-sha256 value such as "UNSIGNED-PAYLOAD". */
 export function signV4(
   request: HttpRequest,
   signing: Signing,
@@ -57,7 +57,7 @@ export function signV4(
   return { ...request, headers: { ...headers, authorization } };
 }
 
-/** A presigned URL. All headers that the request has are signed. */
+/** Presigns a request, including all its headers. */
 export function presignV4(request: HttpRequest, signing: Signing, expiresS: number): HttpRequest {
   const signedHeaders = Object.keys(request.headers).sort().join(";");
   const query = [
@@ -78,20 +78,20 @@ export function presignV4(request: HttpRequest, signing: Signing, expiresS: numb
   return { ...request, rawQuery: `${rawQuery}&X-Amz-Signature=${signature}` };
 }
 
-/** Needs a Date or x-amz-date header. The bucket is that of the host, if it names one. */
+/** Requires a Date or x-amz-date header. `hostBucket` is for virtual-hosted-style requests. */
 export function signV2(
   request: HttpRequest,
   { accessKey, secretKey }: Credentials,
   hostBucket?: string,
 ): HttpRequest {
   const { date = "", "x-amz-date": amazonDate } = request.headers;
-  const place = amazonDate === undefined ? date : "";
-  const signature = signatureV2(request, secretKey, place, hostBucket);
+  const dateLine = amazonDate === undefined ? date : "";
+  const signature = signatureV2(request, secretKey, dateLine, hostBucket);
   const authorization = `AWS ${accessKey}:${signature}`;
   return { ...request, headers: { ...request.headers, authorization } };
 }
 
-/** Valid until that time, in seconds since 1970. */
+/** `expiresAtS` is in seconds since the epoch. */
 export function presignV2(
   request: HttpRequest,
   { accessKey, secretKey }: Credentials,
@@ -166,9 +166,9 @@ function signatureV2(
   hostBucket: string | undefined,
 ): string {
   const amazon = Object.keys(headers).filter((name) => name.startsWith("x-amz-"));
-  const ofResource =
+  const subresource =
     /^(?:acl|delete|location|partNumber|uploads|uploadId|versionId|tagging)(?:=|$)/;
-  const query = rawQuery.split("&").filter((part) => ofResource.test(part));
+  const query = rawQuery.split("&").filter((part) => subresource.test(part));
   const resource = `${hostBucket === undefined ? "" : `/${hostBucket}`}${rawPath}`;
   const lines = [
     ...[method, headers["content-md5"] ?? "", headers["content-type"] ?? "", date],
@@ -180,8 +180,8 @@ function signatureV2(
 
 export function keyOf({ secretKey, nowMs, region = "us-east-1" }: Signing): Buffer {
   const day = timestampOf(nowMs).slice(0, 8);
-  const ofDay = hmac(Buffer.from(`AWS4${secretKey}`), day);
-  return hmac(hmac(hmac(ofDay, region), "s3"), "aws4_request");
+  const dateKey = hmac(Buffer.from(`AWS4${secretKey}`), day);
+  return hmac(hmac(hmac(dateKey, region), "s3"), "aws4_request");
 }
 
 export function scopeOf({ nowMs, region = "us-east-1" }: Signing): string {

@@ -1,8 +1,12 @@
 import { expect, test } from "vitest";
 import {
-  announcedDigests,
-  checksumElements,
+  checkObjectChecksum,
   checksumHeaders,
+  combinePartChecksums,
+  partDigests,
+  readDeclaredDigests,
+  readUploadChecksum,
+  type UploadChecksum,
   wantsChecksum,
 } from "../../../../gateway/s3/body/checksum-headers.ts";
 
@@ -13,17 +17,20 @@ function withTrailer(...trailerNames: string[]) {
   return { type: "chunked", decodedLength: 5, trailerNames, signing: undefined } as const;
 }
 
-test("a checksum is announced in a header, in the trailer or not at all", () => {
+test("reads a checksum declared in a header or trailer", () => {
   const header = { "x-amz-checksum-crc32": CRC32, "x-amz-sdk-checksum-algorithm": "crc32" };
-  expect(announcedDigests(header, UNSIGNED).checksum).toEqual({ algorithm: "CRC32", value: CRC32 });
+  expect(readDeclaredDigests(header, UNSIGNED).checksum).toEqual({
+    algorithm: "CRC32",
+    value: CRC32,
+  });
   const trailer = withTrailer("x-amz-checksum-crc64nvme");
-  expect(announcedDigests({}, trailer).checksum).toEqual({ algorithm: "CRC64NVME" });
-  const aboutOthers = { "x-amz-checksum-mode": "ENABLED", "x-amz-sdk-checksum-algorithm": "" };
-  expect(announcedDigests(aboutOthers, UNSIGNED).checksum).toBeUndefined();
+  expect(readDeclaredDigests({}, trailer).checksum).toEqual({ algorithm: "CRC64NVME" });
+  const optionsOnly = { "x-amz-checksum-mode": "ENABLED", "x-amz-sdk-checksum-algorithm": "" };
+  expect(readDeclaredDigests(optionsOnly, UNSIGNED).checksum).toBeUndefined();
 });
 
 test.each([
-  // What ceph/s3-tests sends: too short, empty, and no base64.
+  // From ceph/s3-tests: too short, empty, and not base64.
   ["InvalidDigest", { "content-md5": "YWJyYWNhZGFicmE=" }],
   ["InvalidDigest", { "content-md5": "" }],
   ["InvalidDigest", { "content-md5": "AWS HAHAHA" }],
@@ -33,38 +40,105 @@ test.each([
   ["InvalidRequest", { "x-amz-sdk-checksum-algorithm": "SHA1" }],
   ["InvalidRequest", { "x-amz-sdk-checksum-algorithm": "SHA1", "x-amz-checksum-crc32": CRC32 }],
 ])("%s: %o", (code, headers) => {
-  expect(() => announcedDigests(headers, UNSIGNED)).toThrow(expect.objectContaining({ code }));
+  expect(() => readDeclaredDigests(headers, UNSIGNED)).toThrow(expect.objectContaining({ code }));
 });
 
 test.each([
   [{ "x-amz-checksum-crc32": CRC32 }, withTrailer("x-amz-checksum-crc32")],
   [{}, withTrailer("x-amz-checksum-crc32", "x-amz-checksum-sha1")],
   [{}, withTrailer("x-amz-meta-mood")],
-])(
-  "a trailer is refused beside another checksum, or with anything else: %o %o",
-  (headers, form) => {
-    expect(() => announcedDigests(headers, form)).toThrow(
-      expect.objectContaining({ code: "InvalidRequest" }),
-    );
-  },
-);
+])("rejects multiple checksums and non-checksum trailers: %o %o", (headers, payload) => {
+  expect(() => readDeclaredDigests(headers, payload)).toThrow(
+    expect.objectContaining({ code: "InvalidRequest" }),
+  );
+});
 
-test("answers say the checksum and its type, and lists of parts only the checksum", () => {
+test("writes the checksum and its type as response headers", () => {
   const checksum = { algorithm: "SHA1", type: "COMPOSITE", value: "sizjvY4e=-3" } as const;
   expect(checksumHeaders(checksum)).toEqual({
     "x-amz-checksum-sha1": "sizjvY4e=-3",
     "x-amz-checksum-type": "COMPOSITE",
   });
-  const element = ["ChecksumSHA1", "sizjvY4e=-3"];
-  expect(checksumElements(checksum)).toEqual([element, ["ChecksumType", "COMPOSITE"]]);
-  expect(checksumElements(checksum, { isPart: true })).toEqual([element]);
-  expect([checksumHeaders(undefined), checksumElements(undefined)]).toEqual([{}, []]);
+  expect(checksumHeaders(undefined)).toEqual({});
 });
 
-test("readers get the checksum if they ask for it", () => {
+test("parses x-amz-checksum-mode", () => {
   expect(wantsChecksum({ "x-amz-checksum-mode": "enabled" })).toBe(true);
   expect(wantsChecksum({})).toBe(false);
   expect(() => wantsChecksum({ "x-amz-checksum-mode": "yes" })).toThrow(
     expect.objectContaining({ code: "InvalidRequest" }),
   );
+});
+
+function headersOf(algorithm?: string, type?: string) {
+  return { "x-amz-checksum-algorithm": algorithm, "x-amz-checksum-type": type };
+}
+
+test.each([
+  [undefined, undefined, undefined],
+  ["CRC32", undefined, "COMPOSITE"],
+  ["crc32c", "full_object", "FULL_OBJECT"],
+  ["CRC64NVME", undefined, "FULL_OBJECT"],
+  ["SHA256", undefined, "COMPOSITE"],
+])("an upload with algorithm %s and type %s gets type %s", (algorithm, type, expected) => {
+  const checksum = readUploadChecksum(headersOf(algorithm, type));
+  expect(checksum).toEqual(expected && { algorithm: algorithm?.toUpperCase(), type: expected });
+});
+
+test.each([
+  ["MD4", undefined],
+  ["CRC32", "HALF_OBJECT"],
+  ["SHA1", "FULL_OBJECT"],
+  ["CRC64NVME", "COMPOSITE"],
+  [undefined, "COMPOSITE"],
+])("rejects an upload with algorithm %s and type %s", (algorithm, type) => {
+  expect(() => readUploadChecksum(headersOf(algorithm, type))).toThrow(
+    expect.objectContaining({ code: "InvalidRequest" }),
+  );
+});
+
+const SHA256: UploadChecksum = { algorithm: "SHA256", type: "COMPOSITE" };
+
+test("parts use the upload's checksum algorithm and cannot declare another", () => {
+  expect(partDigests({ md5: "x" }, SHA256)).toEqual({
+    md5: "x",
+    checksum: { algorithm: "SHA256" },
+  });
+  const declared = { checksum: { algorithm: "CRC32", value: "AAAAAA==" } } as const;
+  expect(partDigests(declared, undefined)).toBe(declared);
+  expect(() => partDigests(declared, SHA256)).toThrow(
+    expect.objectContaining({
+      code: "InvalidRequest",
+      message:
+        "Checksum Type mismatch occurred, expected checksum Type: sha256, actual checksum Type: crc32",
+    }),
+  );
+});
+
+/** The checksum of 1,024 "A" bytes, from ceph/s3-tests. */
+const PART = { checksum: "arcu6553sHVAiX4MjW0j7I7vD4w6R+Gz9Ok0Q9lTa+0=", size: 1024 };
+const COMPOSITE = "Ok6Cs5b96ux6+MWQkJO7UBT5sKPBeXBLwvj/hK89smg=-1";
+
+test("the object checksum has the type chosen for the upload", () => {
+  expect(combinePartChecksums(SHA256, [PART])).toEqual({ ...SHA256, value: COMPOSITE });
+  const crc = { algorithm: "CRC32", type: "FULL_OBJECT" } as const;
+  const part = { checksum: "y/Q5Jg==", size: 9 };
+  expect(combinePartChecksums(crc, [part])).toEqual({ ...crc, value: part.checksum });
+});
+
+test.each([
+  ["nothing", {}, undefined],
+  ["the correct checksum", { "x-amz-checksum-sha256": COMPOSITE }, undefined],
+  [
+    "the checksum without the part count",
+    { "x-amz-checksum-sha256": COMPOSITE.slice(0, -2) },
+    undefined,
+  ],
+  ["a wrong checksum", { "x-amz-checksum-sha256": "bad" }, "BadDigest"],
+  ["another algorithm", { "x-amz-checksum-crc32": "AAAAAA==" }, "InvalidRequest"],
+  ["another type", { "x-amz-checksum-type": "FULL_OBJECT" }, "InvalidRequest"],
+])("checks a completion that declares %s", (_, headers, code) => {
+  const check = () => checkObjectChecksum(headers, combinePartChecksums(SHA256, [PART]));
+  if (code === undefined) check();
+  else expect(check).toThrow(expect.objectContaining({ code }));
 });

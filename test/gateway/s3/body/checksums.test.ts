@@ -2,19 +2,19 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import {
-  type ChecksumAlgorithm,
   compositeChecksum,
   fullObjectChecksum,
   startHash,
 } from "../../../../gateway/s3/body/checksums.ts";
+import type { ChecksumAlgorithm } from "../../../../gateway/service/object-metadata.ts";
 
-function checksumOf(algorithm: ChecksumAlgorithm | "MD5", ...pieces: Uint8Array[]): string {
+function checksumOf(algorithm: ChecksumAlgorithm | "MD5", ...chunks: Uint8Array[]): string {
   const hash = startHash(algorithm);
-  for (const piece of pieces) hash.update(piece);
+  for (const chunk of chunks) hash.update(chunk);
   return hash.digest().toString("base64");
 }
 
-/** Of "123456789", as the catalogue of CRCs and the standards of the others have it. */
+/** The published check values for "123456789". */
 test.each([
   ["CRC32", "cbf43926"],
   ["CRC32C", "e3069283"],
@@ -22,7 +22,7 @@ test.each([
   ["MD5", "25f9e794323b453885f5181f1b624d0b"],
   ["SHA1", "f7c3bc1d808e04732adf679965ccc34ca7ae3441"],
   ["SHA256", "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225"],
-] as const)("%s has its published value, whole and in pieces", (algorithm, digits) => {
+] as const)("%s matches its check value, in one update or several", (algorithm, digits) => {
   const published = Buffer.from(digits, "hex").toString("base64");
   expect(checksumOf(algorithm, utf8("123456789"))).toBe(published);
   expect(checksumOf(algorithm, utf8("1234"), utf8(""), utf8("56789"))).toBe(published);
@@ -37,7 +37,7 @@ test.each([
   ["CRC32", ["JRTCyQ==", "QoZTGg==", "YAgjqw=="], "WgDhBQ=="],
   ["CRC32C", ["MDaLrw==", "TH4EZg==", "Z7mBIQ=="], "xU+Krw=="],
   ["CRC64NVME", ["L/E4WYn8v98=", "xW1l19VobYM=", "cK5MnNaWrW4="], "i+6LR0y3eFo="],
-] as const)("%s of an object follows from those of its parts", (algorithm, checksums, whole) => {
+] as const)("combines part checksums into a full-object %s", (algorithm, checksums, whole) => {
   expect(PARTS.map((part) => checksumOf(algorithm, part))).toEqual(checksums);
   const parts = checksums.map((checksum) => ({ checksum, size: 5 * 1024 * 1024 }));
   expect(fullObjectChecksum(algorithm, parts)).toBe(whole);
@@ -62,7 +62,7 @@ test.each([
     ],
     "uWBwpe1dxI4Vw8Gf0X9ynOdw/SS6VBzfWm9giiv1sf4=-3",
   ],
-] as const)("%s of an object is one of its parts' checksums", (algorithm, checksums, composite) => {
+] as const)("computes a composite %s", (algorithm, checksums, composite) => {
   expect(PARTS.map((part) => checksumOf(algorithm, part))).toEqual(checksums);
   expect(
     compositeChecksum(
@@ -72,15 +72,15 @@ test.each([
   ).toBe(composite);
 });
 
-test("a CRC combined from parts of any sizes is that of the whole", () => {
+test("combining the CRCs of parts of any size gives the CRC of the whole", () => {
   const algorithm = fc.constantFrom("CRC32", "CRC32C", "CRC64NVME");
   fc.assert(
-    fc.property(algorithm, fc.array(fc.uint8Array({ maxLength: 40 })), (name, pieces) => {
-      const parts = pieces.map((piece) => ({
-        checksum: checksumOf(name, piece),
-        size: piece.byteLength,
+    fc.property(algorithm, fc.array(fc.uint8Array({ maxLength: 40 })), (name, chunks) => {
+      const parts = chunks.map((chunk) => ({
+        checksum: checksumOf(name, chunk),
+        size: chunk.byteLength,
       }));
-      expect(fullObjectChecksum(name, parts)).toBe(checksumOf(name, ...pieces));
+      expect(fullObjectChecksum(name, parts)).toBe(checksumOf(name, ...chunks));
     }),
   );
 });

@@ -1,60 +1,60 @@
 import { PassThrough, Readable } from "node:stream";
 import { expect, test } from "vitest";
-import { textOf, utf8 } from "../../../../cluster/base/bytes.ts";
+import { decodeUtf8, utf8 } from "../../../../cluster/base/bytes.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import { DOCUMENT_TIMEOUT_MS, readDocument } from "../../../../gateway/s3/body/read-document.ts";
-import { ToyClock } from "../../store/toy-cluster.ts";
+import { FakeClock } from "../../store/fake-cluster.ts";
 
-function read(pieces: string[], headers: Record<string, string> = {}): Promise<Uint8Array> {
-  const source = Readable.from(pieces.map(utf8));
-  const form = { type: "unsigned" } as const;
+function read(chunks: string[], headers: Record<string, string> = {}): Promise<Uint8Array> {
+  const source = Readable.from(chunks.map(utf8));
+  const payload = { type: "unsigned" } as const;
   return readDocument(source, {
     headers,
-    form,
-    sizeMax: 10,
+    payload,
+    maxBytes: 10,
     budget: { freeBytes: 0 },
     clock: realClock,
   });
 }
 
-test("a document comes whole; a request without one has an empty one", async () => {
-  expect(textOf(await read(["<Tag", "ging/>"]))).toBe("<Tagging/>");
+test("reads a whole document, and returns no bytes for an empty body", async () => {
+  expect(decodeUtf8(await read(["<Tag", "ging/>"]))).toBe("<Tagging/>");
   expect(await read([])).toHaveLength(0);
 });
 
 test.each([
   ["MaxMessageLengthExceeded", ["<Tagging/>", "\n"], {}],
   ["BadDigest", ["<Tagging/>"], { "content-md5": "rL0Y20xC+Fzt72VPzMSk2A==" }],
-])("%s", async (code, pieces, headers) => {
-  await expect(read(pieces, headers)).rejects.toMatchObject({ code });
+])("fails with %s", async (code, chunks, headers) => {
+  await expect(read(chunks, headers)).rejects.toMatchObject({ code });
 });
 
-test("a document that trickles in times out although it never stalls", async () => {
-  const [source, clock] = [new PassThrough(), new ToyClock()];
-  const form = { type: "unsigned" } as const;
+test("a document that arrives too slowly times out, even if the body never stalls", async () => {
+  const [source, clock] = [new PassThrough(), new FakeClock()];
+  const payload = { type: "unsigned" } as const;
   const document = readDocument(source, {
     headers: {},
-    form,
-    sizeMax: 100,
+    payload,
+    maxBytes: 100,
     budget: { freeBytes: 0 },
     clock,
   });
   while (clock.nowMs() < DOCUMENT_TIMEOUT_MS) {
     source.write(" ");
     await new Promise(setImmediate);
-    clock.pass(10_000);
+    clock.advance(10_000);
   }
   source.end();
   await expect(document).rejects.toMatchObject({ code: "RequestTimeout" });
 });
 
-test("unfinished documents share a memory budget, which small documents do not need", async () => {
+test("documents being received share a memory budget, from which small documents are exempt", async () => {
   const budget = { freeBytes: 64 << 10 };
   const receive = (source: Readable) =>
     readDocument(source, {
       headers: {},
-      form: { type: "unsigned" },
-      sizeMax: 1 << 20,
+      payload: { type: "unsigned" },
+      maxBytes: 1 << 20,
       budget,
       clock: realClock,
     });

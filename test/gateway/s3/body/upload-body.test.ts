@@ -7,29 +7,34 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
-import { announcedDigests } from "../../../../gateway/s3/body/checksum-headers.ts";
 import {
+  type DeclaredDigests,
+  readDeclaredDigests,
+} from "../../../../gateway/s3/body/checksum-headers.ts";
+import {
+  BodyDigests,
+  ChunkQueue,
   UploadBody,
   type UploadBodyOptions,
   uploadLength,
 } from "../../../../gateway/s3/body/upload-body.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
+import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../../support/virtual-clock.ts";
 
 const MIB = 1024 * 1024;
 
 function bodyOf(source: Readable, options: Partial<UploadBodyOptions> = {}): UploadBody {
   return new UploadBody(source, {
-    form: { type: "unsigned" },
+    payload: { type: "unsigned" },
     length: undefined,
-    announced: {},
-    sizeMax: 5 * MIB,
+    declared: {},
+    maxBytes: 5 * MIB,
     clock: realClock,
     ...options,
   });
 }
 
-/** Takes everything, a stripe at a time. */
+/** Reads the whole body, one stripe at a time. */
 async function read(body: UploadBody, stripeSize = MIB) {
   const stripes: Buffer[] = [];
   for (;;) {
@@ -43,15 +48,15 @@ function listenerCount(source: Readable): number {
   return ["data", "end", "close"].reduce((sum, name) => sum + source.listenerCount(name), 0);
 }
 
-test("however a body arrives, its stripes and digests are the same", async () => {
-  const pieces = fc.array(fc.uint8Array({ minLength: 1, maxLength: 50 }));
+test("stripes and digests do not depend on how the body is chunked", async () => {
+  const chunks = fc.array(fc.uint8Array({ minLength: 1, maxLength: 50 }));
   await fc.assert(
-    fc.asyncProperty(pieces, fc.integer({ min: 1, max: 70 }), async (arriving, stripeSize) => {
+    fc.asyncProperty(chunks, fc.integer({ min: 1, max: 70 }), async (arriving, stripeSize) => {
       const whole = Buffer.concat(arriving);
       const source = Readable.from(arriving, { objectMode: false });
       const listeners = listenerCount(source);
-      const announced = { checksum: { algorithm: "SHA1" } } as const;
-      const body = bodyOf(source, { announced, length: whole.byteLength });
+      const declared = { checksum: { algorithm: "SHA1" } } as const;
+      const body = bodyOf(source, { declared, length: whole.byteLength });
       const { stripes, received } = await read(body, stripeSize);
       expect(Buffer.concat(stripes)).toEqual(whole);
       expect(stripes.slice(0, -1).every((stripe) => stripe.byteLength === stripeSize)).toBe(true);
@@ -83,8 +88,8 @@ function chunked(checksum: string): Readable {
   ]);
 }
 
-test("a body in chunks is stored without them, and its checksum comes from the trailer", async () => {
-  const options = { form: CHUNKED, length: 5, announced: announcedDigests({}, CHUNKED) };
+test("decodes an aws-chunked body and verifies its trailing checksum", async () => {
+  const options = { payload: CHUNKED, length: 5, declared: readDeclaredDigests({}, CHUNKED) };
   const { stripes, received } = await read(bodyOf(chunked("NhCmhg=="), options));
   expect(String(stripes[0])).toBe("hello");
   expect(received.checksum?.value).toBe("NhCmhg==");
@@ -96,39 +101,39 @@ test("a body in chunks is stored without them, and its checksum comes from the t
 test.each<[string, Partial<UploadBodyOptions>]>([
   ["IncompleteBody", { length: 6 }],
   ["IncompleteBody", { length: 4 }],
-  ["EntityTooLarge", { sizeMax: 4 }],
-  ["XAmzContentSHA256Mismatch", { announced: { sha256: "00" } }],
-  ["BadDigest", { announced: { md5: "rL0Y20xC+Fzt72VPzMSk2A==" } }],
-  ["BadDigest", { announced: { checksum: { algorithm: "CRC32C", value: "AAAAAA==" } } }],
-])("%s: the body is refused after it was read", async (code, options) => {
+  ["EntityTooLarge", { maxBytes: 4 }],
+  ["XAmzContentSHA256Mismatch", { declared: { sha256: "00" } }],
+  ["BadDigest", { declared: { md5: "rL0Y20xC+Fzt72VPzMSk2A==" } }],
+  ["BadDigest", { declared: { checksum: { algorithm: "CRC32C", value: "AAAAAA==" } } }],
+])("fails with %s after reading the body", async (code, options) => {
   const body = bodyOf(Readable.from([utf8("hello")]), options);
   await expect(read(body)).rejects.toMatchObject({ code });
 });
 
-test("bytes beyond the announced length are an error of the client, not of who reads only so many", async () => {
+test("finish detects bytes beyond the declared length", async () => {
   const body = bodyOf(Readable.from([utf8("hell"), utf8("o")]), { length: 4 });
   await body.next(4);
   await expect(body.finish()).rejects.toMatchObject({ code: "IncompleteBody" });
 });
 
-test("a body that is announced as too large is refused before it is read", () => {
+test("rejects a declared length that is too large before reading", () => {
   const source = new PassThrough();
   expect(() => bodyOf(source, { length: 5 * MIB + 1 })).toThrow(
     expect.objectContaining({ code: "EntityTooLarge" }),
   );
 });
 
-test("the length is that of the content", () => {
-  const form = { type: "unsigned" } as const;
-  expect(uploadLength({ "content-length": "7" }, form)).toBe(7);
+test("uploadLength returns the decoded length", () => {
+  const payload = { type: "unsigned" } as const;
+  expect(uploadLength({ "content-length": "7" }, payload)).toBe(7);
   expect(uploadLength({ "content-length": "90" }, CHUNKED)).toBe(5);
-  expect(uploadLength({ "transfer-encoding": "chunked" }, form)).toBe(undefined);
-  expect(() => uploadLength({}, form)).toThrow(
+  expect(uploadLength({ "transfer-encoding": "chunked" }, payload)).toBe(undefined);
+  expect(() => uploadLength({}, payload)).toThrow(
     expect.objectContaining({ code: "MissingContentLength" }),
   );
 });
 
-test("nothing is read ahead of what is asked for", async () => {
+test("does not read ahead of the consumer", async () => {
   let produced = 0;
   const source = new Readable({
     read() {
@@ -136,7 +141,7 @@ test("nothing is read ahead of what is asked for", async () => {
       this.push(Buffer.alloc(64 * 1024));
     },
   });
-  const body = bodyOf(source, { sizeMax: 100 * MIB });
+  const body = bodyOf(source, { maxBytes: 100 * MIB });
   await body.next(MIB);
   await new Promise((resolve) => setTimeout(resolve, 20));
   expect(produced).toBeLessThan(1.5 * MIB);
@@ -147,18 +152,18 @@ test("nothing is read ahead of what is asked for", async () => {
 test("a client that stalls gets RequestTimeout, one that is slow does not", async () => {
   const scheduler = new Scheduler();
   const source = new PassThrough();
-  const body = bodyOf(source, { clock: virtualClock(scheduler), stallMsMax: 1000 });
+  const body = bodyOf(source, { clock: virtualClock(scheduler), stallTimeoutMs: 1000 });
   for (const timeMs of [900, 1800, 2700]) scheduler.at(timeMs, () => source.write("a"));
-  const refused = expect(body.next(100)).rejects.toMatchObject({ code: "RequestTimeout" });
+  const timedOut = expect(body.next(100)).rejects.toMatchObject({ code: "RequestTimeout" });
   await scheduler.run(() => false, 3600);
   expect(source.listenerCount("data")).toBe(1);
   await scheduler.run(() => false, 4700);
   expect(source.listenerCount("data")).toBe(0);
-  await refused;
+  await timedOut;
   await expect(body.finish()).rejects.toMatchObject({ code: "RequestTimeout" });
 });
 
-test("a client that goes away leaves IncompleteBody to whoever reads, then or later", async () => {
+test("a disconnect fails current and later reads with IncompleteBody", async () => {
   const server = createServer();
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -176,7 +181,7 @@ test("a client that goes away leaves IncompleteBody to whoever reads, then or la
   server.close();
 });
 
-test("a gibibyte passes through a few mebibytes of memory", async () => {
+test("streams 1 GiB in bounded memory", async () => {
   const size = 1024 * MIB;
   const pieceSize = 64 * 1024;
   let left = size / pieceSize;
@@ -186,7 +191,7 @@ test("a gibibyte passes through a few mebibytes of memory", async () => {
       this.push(left < 0 ? null : Buffer.alloc(pieceSize, left & 0xff));
     },
   });
-  const body = bodyOf(source, { length: size, sizeMax: size });
+  const body = bodyOf(source, { length: size, maxBytes: size });
   const used = () => {
     const { heapUsed, external } = process.memoryUsage();
     return heapUsed + external;
@@ -202,4 +207,77 @@ test("a gibibyte passes through a few mebibytes of memory", async () => {
   }
   expect((await body.finish()).size).toBe(size);
   expect(most).toBeLessThan(100 * MIB);
+});
+
+test("ChunkQueue returns the added bytes in order, split at the requested size", () => {
+  const chunk = fc.uint8Array({ minLength: 1, maxLength: 30 });
+  fc.assert(
+    fc.property(fc.array(fc.oneof(chunk, fc.nat(60))), (steps) => {
+      const queue = new ChunkQueue();
+      let model = Buffer.alloc(0);
+      for (const step of steps) {
+        if (typeof step === "number") {
+          expect(Buffer.concat(queue.take(step))).toEqual(model.subarray(0, step));
+          model = model.subarray(step);
+        } else {
+          queue.add(step);
+          model = Buffer.concat([model, step]);
+        }
+        expect(queue.size).toBe(model.byteLength);
+      }
+    }),
+  );
+});
+
+test("ChunkQueue does not copy large chunks, and coalesces tiny ones", () => {
+  const queue = new ChunkQueue();
+  const large = new Uint8Array(64 * 1024);
+  queue.add(large);
+  expect(queue.take(large.byteLength)[0]).toBe(large);
+  for (let count = 0; count < 100_000; count++) queue.add(new Uint8Array(1));
+  expect(queue.take(100_000).length).toBeLessThan(30);
+});
+
+const MD5 = "5d41402abc4b2a76b9719d911017c592";
+const SHA256 = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
+const inBase64 = (digits: string) => Buffer.from(digits, "hex").toString("base64");
+
+function verify(declared: DeclaredDigests, trailer: Record<string, string> = {}) {
+  const digests = new BodyDigests(declared);
+  digests.update(utf8("hel"));
+  digests.update(utf8("lo"));
+  return digests.verify(new Map(Object.entries(trailer)));
+}
+
+test("returns the ETag and checksum of a valid body", () => {
+  const checksum = { algorithm: "SHA256", value: inBase64(SHA256) } as const;
+  expect(verify({ md5: inBase64(MD5), sha256: SHA256, checksum })).toEqual({
+    md5: MD5,
+    checksum: { ...checksum, type: "FULL_OBJECT" },
+  });
+  expect(verify({})).toEqual({ md5: MD5, checksum: undefined });
+});
+
+test("verifies a trailing checksum, and computes one that has no declared value", () => {
+  const declared = { checksum: { algorithm: "CRC32" } } as const;
+  expect(verify(declared).checksum?.value).toBe("NhCmhg==");
+  expect(verify(declared, { "x-amz-checksum-crc32": "NhCmhg==" }).checksum?.value).toBe("NhCmhg==");
+  expect(() => verify(declared, { "x-amz-checksum-crc32": "AAAAAA==" })).toThrow(
+    expect.objectContaining({ code: "BadDigest" }),
+  );
+});
+
+test("a digest mismatch reports the computed value", () => {
+  expect(() => verify({ sha256: MD5 })).toThrow(
+    expect.objectContaining({
+      code: "XAmzContentSHA256Mismatch",
+      details: { ClientComputedContentSHA256: MD5, S3ComputedContentSHA256: SHA256 },
+    }),
+  );
+  expect(() => verify({ md5: inBase64(SHA256) })).toThrow(
+    expect.objectContaining({
+      code: "BadDigest",
+      details: { ExpectedDigest: inBase64(SHA256), CalculatedDigest: inBase64(MD5) },
+    }),
+  );
 });

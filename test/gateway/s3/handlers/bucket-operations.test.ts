@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { startBucket, startWorld, VERSIONED } from "./gateway-fixture.ts";
+import { ENABLE_VERSIONING, startBucket, startFixture } from "./gateway-fixture.ts";
 
-test("a bucket can be made again by its owner, and by nobody else", async () => {
-  const world = await startBucket("key");
-  const [alice, bob] = [world.caller(), world.caller("bob")];
+test("only the owner can repeat CreateBucket, and only with the same ACL", async () => {
+  const fixture = await startBucket("key");
+  const [alice, bob] = [fixture.caller(), fixture.caller("bob")];
   expect((await alice.put("/bucket")).outcome).toBe("200");
   expect((await alice.get("/bucket/key")).text).toBe("key");
   const other = await alice.put("/bucket", "", { "x-amz-acl": "public-read" });
@@ -13,12 +13,12 @@ test("a bucket can be made again by its owner, and by nobody else", async () => 
   expect((await alice.get("/")).all("Name")).toEqual(["bucket"]);
 });
 
-test("of many who make a bucket at once, one has it", async () => {
-  const world = startWorld();
+test("exactly one user wins concurrent CreateBucket requests", async () => {
+  const fixture = startFixture();
   const outcomes = await Promise.all(
     Array.from({ length: 10 }, async (_, index) => {
       const name = index % 2 === 0 ? "alice" : "bob";
-      const { outcome } = await world.caller(name, world.startGateway()).put("/bucket");
+      const { outcome } = await fixture.caller(name, fixture.startGateway()).put("/bucket");
       return { name, outcome };
     }),
   );
@@ -27,13 +27,13 @@ test("of many who make a bucket at once, one has it", async () => {
   );
   expect(winners.size).toBe(1);
   for (const name of ["alice", "bob"] as const) {
-    const listed = (await world.caller(name).get("/")).all("Name");
+    const listed = (await fixture.caller(name).get("/")).all("Name");
     expect(listed).toEqual(winners.has(name) ? ["bucket"] : []);
   }
 });
 
-test("buckets are listed in pages", async () => {
-  const alice = startWorld().caller();
+test("paginates ListBuckets", async () => {
+  const alice = startFixture().caller();
   for (const name of ["b-2", "a-1", "b-1", "b-3"]) await alice.put(`/${name}`);
   const first = await alice.get("/?prefix=b-&max-buckets=2");
   expect(first.all("Name")).toEqual(["b-1", "b-2"]);
@@ -44,10 +44,10 @@ test("buckets are listed in pages", async () => {
   expect((await alice.get("/?bucket-region=eu-west-1")).all("Name")).toEqual([]);
 });
 
-test("a bucket is where it can be, and says so", async () => {
-  const alice = startWorld().caller();
-  const at = (place: string) =>
-    `<CreateBucketConfiguration><LocationConstraint>${place}</LocationConstraint></CreateBucketConfiguration>`;
+test("validates and reports the bucket location", async () => {
+  const alice = startFixture().caller();
+  const at = (region: string) =>
+    `<CreateBucketConfiguration><LocationConstraint>${region}</LocationConstraint></CreateBucketConfiguration>`;
   expect((await alice.put("/bucket", at("mars"))).status).toBe(400);
   expect((await alice.put("/bucket", at("us-east-1"))).outcome).toBe("200");
   expect((await alice.get("/bucket?location")).outcome).toBe("200");
@@ -55,13 +55,13 @@ test("a bucket is where it can be, and says so", async () => {
   expect((await alice.head("/other")).status).toBe(404);
 });
 
-test("what a bucket has is counted, and keeps it from being deleted", async () => {
+test("reports usage, and deletes a bucket only when it is empty", async () => {
   const alice = (await startBucket("a", "bcd")).caller();
   const usage = await alice.head("/bucket?read-stats=true");
   expect(usage.headers).toMatchObject({ "x-rgw-object-count": "2", "x-rgw-bytes-used": "4" });
   expect((await alice.get("/?usage")).one("TotalBytes")).toBe("4");
   expect((await alice.delete("/bucket")).outcome).toBe("409 BucketNotEmpty");
-  // It is as it was.
+  // The failed deletion has left the bucket usable.
   expect((await alice.put("/bucket/a", "new")).outcome).toBe("200");
   for (const key of ["a", "bcd"]) await alice.delete(`/bucket/${key}`);
   expect((await alice.delete("/bucket")).outcome).toBe("204");
@@ -69,15 +69,15 @@ test("what a bucket has is counted, and keeps it from being deleted", async () =
   expect((await alice.get("/")).all("Name")).toEqual([]);
 });
 
-test("what was put under versioning is kept, whichever gateway overwrites it", async () => {
-  const world = await startBucket("key");
-  const [alice, other] = [world.caller(), world.caller("alice", world.startGateway())];
+test("a gateway with stale settings still preserves versions after versioning is enabled", async () => {
+  const fixture = await startBucket("key");
+  const [alice, other] = [fixture.caller(), fixture.caller("alice", fixture.startGateway())];
   expect((await other.get("/bucket?versioning")).all("Status")).toEqual([]);
-  await alice.put("/bucket?versioning", VERSIONED);
-  // The other one still believes that the bucket keeps no versions.
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+  // The other gateway has cached the bucket as unversioned.
   await other.put("/bucket/key", "new");
   expect((await alice.get("/bucket/key?versionId=null")).text).toBe("key");
   expect((await alice.get("/bucket/key")).text).toBe("new");
-  await alice.put("/bucket?versioning", VERSIONED.replace("Enabled", "Suspended"));
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING.replace("Enabled", "Suspended"));
   expect((await alice.get("/bucket?versioning")).one("Status")).toBe("Suspended");
 });

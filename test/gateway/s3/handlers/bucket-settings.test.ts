@@ -12,7 +12,7 @@ const DOCUMENTS = {
   tagging: "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>",
 };
 
-test("a document is there until it is deleted, and others do not change with it", async () => {
+test("puts, gets and deletes each configuration independently", async () => {
   const alice = (await startBucket()).caller();
   const names = Object.keys(DOCUMENTS);
   const texts: string[] = [];
@@ -27,7 +27,7 @@ test("a document is there until it is deleted, and others do not change with it"
     expect((await alice.put(`/bucket?${name}`, document)).status).toBeLessThan(205);
     texts.push((await alice.get(`/bucket?${name}`)).text);
   }
-  // What is answered can be put again, and means the same.
+  // Each response can be put back unchanged.
   for (const [index, name] of names.entries()) {
     await alice.put(`/bucket?${name}`, texts[index]);
     expect((await alice.get(`/bucket?${name}`)).text).toBe(texts[index]);
@@ -49,10 +49,10 @@ const READABLE = JSON.stringify({
   ],
 });
 
-test("a policy counts on every gateway within a second, and comes back to the letter", async () => {
-  const world = await startBucket("key");
-  const [alice, anybody] = [world.caller(), world.caller("", world.startGateway())];
-  expect((await anybody.get("/bucket/key")).outcome).toBe("403 AccessDenied");
+test("a policy is returned verbatim and applies on every gateway within a second", async () => {
+  const fixture = await startBucket("key");
+  const [alice, anonymous] = [fixture.caller(), fixture.caller("", fixture.startGateway())];
+  expect((await anonymous.get("/bucket/key")).outcome).toBe("403 AccessDenied");
   expect((await alice.get("/bucket?policyStatus")).one("IsPublic")).toBe("false");
   expect((await alice.put("/bucket?policy", READABLE)).outcome).toBe("204");
   expect((await alice.get("/bucket?policy")).text).toBe(READABLE);
@@ -60,14 +60,14 @@ test("a policy counts on every gateway within a second, and comes back to the le
     '<?xml version="1.0" encoding="UTF-8"?>\n' +
       '<PolicyStatus xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><IsPublic>true</IsPublic></PolicyStatus>',
   );
-  world.clock.pass(1_000);
-  expect((await anybody.get("/bucket/key")).text).toBe("key");
-  expect((await anybody.put("/bucket/key", "x")).outcome).toBe("403 AccessDenied");
+  fixture.clock.advance(1_000);
+  expect((await anonymous.get("/bucket/key")).text).toBe("key");
+  expect((await anonymous.put("/bucket/key", "x")).outcome).toBe("403 AccessDenied");
   const ofAnother = READABLE.replace("bucket/*", "other/*");
   expect((await alice.put("/bucket?policy", ofAnother)).status).toBe(400);
 });
 
-test("no policy binds its bucket's owner, and who wants one hears that", async () => {
+test("rejects x-amz-confirm-remove-self-bucket-access as not implemented", async () => {
   const alice = (await startBucket()).caller();
   const put = (confirmed: string) =>
     alice.send("PUT", "/bucket?policy", READABLE, {
@@ -78,7 +78,7 @@ test("no policy binds its bucket's owner, and who wants one hears that", async (
   expect((await put("false")).outcome).toBe("204");
 });
 
-test("what is blocked for the public is refused", async () => {
+test("the public access block rejects public policies and ACLs", async () => {
   const alice = (await startBucket()).caller();
   const block = DOCUMENTS.publicAccessBlock.replaceAll("BlockPublicAcls", "BlockPublicPolicy");
   await alice.put("/bucket?publicAccessBlock", block);
@@ -89,9 +89,9 @@ test("what is blocked for the public is refused", async () => {
   expect((await alice.put("/bucket?acl", "", acl)).outcome).toBe("403 AccessDenied");
 });
 
-test("two who change settings at once both have their way, or hear that they have not", async () => {
-  const world = await startBucket();
-  const [alice, other] = [world.caller(), world.caller("alice", world.startGateway())];
+test("concurrent changes of different settings both take effect", async () => {
+  const fixture = await startBucket();
+  const [alice, other] = [fixture.caller(), fixture.caller("alice", fixture.startGateway())];
   const outcomes = await Promise.all([
     alice.put("/bucket?tagging", DOCUMENTS.tagging),
     other.put("/bucket?cors", DOCUMENTS.cors),

@@ -1,23 +1,23 @@
 import { expect, test } from "vitest";
-import { startBucket, startWorld } from "./gateway-fixture.ts";
+import { startBucket, startFixture } from "./gateway-fixture.ts";
 import type { S3Caller } from "./s3-caller.ts";
 
-test("what belongs to a user is not for others, signed or not", async () => {
-  const world = await startBucket("key");
+test("denies other users and anonymous requests by default", async () => {
+  const fixture = await startBucket("key");
   for (const name of ["bob", ""] as const) {
-    const other = world.caller(name);
+    const other = fixture.caller(name);
     expect((await other.get("/bucket/key")).outcome).toBe("403 AccessDenied");
     expect((await other.put("/bucket/key", "x")).outcome).toBe("403 AccessDenied");
     expect((await other.get("/bucket?list-type=2")).outcome).toBe("403 AccessDenied");
     expect((await other.delete("/bucket")).outcome).toBe("403 AccessDenied");
   }
-  expect((await world.caller("").put("/another")).outcome).toBe("403 AccessDenied");
-  expect((await world.caller().get("/bucket/key")).text).toBe("key");
+  expect((await fixture.caller("").put("/another")).outcome).toBe("403 AccessDenied");
+  expect((await fixture.caller().get("/bucket/key")).text).toBe("key");
 });
 
-test("each tenant has its own names, and can name those of others", async () => {
-  const world = await startBucket("key");
-  const [alice, carol] = [world.caller(), world.caller("carol")];
+test("each tenant has its own namespace and can address other tenants' buckets", async () => {
+  const fixture = await startBucket("key");
+  const [alice, carol] = [fixture.caller(), fixture.caller("carol")];
   expect((await carol.get("/bucket/key")).outcome).toBe("404 NoSuchBucket");
   expect((await carol.put("/bucket")).outcome).toBe("200");
   expect((await carol.put("/bucket/key", "carol's")).outcome).toBe("200");
@@ -27,17 +27,20 @@ test("each tenant has its own names, and can name those of others", async () => 
   expect((await alice.get("/bucket/key")).text).toBe("key");
 });
 
-test("a client can say whose bucket it expects", async () => {
+test("enforces x-amz-expected-bucket-owner", async () => {
   const alice = (await startBucket("key")).caller();
   const expecting = (owner: string) => ({ "x-amz-expected-bucket-owner": owner });
   expect((await alice.get("/bucket/key", expecting("alice"))).outcome).toBe("200");
   expect((await alice.get("/bucket/key", expecting("bob"))).outcome).toBe("403 AccessDenied");
 });
 
-test("behind a proxy, a request came as its public URL says", async () => {
-  const world = await startBucket("key");
+test("the public URL determines aws:SecureTransport and Location behind a proxy", async () => {
+  const fixture = await startBucket("key");
   const publicUrls = [{ isSecure: true, host: "s3.test", pathPrefix: "/files" }];
-  const [near, far] = [world.caller(), world.caller("alice", { ...world.gateway, publicUrls })];
+  const [direct, proxied] = [
+    fixture.caller(),
+    fixture.caller("alice", { ...fixture.gateway, publicUrls }),
+  ];
   const policy = {
     Effect: "Deny",
     Principal: "*",
@@ -45,11 +48,14 @@ test("behind a proxy, a request came as its public URL says", async () => {
     Resource: "arn:aws:s3:::bucket/*",
     Condition: { Bool: { "aws:SecureTransport": "false" } },
   };
-  await near.put("/bucket?policy", JSON.stringify({ Version: "2012-10-17", Statement: [policy] }));
-  expect((await near.get("/bucket/key")).outcome).toBe("403 AccessDenied");
-  expect((await far.get("/bucket/key")).outcome).toBe("200");
-  expect((await far.get("/key", { host: "bucket.s3.test" })).outcome).toBe("200");
-  expect((await far.get("/bucket/key", { host: "10.0.0.1" })).outcome).toBe("403 AccessDenied");
+  await direct.put(
+    "/bucket?policy",
+    JSON.stringify({ Version: "2012-10-17", Statement: [policy] }),
+  );
+  expect((await direct.get("/bucket/key")).outcome).toBe("403 AccessDenied");
+  expect((await proxied.get("/bucket/key")).outcome).toBe("200");
+  expect((await proxied.get("/key", { host: "bucket.s3.test" })).outcome).toBe("200");
+  expect((await proxied.get("/bucket/key", { host: "10.0.0.1" })).outcome).toBe("403 AccessDenied");
 
   const locationOf = async (client: S3Caller, path: string, headers = {}) => {
     const id = (await client.post(`${path}?uploads`, "", headers)).one("UploadId");
@@ -58,15 +64,15 @@ test("behind a proxy, a request came as its public URL says", async () => {
     const list = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
     return (await client.post(`${path}?uploadId=${id}`, list, headers)).one("Location");
   };
-  expect(await locationOf(near, "/bucket/a")).toBe("http://s3.test/bucket/a");
-  expect(await locationOf(far, "/bucket/a")).toBe("https://s3.test/files/bucket/a");
+  expect(await locationOf(direct, "/bucket/a")).toBe("http://s3.test/bucket/a");
+  expect(await locationOf(proxied, "/bucket/a")).toBe("https://s3.test/files/bucket/a");
   const host = "bucket.s3.test";
-  expect(await locationOf(near, "/a", { host })).toBe("http://bucket.s3.test/a");
+  expect(await locationOf(direct, "/a", { host })).toBe("http://bucket.s3.test/a");
 });
 
-test("a bucket can be named by the host", async () => {
-  const world = startWorld();
-  const alice = world.caller();
+test("supports virtual-hosted-style requests", async () => {
+  const fixture = startFixture();
+  const alice = fixture.caller();
   await alice.put("/bucket");
   const host = { host: "bucket.s3.test" };
   expect((await alice.put("/bucket/key", "hosted", host)).outcome).toBe("200");

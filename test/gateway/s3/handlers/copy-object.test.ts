@@ -1,16 +1,16 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { STRIPE_BYTES } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
-import { startBucket, VERSIONED } from "./gateway-fixture.ts";
+import { ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 
 const from = (source: string) => ({ "x-amz-copy-source": source });
 
-test("a copy has the bytes and what is said of them, and stays when its source goes", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
+test("copies data, metadata and tags, and the copy outlives its source", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
   const bytes = Buffer.alloc(STRIPE_BYTES + 5, "0123456");
-  const about = { "x-amz-meta-a": "b", "x-amz-tagging": "c=d", "content-type": "text/x" };
-  const { etag } = await alice.put("/bucket/source", bytes, about);
+  const metadata = { "x-amz-meta-a": "b", "x-amz-tagging": "c=d", "content-type": "text/x" };
+  const { etag } = await alice.put("/bucket/source", bytes, metadata);
   const copied = await alice.put("/bucket/copy", "", from("bucket/source"));
   expect([copied.outcome, copied.one("ETag")]).toEqual(["200", etag]);
   await alice.put("/bucket/source", "other");
@@ -19,7 +19,7 @@ test("a copy has the bytes and what is said of them, and stays when its source g
   expect(found.headers).toMatchObject({ "x-amz-meta-a": "b", "x-amz-tagging-count": "1", etag });
 });
 
-test("a copy onto itself must change something", async () => {
+test("copying an object onto itself is rejected unless the request changes something", async () => {
   const alice = (await startBucket("key")).caller();
   const same = await alice.put("/bucket/key", "", from("/bucket/key"));
   expect(same.outcome).toBe("400 InvalidRequest");
@@ -29,24 +29,24 @@ test("a copy onto itself must change something", async () => {
   expect([found.text, found.headers["x-amz-meta-a"]]).toEqual(["key", "new"]);
 });
 
-test("a copy needs its source, the right to read it, and its conditions", async () => {
-  const world = await startBucket("key");
-  const [alice, bob] = [world.caller(), world.caller("bob")];
+test("requires an existing, readable source and satisfied conditions", async () => {
+  const fixture = await startBucket("key");
+  const [alice, bob] = [fixture.caller(), fixture.caller("bob")];
   await bob.put("/bobs");
   expect((await bob.put("/bobs/copy", "", from("/bucket/key"))).outcome).toBe("403 AccessDenied");
   const missing = await alice.put("/bucket/copy", "", from("/bucket/none"));
   expect(missing.outcome).toBe("404 NoSuchKey");
   const changed = { ...from("/bucket/key"), "x-amz-copy-source-if-match": '"x"' };
-  const refused = await alice.put("/bucket/copy", "", changed);
-  expect(refused.outcome).toBe("412 PreconditionFailed");
+  const rejected = await alice.put("/bucket/copy", "", changed);
+  expect(rejected.outcome).toBe("412 PreconditionFailed");
   const onlyNew = { ...from("/bucket/key"), "if-none-match": "*" };
   expect((await alice.put("/bucket/copy", "", onlyNew)).outcome).toBe("200");
   expect((await alice.put("/bucket/copy", "", onlyNew)).outcome).toBe("412 PreconditionFailed");
 });
 
-test("keys in the source are encoded, and versions can be named", async () => {
+test("accepts an encoded source key with a version ID", async () => {
   const alice = (await startBucket()).caller();
-  await alice.put("/bucket?versioning", VERSIONED);
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   const { versionId } = await alice.put("/bucket/%C3%A4%20%2B%3F", "old");
   await alice.put("/bucket/%C3%A4%20%2B%3F", "new");
   const source = from(`/bucket/%C3%A4%20%2B%3F?versionId=${versionId}`);
@@ -55,7 +55,7 @@ test("keys in the source are encoded, and versions can be named", async () => {
   expect((await alice.get("/bucket/copy")).text).toBe("old");
 });
 
-test("a bucket that belongs to somebody else than expected is no source", async () => {
+test("enforces x-amz-source-expected-bucket-owner", async () => {
   const alice = (await startBucket("key")).caller();
   const expecting = (owner: string) => {
     const headers = { ...from("/bucket/key"), "x-amz-source-expected-bucket-owner": owner };
@@ -65,9 +65,9 @@ test("a bucket that belongs to somebody else than expected is no source", async 
   expect((await expecting("alice")).outcome).toBe("200");
 });
 
-test("a delete marker is no source", async () => {
+test("rejects a delete marker as the source", async () => {
   const alice = (await startBucket("key")).caller();
-  await alice.put("/bucket?versioning", VERSIONED);
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   const { versionId } = await alice.delete("/bucket/key");
   const hidden = await alice.put("/bucket/copy", "", from("/bucket/key"));
   expect(hidden.outcome).toBe("404 NoSuchKey");
@@ -75,10 +75,10 @@ test("a delete marker is no source", async () => {
   expect(named.outcome).toBe("400 InvalidRequest");
 });
 
-test("a copy can get another checksum", async () => {
+test("computes a different checksum on request", async () => {
   const alice = (await startBucket("key")).caller();
-  const asked = { ...from("/bucket/key"), "x-amz-checksum-algorithm": "SHA256" };
-  const copied = await alice.put("/bucket/copy", "", asked);
+  const withChecksum = { ...from("/bucket/key"), "x-amz-checksum-algorithm": "SHA256" };
+  const copied = await alice.put("/bucket/copy", "", withChecksum);
   const sha256 = createHash("sha256").update("key").digest("base64");
   expect(copied.one("ChecksumSHA256")).toBe(sha256);
 });

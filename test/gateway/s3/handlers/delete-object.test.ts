@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { startBucket, VERSIONED } from "./gateway-fixture.ts";
+import { ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 
-test("what is gone can be deleted again, and conditions speak of what is there", async () => {
+test("deletion is idempotent, and its conditions apply only to an existing object", async () => {
   const alice = (await startBucket("key")).caller();
   const { etag } = await alice.head("/bucket/key");
   const refused = await alice.delete("/bucket/key", { "if-match": '"x"' });
@@ -12,9 +12,9 @@ test("what is gone can be deleted again, and conditions speak of what is there",
   }
 });
 
-test("a delete marker can be deleted, and what it hid is there again", async () => {
+test("deleting a delete marker restores the previous version", async () => {
   const alice = (await startBucket()).caller();
-  await alice.put("/bucket?versioning", VERSIONED);
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   const { versionId } = await alice.put("/bucket/key", "text");
   const marker = await alice.delete("/bucket/key");
   const removed = await alice.delete(`/bucket/key?versionId=${marker.versionId}`);
@@ -27,9 +27,9 @@ test("a delete marker can be deleted, and what it hid is there again", async () 
   expect((await alice.get("/bucket?versions")).all("Key")).toEqual([]);
 });
 
-test("of many deletions, each has its own outcome", async () => {
-  const world = await startBucket("a", "b", "c&d");
-  const alice = world.caller();
+test("DeleteObjects reports a result for each key", async () => {
+  const fixture = await startBucket("a", "b", "c&d");
+  const alice = fixture.caller();
   const { etag } = await alice.head("/bucket/a");
   const keys = [
     "<Key>a</Key><ETag>x</ETag>",
@@ -39,10 +39,10 @@ test("of many deletions, each has its own outcome", async () => {
     "<Key>b</Key><VersionId>what</VersionId>",
   ];
   const objects = keys.map((key) => `<Object>${key}</Object>`).join("");
-  const answer = await alice.post("/bucket?delete", `<Delete>${objects}</Delete>`);
-  expect(answer.status).toBe(200);
-  expect(answer.all("Code")).toEqual(["PreconditionFailed", "KeyTooLongError", "NoSuchVersion"]);
-  const deleted = [...answer.text.matchAll(/<Deleted><Key>([^<]*)/g)].map(([, key]) => key);
+  const response = await alice.post("/bucket?delete", `<Delete>${objects}</Delete>`);
+  expect(response.status).toBe(200);
+  expect(response.all("Code")).toEqual(["PreconditionFailed", "KeyTooLongError", "NoSuchVersion"]);
+  const deleted = [...response.text.matchAll(/<Deleted><Key>([^<]*)/g)].map(([, key]) => key);
   expect(deleted).toEqual(["c&amp;d", "none"]);
   expect((await alice.get("/bucket")).all("Key")).toEqual(["a", "b"]);
   const quiet = `<Delete><Quiet>true</Quiet><Object><Key>a</Key><ETag>${etag}</ETag></Object></Delete>`;
@@ -50,9 +50,9 @@ test("of many deletions, each has its own outcome", async () => {
   expect((await alice.get("/bucket")).all("Key")).toEqual(["b"]);
 });
 
-test("a thousand objects are deleted by one request, which asks for each whether it may", async () => {
-  const world = await startBucket("b");
-  const [alice, bob] = [world.caller(), world.caller("bob")];
+test("DeleteObjects takes up to 1,000 keys and authorizes each one", async () => {
+  const fixture = await startBucket("b");
+  const [alice, bob] = [fixture.caller(), fixture.caller("bob")];
   const listed = (count: number) =>
     `<Delete>${Array.from({ length: count }, (_, at) => `<Object><Key>${at}</Key></Object>`).join("")}</Delete>`;
   expect((await alice.post("/bucket?delete", listed(1_000))).all("Key")).toHaveLength(1_000);

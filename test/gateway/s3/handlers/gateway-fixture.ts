@@ -1,7 +1,7 @@
-/** Gateways over a cluster in memory, and clients that send them signed requests without a socket between them. */
+/** Gateways over an in-memory cluster, with S3 clients that call them without a socket. */
 
 import { Readable } from "node:stream";
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { Clock } from "../../../../cluster/base/clock.ts";
 import type { Log } from "../../../../cluster/base/log.ts";
 import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
@@ -9,52 +9,57 @@ import { positionOfKey } from "../../../../cluster/client/class/bucket-index/ind
 import { respond } from "../../../../gateway/http/respond.ts";
 import { runLifecycle } from "../../../../gateway/jobs/lifecycle-run.ts";
 import type { Gateway } from "../../../../gateway/s3/handlers/gateway.ts";
-import { collect } from "../../../../gateway/store/collector.ts";
+import { collectGarbage } from "../../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../../gateway/store/job-alerts.ts";
 import { callIndex } from "../../../../gateway/store/operation.ts";
 import type { User } from "../../../../gateway/users/user.ts";
 import {
-  ARRIVED,
+  type AssembledGateway,
   assembleGateway,
-  callerBy,
   callerTo,
+  createCaller,
+  createUserIndex,
   DAY_MS,
-  usersNamed,
+  REQUEST_IDS,
 } from "../../http/assembled-gateway.ts";
-import { DATA_POOL, INDEX_POOL, ToyClient, ToyClock, ToyCluster } from "../../store/toy-cluster.ts";
+import {
+  DATA_POOL,
+  FakeClient,
+  FakeClock,
+  FakeCluster,
+  INDEX_POOL,
+} from "../../store/fake-cluster.ts";
 import type { S3Caller } from "./s3-caller.ts";
 
-/** With their tenants. */
+/** Maps each user name to its tenant. */
 const USERS = { alice: "", bob: "", carol: "acme" };
-/** For ?versioning. */
-export const VERSIONED =
+/** The request body that enables versioning. */
+export const ENABLE_VERSIONING =
   "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 
 export { DAY_MS };
 
-export interface ToyGateway extends Gateway {
-  readonly client: ToyClient;
-}
+export type TestGateway = AssembledGateway<FakeClient>;
 
-export class GatewayWorld<Time extends Clock = ToyClock> {
+export class GatewayFixture<Time extends Clock = FakeClock> {
   readonly clock: Time;
-  readonly cluster: ToyCluster;
-  readonly gateway: ToyGateway;
-  /** What gateways said that an operator should hear. */
+  readonly cluster: FakeCluster;
+  readonly gateway: TestGateway;
+  /** Errors that the gateways have logged. */
   readonly errors: string[] = [];
-  readonly #users = usersNamed(USERS);
+  readonly #users = createUserIndex(USERS);
   #gatewayCount = 0;
 
   constructor(clock: Time) {
     this.clock = clock;
-    this.cluster = new ToyCluster(clock);
+    this.cluster = new FakeCluster(clock);
     this.gateway = this.startGateway();
   }
 
-  /** One more, which knows nothing of the others. */
-  startGateway(clock: Clock = this.clock): ToyGateway {
+  /** Starts another gateway, with its own caches. */
+  startGateway(clock: Clock = this.clock): TestGateway {
     return assembleGateway({
-      client: new ToyClient(this.cluster),
+      client: new FakeClient(this.cluster),
       clock,
       log: this.#log,
       pools: { index: INDEX_POOL, data: DATA_POOL },
@@ -63,32 +68,36 @@ export class GatewayWorld<Time extends Clock = ToyClock> {
     });
   }
 
-  /** "" sends unsigned requests. */
+  /** Returns a client for the named user. With an empty name, requests are unsigned. */
   caller(name: keyof typeof USERS | "" = "alice", gateway: Gateway = this.gateway): S3Caller {
     return callerTo(gateway, name);
   }
 
   changeUser(name: keyof typeof USERS, changes: Partial<User>): void {
-    const user = present(this.#users.byId(name), `user ${name}`);
+    const user = assertDefined(this.#users.byId(name), `user ${name}`);
     this.#users.update(new Map([[name, { ...user, ...changes }]]));
   }
 
-  /** The pieces of an object, as slowly as they are asked for. */
+  /** Starts a GET and returns its body as a stream, which the test reads at its own pace. */
   async read(path: string): Promise<AsyncIterable<Uint8Array>> {
     let body: Awaited<ReturnType<typeof respond>>["body"];
-    const caller = callerBy(this, "alice", async (request) => {
-      const answer = await respond(this.gateway, { ...ARRIVED, request, body: Readable.from([]) });
-      body = answer.body;
-      return { status: answer.status, headers: {}, bytes: new Uint8Array() };
+    const caller = createCaller(this, "alice", async (request) => {
+      const response = await respond(this.gateway, {
+        ...REQUEST_IDS,
+        request,
+        body: Readable.from([]),
+      });
+      body = response.body;
+      return { status: response.status, headers: {}, bytes: new Uint8Array() };
     });
     await caller.get(path);
     return body as AsyncIterable<Uint8Array>;
   }
 
-  /** What the collector does in one round. */
+  /** Runs one garbage collection pass. */
   async collect(signal: AbortSignal = new AbortController().signal): Promise<void> {
     const { client, stripes, clock } = this.gateway;
-    await collect({ client, stripes, clock, pool: INDEX_POOL }, signal);
+    await collectGarbage({ client, stripes, clock, pool: INDEX_POOL }, signal);
   }
 
   /** Runs the lifecycle job once and returns the details of its alerts. */
@@ -111,8 +120,8 @@ export class GatewayWorld<Time extends Clock = ToyClock> {
   };
 }
 
-/** Whatever they are allowed otherwise. */
-export function limitUsers({ gateway: { users } }: GatewayWorld, quota: User["quota"]): void {
+/** Overrides the quota of every user. */
+export function setQuota({ gateway: { users } }: GatewayFixture, quota: User["quota"]): void {
   const byId = users.byId.bind(users);
   users.byId = (id) => {
     const user = byId(id);
@@ -120,41 +129,44 @@ export function limitUsers({ gateway: { users } }: GatewayWorld, quota: User["qu
   };
 }
 
-/** Lets time pass until it is done: something in it waits. */
-export async function during<T>({ clock }: GatewayWorld, work: Promise<T>): Promise<T> {
+/** Advances the fake clock until `work` settles. */
+export async function runUntilDone<T>({ clock }: GatewayFixture, work: Promise<T>): Promise<T> {
   let isDone = false;
   const done = work.finally(() => {
     isDone = true;
   });
   while (!isDone) {
     await new Promise(setImmediate);
-    clock.pass(10);
+    clock.advance(10);
   }
   return await done;
 }
 
-export function startWorld(): GatewayWorld {
-  return new GatewayWorld(new ToyClock());
+export function startFixture(): GatewayFixture {
+  return new GatewayFixture(new FakeClock());
 }
 
-/** With a bucket that has an object for each of the keys. */
-export async function startBucket(...keys: readonly string[]): Promise<GatewayWorld> {
-  const world = startWorld();
-  const alice = world.caller();
+/** Starts a fixture with a bucket that contains one object per key. */
+export async function startBucket(...keys: readonly string[]): Promise<GatewayFixture> {
+  const fixture = startFixture();
+  const alice = fixture.caller();
   await alice.put("/bucket");
   for (const key of keys) await alice.put(`/bucket/${key}`, key);
-  return world;
+  return fixture;
 }
 
-/** Gives the empty bucket a shard for the keys before the first of these, and one from each of them on. */
-export async function divide({ gateway }: GatewayWorld, ...keys: readonly string[]): Promise<void> {
+/** Replaces the index of the empty bucket with shards that are split at `keys`. */
+export async function presplitIndex(
+  { gateway }: GatewayFixture,
+  ...keys: readonly string[]
+): Promise<void> {
   const { client, buckets } = gateway;
   const { id } = await buckets.get({ tenant: "", name: "bucket" });
   const shards = ["", ...keys].map((_, index) => ({
     pool: INDEX_POOL,
     object: `index.${id}.${index}`,
   }));
-  const first = present(shards[0], "the first shard");
+  const first = assertDefined(shards[0], "the first shard");
   const { header } = await callIndex(client, first, indexClass.header, {});
   await client.operate(first, [{ type: "remove" }]);
   const starts = [header.from, ...keys.map(positionOfKey)];

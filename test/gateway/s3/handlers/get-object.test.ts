@@ -5,7 +5,7 @@ import { startBucket } from "./gateway-fixture.ts";
 
 const KEY = "/bucket/key";
 
-test("a range is what stands there, also across stripes", async () => {
+test("returns byte ranges, including across stripes", async () => {
   const alice = (await startBucket()).caller();
   const text = Buffer.alloc(STRIPE_BYTES + 100);
   for (let at = 0; at < text.byteLength; at += 4) text.writeUInt32BE(at, at);
@@ -31,19 +31,19 @@ test("a range is what stands there, also across stripes", async () => {
   expect([head.bytes.byteLength, head.headers["content-length"]]).toEqual([0, String(size)]);
 });
 
-test("whoever names a key to decrypt it with hears that it is not encrypted", async () => {
-  const world = await startBucket("key");
-  const alice = world.caller();
+test("rejects SSE-C headers after checking existence and permissions", async () => {
+  const fixture = await startBucket("key");
+  const alice = fixture.caller();
   const headers = { "x-amz-server-side-encryption-customer-algorithm": "AES256" };
   expect((await alice.get(KEY, headers)).outcome).toBe("400 InvalidRequest");
   expect((await alice.head(KEY, headers)).status).toBe(400);
-  const asked = { ...headers, "x-amz-object-attributes": "ETag" };
-  expect((await alice.get(`${KEY}?attributes`, asked)).outcome).toBe("400 InvalidRequest");
+  const withOptions = { ...headers, "x-amz-object-attributes": "ETag" };
+  expect((await alice.get(`${KEY}?attributes`, withOptions)).outcome).toBe("400 InvalidRequest");
   expect((await alice.get("/bucket/none", headers)).outcome).toBe("404 NoSuchKey");
-  expect((await world.caller("bob").get(KEY, headers)).outcome).toBe("403 AccessDenied");
+  expect((await fixture.caller("bob").get(KEY, headers)).outcome).toBe("403 AccessDenied");
 });
 
-test("an object can be empty", async () => {
+test("reads an empty object", async () => {
   const alice = (await startBucket()).caller();
   await alice.put(KEY, "");
   const found = await alice.get(KEY);
@@ -55,7 +55,7 @@ test("an object can be empty", async () => {
   expect([part.outcome, part.headers["content-range"]]).toEqual(["200", undefined]);
 });
 
-test("conditions are judged before ranges, and a range of another version is not sent", async () => {
+test("evaluates conditions before the range, and honors If-Range", async () => {
   const alice = (await startBucket("key")).caller();
   const { etag, headers } = await alice.head(KEY);
   const modified = headers["last-modified"] ?? "";
@@ -69,13 +69,13 @@ test("conditions are judged before ranges, and a range of another version is not
     [{ "if-range": '"x"' }, 200],
     [{ "if-range": etag }, 416],
   ] as const) {
-    const answer = await alice.get(KEY, { ...beyond, ...condition });
-    expect([condition, answer.status]).toEqual([condition, status]);
-    if (status === 304) expect(answer.text).toBe("");
+    const response = await alice.get(KEY, { ...beyond, ...condition });
+    expect([condition, response.status]).toEqual([condition, status]);
+    if (status === 304) expect(response.text).toBe("");
   }
 });
 
-test("an object that came as a whole is its own first part", async () => {
+test("partNumber=1 returns the whole of a single-part object", async () => {
   const alice = (await startBucket("key")).caller();
   const first = await alice.get(`${KEY}?partNumber=1`);
   expect([first.status, first.text]).toEqual([206, "key"]);
@@ -84,13 +84,13 @@ test("an object that came as a whole is its own first part", async () => {
   expect(both.outcome).toBe("400 InvalidRequest");
 });
 
-test("whoever gets all bytes gets their checksum, however they were asked for", async () => {
+test("returns the checksum only if the response covers the whole object", async () => {
   const alice = (await startBucket()).caller();
   const sha256 = createHash("sha256").update("text").digest("base64");
   await alice.put(KEY, "text", { "x-amz-checksum-sha256": sha256 });
   const checksumOf = async (query: string, range?: string) => {
-    const asked = { "x-amz-checksum-mode": "ENABLED", ...(range && { range }) };
-    return (await alice.get(KEY + query, asked)).headers["x-amz-checksum-sha256"];
+    const withOptions = { "x-amz-checksum-mode": "ENABLED", ...(range && { range }) };
+    return (await alice.get(KEY + query, withOptions)).headers["x-amz-checksum-sha256"];
   };
   expect(await checksumOf("?partNumber=1")).toBe(sha256);
   expect(await checksumOf("", "bytes=0-100")).toBe(sha256);
@@ -98,18 +98,18 @@ test("whoever gets all bytes gets their checksum, however they were asked for", 
   expect(await checksumOf("", "bytes=1-")).toBeUndefined();
 });
 
-test("what was said when it was put is said when it is read, or what the reader wants instead", async () => {
+test("returns stored headers and applies response-* overrides", async () => {
   const alice = (await startBucket()).caller();
   const sha256 = createHash("sha256").update("text").digest("base64");
-  const about = { "cache-control": "no-cache", "x-amz-meta-a": "b", "content-type": "text/x" };
-  await alice.put(KEY, "text", { ...about, "x-amz-checksum-sha256": sha256 });
+  const metadata = { "cache-control": "no-cache", "x-amz-meta-a": "b", "content-type": "text/x" };
+  await alice.put(KEY, "text", { ...metadata, "x-amz-checksum-sha256": sha256 });
   const plain = await alice.get(KEY);
-  expect(plain.headers).toMatchObject(about);
+  expect(plain.headers).toMatchObject(metadata);
   expect(plain.headers).not.toHaveProperty("x-amz-checksum-sha256");
-  const asked = await alice.get(`${KEY}?response-content-type=text%2Fy`, {
+  const withOptions = await alice.get(`${KEY}?response-content-type=text%2Fy`, {
     "x-amz-checksum-mode": "ENABLED",
   });
-  expect(asked.headers).toMatchObject({
+  expect(withOptions.headers).toMatchObject({
     "content-type": "text/y",
     "x-amz-checksum-sha256": sha256,
   });

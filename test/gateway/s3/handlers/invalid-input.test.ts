@@ -1,17 +1,17 @@
 /** Invalid requests get a client error and change nothing. */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { HttpWorld } from "../../http/http-fixture.ts";
+import { HttpFixture } from "../../http/http-fixture.ts";
 import { httpRequest, presignV2, presignV4 } from "../auth/signer.ts";
 
 const ALICE = { accessKey: "alice", secretKey: "alice" };
 const LONG = "x".repeat(3_000);
 
-let world: HttpWorld;
+let fixture: HttpFixture;
 beforeAll(async () => {
-  world = await HttpWorld.start();
-  await world.client().put("/bucket/key", "content");
+  fixture = await HttpFixture.start();
+  await fixture.client().put("/bucket/key", "content");
 });
-afterAll(() => world.close());
+afterAll(() => fixture.close());
 
 const cors = (elements: string) =>
   `<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>${elements}</CORSRule></CORSConfiguration>`;
@@ -73,14 +73,14 @@ test.each<[string, string, string, { body?: string; headers?: Record<string, str
   ],
 ])("rejects %s", async (_, request, outcome, { body, headers } = {}) => {
   const [method = "", path = ""] = request.split(" ");
-  expect((await world.client().send(method, path, body, headers)).outcome).toBe(outcome);
-  expect((await world.client().get("/bucket/key")).text).toBe("content");
+  expect((await fixture.client().send(method, path, body, headers)).outcome).toBe(outcome);
+  expect((await fixture.client().get("/bucket/key")).text).toBe("content");
 });
 
 function presignedPut(path: string, version = 4) {
-  const request = httpRequest("PUT", `http://${world.host}${path}`);
+  const request = httpRequest("PUT", `http://${fixture.host}${path}`);
   if (version === 4) return presignV4(request, { ...ALICE, nowMs: Date.now() }, 600);
-  // Version 2 signs hoisted parameters as if they were headers.
+  // SigV2 signs x-amz-* query parameters as if they were headers.
   const headers = Object.fromEntries(new URLSearchParams(request.rawQuery));
   const { rawQuery } = presignV2(
     { ...request, headers },
@@ -94,33 +94,35 @@ test.each([4, 2])(
   "a presigned copy (version %i) copies instead of emptying its target",
   async (version) => {
     const target = `/bucket/copy-${version}`;
-    await world.send(
+    await fixture.send(
       presignedPut(`${target}?x-amz-copy-source=bucket%2Fkey`, version),
       Buffer.of(),
     );
-    expect((await world.client().get(target)).text).toBe("content");
+    expect((await fixture.client().get(target)).text).toBe("content");
   },
 );
 
 test("a presigned part copy copies its range", async () => {
-  const client = world.client();
+  const client = fixture.client();
   const upload = `/bucket/parts?uploadId=${(await client.post("/bucket/parts?uploads")).one("UploadId")}`;
   const source = "X-Amz-Copy-Source=bucket%2Fkey&x-amz-copy-source-range=bytes%3D0-2";
-  await world.send(presignedPut(`${upload}&partNumber=1&${source}`), Buffer.of());
+  await fixture.send(presignedPut(`${upload}&partNumber=1&${source}`), Buffer.of());
   expect((await client.get(upload)).all("Size")).toEqual(["3"]);
 });
 
 test.each(["x-amz-meta-a%20b=c", "x-amz-meta-a=%0A"])(
   "rejects presigned metadata %s",
   async (query) => {
-    expect((await world.send(presignedPut(`/bucket/new?${query}`), Buffer.of())).status).toBe(400);
+    expect((await fixture.send(presignedPut(`/bucket/new?${query}`), Buffer.of())).status).toBe(
+      400,
+    );
   },
 );
 
 test("a preflight request may name at most 100 headers", async () => {
-  await world.client().put("/bucket?cors", cors("<AllowedHeader>*</AllowedHeader>"));
+  await fixture.client().put("/bucket?cors", cors("<AllowedHeader>*</AllowedHeader>"));
   const preflight = (count: number) =>
-    world.client("").send("OPTIONS", "/bucket", "", {
+    fixture.client("").send("OPTIONS", "/bucket", "", {
       origin: "http://web.test",
       "access-control-request-method": "GET",
       "access-control-request-headers": "a,".repeat(count),
@@ -129,14 +131,14 @@ test("a preflight request may name at most 100 headers", async () => {
 });
 
 test("rejects a policy that is not UTF-8", async () => {
-  const { outcome } = await world.client().put("/bucket?policy", Buffer.of(0xff));
+  const { outcome } = await fixture.client().put("/bucket?policy", Buffer.of(0xff));
   expect(outcome).toBe("400 MalformedPolicy");
 });
 
 test("a header that is signed repeatedly appears once in the canonical request", async () => {
   const url = presignedPut("/bucket/new");
   const rawQuery = url.rawQuery.replace("SignedHeaders=host", "SignedHeaders=host;a;a;a");
-  const { bytes } = await world.send({ ...url, rawQuery, headers: { a: "value" } }, Buffer.of());
+  const { bytes } = await fixture.send({ ...url, rawQuery, headers: { a: "value" } }, Buffer.of());
   expect(
     Buffer.from(bytes)
       .toString()

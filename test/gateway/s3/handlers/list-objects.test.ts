@@ -1,17 +1,17 @@
 import { expect, test } from "vitest";
-import { divide, startBucket, VERSIONED } from "./gateway-fixture.ts";
+import { ENABLE_VERSIONING, presplitIndex, startBucket } from "./gateway-fixture.ts";
 import type { S3Caller } from "./s3-caller.ts";
 
 const KEYS = ["a", "b/1", "b/2", "b/3", "c", "c/1", "d-1", "d/1", "d/2", "e", "ä", "\u{1f33f}"];
-/** Between keys, within a group, at its end, and for nothing at all. */
-const BORDERS = ["b/2", "c/", "d/2", "dd", "de"];
+/** Shard boundaries between keys, inside a common prefix, at its end, and around an empty shard. */
+const BOUNDARIES = ["b/2", "c/", "d/2", "dd", "de"];
 
 async function startShards() {
-  const world = await startBucket();
-  await divide(world, ...BORDERS);
-  const alice = world.caller();
+  const fixture = await startBucket();
+  await presplitIndex(fixture, ...BOUNDARIES);
+  const alice = fixture.caller();
   for (const key of KEYS) await alice.put(`/bucket/${encodeURIComponent(key)}`, key);
-  return { world, alice };
+  return { fixture, alice };
 }
 
 async function listed(alice: S3Caller, query: string): Promise<readonly string[]> {
@@ -31,7 +31,7 @@ async function listed(alice: S3Caller, query: string): Promise<readonly string[]
   }
 }
 
-test("however a bucket is divided, its listing has every key and group once", async () => {
+test("lists every key and common prefix exactly once across shards", async () => {
   const { alice } = await startShards();
   for (const max of [1, 2, 3, 1_000]) {
     const of = (query: string) => listed(alice, `max-keys=${max}&${query}`);
@@ -54,7 +54,7 @@ test("however a bucket is divided, its listing has every key and group once", as
   }
 });
 
-test("a page of nothing is whole, and one that is just full says whether there are more", async () => {
+test("sets IsTruncated correctly for empty and exactly full pages", async () => {
   const alice = (await startBucket("a", "b")).caller();
   for (const [max, isTruncated] of [
     [0, "false"],
@@ -66,16 +66,16 @@ test("a page of nothing is whole, and one that is just full says whether there a
   }
 });
 
-test("versions go on behind the last one of a page, also in the middle of a key", async () => {
-  const { world, alice } = await startShards();
-  await alice.put("/bucket?versioning", VERSIONED);
+test("resumes a version listing in the middle of a key", async () => {
+  const { fixture, alice } = await startShards();
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   for (const text of ["2", "3"]) await alice.put("/bucket/b/2", text);
   await alice.delete("/bucket/b/3");
   const whole = await alice.get("/bucket?versions&prefix=b%2F");
   expect(whole.all("Key")).toEqual(["b/1", "b/2", "b/2", "b/2", "b/3", "b/3"]);
   expect(whole.all("IsLatest")).toEqual(["true", "true", "false", "false", "true", "false"]);
   expect(await pagedVersions(alice, "prefix=b%2F")).toEqual(whole.all("VersionId"));
-  expect(world.errors).toEqual([]);
+  expect(fixture.errors).toEqual([]);
 });
 
 async function pagedVersions(alice: S3Caller, query: string): Promise<readonly string[]> {
@@ -89,11 +89,11 @@ async function pagedVersions(alice: S3Caller, query: string): Promise<readonly s
   }
 }
 
-test("versions go on behind the null version, and behind where it was", async () => {
+test("resumes after the null version, even if it has been deleted", async () => {
   const alice = (await startBucket("key", "other")).caller();
-  await alice.put("/bucket?versioning", VERSIONED);
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   const { versionId } = await alice.put("/bucket/key", "2");
-  await alice.put("/bucket?versioning", VERSIONED.replace("Enabled", "Suspended"));
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING.replace("Enabled", "Suspended"));
   await alice.put("/bucket/key", "3");
   expect(await pagedVersions(alice, "")).toEqual(["null", versionId, "null"]);
   await alice.delete("/bucket/key?versionId=null");
@@ -101,9 +101,9 @@ test("versions go on behind the null version, and behind where it was", async ()
   expect(rest.all("VersionId")).toEqual([versionId, "null"]);
 });
 
-test("a group of which everything is deleted is not listed", async () => {
+test("omits a common prefix whose keys are all deleted", async () => {
   const alice = (await startBucket()).caller();
-  await alice.put("/bucket?versioning", VERSIONED);
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   await alice.put("/bucket/folder/file", "text");
   await alice.delete("/bucket/folder/file");
   expect(await listed(alice, "")).toEqual([]);

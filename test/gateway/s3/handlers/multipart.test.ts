@@ -1,10 +1,10 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import { DATA_POOL } from "../../store/toy-cluster.ts";
-import { type GatewayWorld, limitUsers, startBucket } from "./gateway-fixture.ts";
-import type { S3Answer, S3Caller } from "./s3-caller.ts";
+import { DATA_POOL } from "../../store/fake-cluster.ts";
+import { type GatewayFixture, setQuota, startBucket } from "./gateway-fixture.ts";
+import type { ClientResponse, S3Caller } from "./s3-caller.ts";
 
-/** The least that a part has which is not the last. */
+/** The minimum size of every part but the last. */
 const LARGE = 5 << 20;
 const KEY = "/bucket/key";
 
@@ -33,7 +33,7 @@ function complete(
   parts: readonly Part[],
   headers = {},
   key = KEY,
-): Promise<S3Answer> {
+): Promise<ClientResponse> {
   const named = parts.map(
     ({ number, etag }) => `<Part><PartNumber>${number}</PartNumber><ETag>${etag}</ETag></Part>`,
   );
@@ -41,11 +41,11 @@ function complete(
   return caller.post(`${key}?uploadId=${id}`, body, headers);
 }
 
-const stripes = ({ cluster }: GatewayWorld) => cluster.namesIn(DATA_POOL).length;
+const stripes = ({ cluster }: GatewayFixture) => cluster.namesIn(DATA_POOL).length;
 
-test("an object is what its parts were at last, whatever their order and whoever completes it twice", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
+test("assembles the latest upload of each listed part, and completion is idempotent", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
   const id = await begin(alice, { "x-amz-meta-color": "red", "content-type": "text/x" });
   const [first, second] = [Buffer.alloc(LARGE, "1"), Buffer.alloc(LARGE + 7, "2")];
   const last = await put(alice, id, 9, "the end");
@@ -68,7 +68,7 @@ test("an object is what its parts were at last, whatever their order and whoever
   expect([again.outcome, again.one("ETag")]).toEqual(["200", etag]);
   expect((await alice.get(`${KEY}?uploadId=${id}`)).outcome).toBe("404 NoSuchUpload");
   const part = await alice.get(`${KEY}?partNumber=9`);
-  // S3 counts the parts that there are, and takes numbers as they were given.
+  // The parts count is the number of parts, but partNumber uses the original numbers.
   expect([part.status, part.text, part.headers["x-amz-mp-parts-count"]]).toEqual([
     206,
     "the end",
@@ -77,7 +77,7 @@ test("an object is what its parts were at last, whatever their order and whoever
   expect((await alice.get(`${KEY}?partNumber=2`)).outcome).toBe("400 InvalidPart");
 });
 
-test("a copy of an object that came in parts has the MD5 of its bytes for a tag", async () => {
+test("a copy of a multipart object has a plain MD5 ETag", async () => {
   const alice = (await startBucket()).caller();
   const id = await begin(alice);
   await complete(alice, id, [await put(alice, id, 1, "text")]);
@@ -86,27 +86,27 @@ test("a copy of an object that came in parts has the MD5 of its bytes for a tag"
   expect([copied.one("ETag"), (await alice.head("/bucket/copy")).etag]).toEqual([etag, etag]);
 });
 
-test("parts fill a quota while their upload goes on, and make room when it is aborted", async () => {
-  const world = await startBucket();
-  limitUsers(world, { bytesMax: 10 });
-  const alice = world.caller();
+test("parts count towards the byte quota until the upload is aborted", async () => {
+  const fixture = await startBucket();
+  setQuota(fixture, { bytesMax: 10 });
+  const alice = fixture.caller();
   const id = await begin(alice);
   const outcomes: string[] = [];
   for (const number of [1, 2]) {
     const path = `${KEY}?partNumber=${number}&uploadId=${id}`;
     outcomes.push((await alice.put(path, "6 byte")).outcome);
-    // Gateways go by sums that are some seconds old.
-    world.clock.pass(5_000);
+    // Let the cached usage expire.
+    fixture.clock.advance(5_000);
   }
   expect(outcomes).toEqual(["200", "403 QuotaExceeded"]);
   await alice.delete(`${KEY}?uploadId=${id}`);
   expect((await alice.put("/bucket/one", "6 byte")).outcome).toBe("200");
 });
 
-test("to a quota all parts of an upload are one object", async () => {
-  const world = await startBucket();
-  limitUsers(world, { objectsMax: 1 });
-  const alice = world.caller();
+test("parts do not count towards the object quota", async () => {
+  const fixture = await startBucket();
+  setQuota(fixture, { objectsMax: 1 });
+  const alice = fixture.caller();
   const id = await begin(alice);
   for (const number of [1, 2, 3]) {
     const path = `${KEY}?partNumber=${number}&uploadId=${id}`;
@@ -116,18 +116,18 @@ test("to a quota all parts of an upload are one object", async () => {
   expect((await alice.put("/bucket/more", "text")).outcome).toBe("403 QuotaExceeded");
 });
 
-test("who completes twice is not told that it failed while nobody knows", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
+test("a retried completion returns 503, not NoSuchUpload, if the lookup times out", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
   const id = await begin(alice);
   const parts = [await put(alice, id, 1, "text")];
   expect((await complete(alice, id, parts)).outcome).toBe("200");
-  world.gateway.client.loseAnswerTo(([step]) => step?.type === "call" && step.method === "get");
+  fixture.gateway.client.dropResponseTo(([step]) => step?.type === "call" && step.method === "get");
   expect((await complete(alice, id, parts)).outcome).toBe("503 SlowDown");
   expect((await complete(alice, id, parts)).outcome).toBe("200");
 });
 
-test("parts are refused that are too small, unknown, changed or out of order", async () => {
+test("rejects parts that are too small, missing, mismatched or out of order", async () => {
   const alice = (await startBucket()).caller();
   const id = await begin(alice);
   const [one, two] = [await put(alice, id, 1, "1"), await put(alice, id, 2, "2")];
@@ -144,7 +144,7 @@ test("parts are refused that are too small, unknown, changed or out of order", a
   expect((await complete(alice, "other", [two])).outcome).toBe("404 NoSuchUpload");
 });
 
-test("an object that did not get the size that its client expects is not made", async () => {
+test("enforces x-amz-mp-object-size", async () => {
   const alice = (await startBucket()).caller();
   const id = await begin(alice);
   const parts = [await put(alice, id, 1, "part")];
@@ -154,9 +154,9 @@ test("an object that did not get the size that its client expects is not made", 
   expect((await expecting("4")).outcome).toBe("200");
 });
 
-test("uploads of one key know nothing of each other's parts", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
+test("concurrent uploads of one key keep their parts separate", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
   const ids: string[] = [];
   for (let count = 0; count < 40; count++) ids.push(await begin(alice));
   const parts = await Promise.all(ids.map((id) => put(alice, id, 1, id)));
@@ -168,9 +168,9 @@ test("uploads of one key know nothing of each other's parts", async () => {
   }
 });
 
-test("an upload that is completed and aborted at once does one of the two", async () => {
-  const world = await startBucket();
-  const [alice, other] = [world.caller(), world.caller("alice", world.startGateway())];
+test("exactly one of a concurrent completion and abort succeeds", async () => {
+  const fixture = await startBucket();
+  const [alice, other] = [fixture.caller(), fixture.caller("alice", fixture.startGateway())];
   for (let round = 0; round < 5; round++) {
     const id = await begin(alice);
     const part = await put(alice, id, 1, `round ${round}`);
@@ -188,19 +188,19 @@ test("an upload that is completed and aborted at once does one of the two", asyn
   }
 });
 
-test("a part that is being written when its upload ends goes nowhere, and is deleted", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
+test("a part in flight fails with NoSuchUpload when its upload is aborted", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
   const id = await begin(alice);
   const path = `${KEY}?partNumber=1&uploadId=${id}`;
   const writing = alice.put(path, Buffer.alloc(LARGE));
   expect((await alice.delete(`${KEY}?uploadId=${id}`)).outcome).toBe("204");
   expect((await writing).outcome).toBe("404 NoSuchUpload");
   expect((await alice.put(path, "late")).outcome).toBe("404 NoSuchUpload");
-  expect(stripes(world)).toBeGreaterThan(0);
+  expect(stripes(fixture)).toBeGreaterThan(0);
 });
 
-test("a condition on the object is judged when the upload is completed", async () => {
+test("evaluates write conditions at completion", async () => {
   const alice = (await startBucket("key")).caller();
   const id = await begin(alice);
   const parts = [await put(alice, id, 1, "new")];
@@ -211,7 +211,7 @@ test("a condition on the object is judged when the upload is completed", async (
   expect((await alice.get(KEY)).text).toBe("new");
 });
 
-test("a part can be a piece of another object", async () => {
+test("UploadPartCopy copies a range of another object", async () => {
   const alice = (await startBucket("source")).caller();
   const id = await begin(alice);
   const path = `${KEY}?partNumber=1&uploadId=${id}`;
@@ -225,7 +225,7 @@ test("a part can be a piece of another object", async () => {
   expect((await alice.get(KEY)).text).toBe("our");
 });
 
-test("uploads and parts are listed in pages", async () => {
+test("paginates uploads and parts", async () => {
   const alice = (await startBucket()).caller();
   const ids = [await begin(alice), await begin(alice)].sort();
   const other = await begin(alice, {}, "/bucket/a/other");

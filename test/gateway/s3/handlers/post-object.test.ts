@@ -5,7 +5,7 @@ const BOUNDARY = "------limit";
 const FORM = { "content-type": `multipart/form-data; boundary=${BOUNDARY}` };
 const FILENAME = "$\u007bfilename}";
 
-/** As a browser sends it: the file is the last field. */
+/** Builds a form as a browser does, with the file as the last field. */
 function formOf(
   fields: Readonly<Record<string, string>>,
   file: string,
@@ -22,14 +22,14 @@ function formOf(
 }
 
 async function startOpen() {
-  const world = await startBucket();
-  const alice = world.caller();
+  const fixture = await startBucket();
+  const alice = fixture.caller();
   await alice.put("/bucket?acl", "", { "x-amz-acl": "public-read-write" });
-  return { alice, anybody: world.caller("") };
+  return { alice, anonymous: fixture.caller("") };
 }
 
-test("a file is stored as the fields before it say", async () => {
-  const { alice, anybody } = await startOpen();
+test("stores the file with the metadata in the form fields", async () => {
+  const { alice, anonymous } = await startOpen();
   const fields = {
     key: `up/${FILENAME}`,
     acl: "public-read",
@@ -37,7 +37,7 @@ test("a file is stored as the fields before it say", async () => {
     "x-amz-meta-color": "red",
     tagging: "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>",
   };
-  const posted = await anybody.post("/bucket", formOf(fields, "text"), FORM);
+  const posted = await anonymous.post("/bucket", formOf(fields, "text"), FORM);
   expect([posted.outcome, posted.text]).toEqual(["204", ""]);
   const path = "/bucket/up/a%20b.txt";
   expect(posted.headers).toMatchObject({ location: `http://s3.test${path}` });
@@ -46,31 +46,35 @@ test("a file is stored as the fields before it say", async () => {
   expect(found.headers).toMatchObject({ "x-amz-meta-color": "red", "x-amz-tagging-count": "1" });
 });
 
-test("a key may have the name of the file in it, if that has one", async () => {
-  const { alice, anybody } = await startOpen();
+test("substitutes the file name into the key, if there is one", async () => {
+  const { alice, anonymous } = await startOpen();
   for (const filename of ["$&", ""]) {
-    await anybody.post("/bucket", formOf({ key: `up/${FILENAME}` }, "text", filename), FORM);
+    await anonymous.post("/bucket", formOf({ key: `up/${FILENAME}` }, "text", filename), FORM);
   }
   expect((await alice.get("/bucket")).all("Key")).toEqual(["up/$&amp;", `up/${FILENAME}`]);
 });
 
-test("the form says how it wants to be answered", async () => {
-  const { anybody } = await startOpen();
+test("honors success_action_status and success_action_redirect", async () => {
+  const { anonymous } = await startOpen();
   const created = { key: "a", success_action_status: "201" };
-  const answer = await anybody.post("/bucket", formOf(created, "x"), FORM);
-  expect([answer.status, answer.one("Key"), answer.one("ETag")]).toEqual([201, "a", answer.etag]);
+  const response = await anonymous.post("/bucket", formOf(created, "x"), FORM);
+  expect([response.status, response.one("Key"), response.one("ETag")]).toEqual([
+    201,
+    "a",
+    response.etag,
+  ]);
   const redirect = { key: "a", success_action_redirect: "http://web.test/done?x=1" };
-  const redirected = await anybody.post("/bucket", formOf(redirect, "x"), FORM);
+  const redirected = await anonymous.post("/bucket", formOf(redirect, "x"), FORM);
   expect(redirected.status).toBe(303);
-  const etag = encodeURIComponent(answer.etag);
+  const etag = encodeURIComponent(response.etag);
   expect(redirected.headers).toMatchObject({
     location: `http://web.test/done?x=1&bucket=bucket&key=a&etag=${etag}`,
   });
 });
 
-test("a form without a key, a file or the right to write is refused", async () => {
-  const { alice, anybody } = await startOpen();
-  const send = (form: string) => anybody.post("/bucket", form, FORM);
+test("rejects a form without a key, a file or write permission", async () => {
+  const { alice, anonymous } = await startOpen();
+  const send = (form: string) => anonymous.post("/bucket", form, FORM);
   expect((await send(formOf({}, "x"))).outcome).toBe("400 InvalidArgument");
   expect((await send(formOf({ key: "a" }, "x").replace('"file"', '"other"'))).status).toBe(400);
   expect((await send("text")).outcome).toBe("400 MalformedPOSTRequest");
@@ -80,38 +84,38 @@ test("a form without a key, a file or the right to write is refused", async () =
   expect((await send(closed)).outcome).toBe("403 AccessDenied");
 });
 
-test("a policy sees the page that the form was sent from, not a field that says so", async () => {
-  const { alice, anybody } = await startOpen();
+test("aws:Referer comes from the header and not from a form field", async () => {
+  const { alice, anonymous } = await startOpen();
   const Condition = { StringNotLike: { "aws:Referer": "https://web.test/*" } };
   const [Action, Resource] = ["s3:PutObject", "arn:aws:s3:::bucket/*"];
   const Statement = { Effect: "Deny", Principal: "*", Action, Resource, Condition };
   const policy = JSON.stringify({ Version: "2012-10-17", Statement });
   expect((await alice.put("/bucket?policy", policy)).outcome).toBe("204");
   const referer = "https://web.test/form";
-  const sent = await anybody.post("/bucket", formOf({ key: "a" }, "x"), { ...FORM, referer });
-  const claimed = await anybody.post("/bucket", formOf({ key: "a", referer }, "x"), FORM);
+  const sent = await anonymous.post("/bucket", formOf({ key: "a" }, "x"), { ...FORM, referer });
+  const claimed = await anonymous.post("/bucket", formOf({ key: "a", referer }, "x"), FORM);
   expect([sent.outcome, claimed.outcome]).toEqual(["204", "403 AccessDenied"]);
 });
 
 test("a form that is cut off at any byte of its file or fields stores nothing", async () => {
-  const { alice, anybody } = await startOpen();
+  const { alice, anonymous } = await startOpen();
   const form = formOf({ key: "key" }, "the whole file");
   for (let length = 0; length < form.lastIndexOf(BOUNDARY) + BOUNDARY.length; length++) {
     const truncated = form.slice(0, length);
-    expect([length, (await anybody.post("/bucket", truncated, FORM)).status]).toEqual([
+    expect([length, (await anonymous.post("/bucket", truncated, FORM)).status]).toEqual([
       length,
       400,
     ]);
-    expect([400, 404]).toContain((await anybody.post("/missing", truncated, FORM)).status);
+    expect([400, 404]).toContain((await anonymous.post("/missing", truncated, FORM)).status);
   }
   expect((await alice.get("/bucket/key")).status).toBe(404);
 });
 
 test("rejects a field without a name", async () => {
   const header = "Content-Disposition: form-data";
-  const { anybody } = await startOpen();
+  const { anonymous } = await startOpen();
   const form = `--${BOUNDARY}\r\n${header}\r\n\r\nx\r\n${formOf({ key: "key" }, "text")}`;
-  expect((await anybody.post("/bucket", form, FORM)).outcome).toBe("400 MalformedPOSTRequest");
+  expect((await anonymous.post("/bucket", form, FORM)).outcome).toBe("400 MalformedPOSTRequest");
 });
 
 test.each([
@@ -120,15 +124,15 @@ test.each([
   ["x-amz-meta-a", "one\ntwo"],
   ["content-type", "text/\0"],
 ])("rejects the field %j = %j, which GET could not return as a header", async (name, value) => {
-  const { alice, anybody } = await startOpen();
+  const { alice, anonymous } = await startOpen();
   const form = formOf({ key: "key", [name]: value }, "text");
-  expect((await anybody.post("/bucket", form, FORM)).outcome).toBe("400 InvalidArgument");
+  expect((await anonymous.post("/bucket", form, FORM)).outcome).toBe("400 InvalidArgument");
   expect((await alice.get("/bucket/key")).status).toBe(404);
 });
 
 test("percent-encodes a redirect that is not a valid header value", async () => {
-  const { anybody } = await startOpen();
+  const { anonymous } = await startOpen();
   const form = formOf({ key: "key", redirect: "http://web.test/\u20ac\n" }, "text");
-  const { location } = (await anybody.post("/bucket", form, FORM)).headers;
+  const { location } = (await anonymous.post("/bucket", form, FORM)).headers;
   expect(location).toContain("http://web.test/%E2%82%AC%0A?bucket=bucket");
 });

@@ -1,16 +1,16 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import { DATA_POOL } from "../../store/toy-cluster.ts";
+import { DATA_POOL } from "../../store/fake-cluster.ts";
 import { DAY_MS, startBucket } from "./gateway-fixture.ts";
 
-test("of many who create an object at once, one does", async () => {
-  const world = await startBucket();
-  const callers = [world.caller(), world.caller("alice", world.startGateway())];
+test("exactly one concurrent PUT with If-None-Match: * succeeds", async () => {
+  const fixture = await startBucket();
+  const callers = [fixture.caller(), fixture.caller("alice", fixture.startGateway())];
   const outcomes = await Promise.all(
     Array.from({ length: 20 }, async (_, index) => {
       const caller = callers[index % 2];
-      const answer = await caller?.put("/bucket/lock", `${index}`, { "if-none-match": "*" });
-      return answer?.status === 200 ? index : answer?.outcome;
+      const response = await caller?.put("/bucket/lock", `${index}`, { "if-none-match": "*" });
+      return response?.status === 200 ? index : response?.outcome;
     }),
   );
   const winners = outcomes.filter((outcome) => typeof outcome === "number");
@@ -19,7 +19,7 @@ test("of many who create an object at once, one does", async () => {
   expect((await callers[0]?.get("/bucket/lock"))?.text).toBe(String(winners[0]));
 });
 
-test("an object that somebody else has changed meanwhile is not overwritten", async () => {
+test("exactly one concurrent PUT with the same If-Match succeeds", async () => {
   const alice = (await startBucket("key")).caller();
   const { etag } = await alice.head("/bucket/key");
   const outcomes = await Promise.all(
@@ -31,7 +31,7 @@ test("an object that somebody else has changed meanwhile is not overwritten", as
   expect(missing.outcome).toBe("404 NoSuchKey");
 });
 
-test("what is not what was announced changes nothing", async () => {
+test("a digest mismatch leaves the object unchanged", async () => {
   const alice = (await startBucket("key")).caller();
   const md5 = createHash("md5").update("other").digest("base64");
   const sha1 = createHash("sha1").update("other").digest("base64");
@@ -46,16 +46,16 @@ test("what is not what was announced changes nothing", async () => {
   expect((await alice.get("/bucket/key")).text).toBe("key");
 });
 
-test("a client that did not hear of its PUT can repeat it, and nothing is lost", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
+test("retrying a PUT whose response was lost neither loses nor leaks data", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
   const large = Buffer.alloc(100_000, "text");
-  world.gateway.client.loseAnswerTo(([step]) => step?.type === "call" && step.method === "put");
+  fixture.gateway.client.dropResponseTo(([step]) => step?.type === "call" && step.method === "put");
   expect((await alice.put("/bucket/key", large)).outcome).toBe("503 SlowDown");
   expect(large.equals((await alice.get("/bucket/key")).bytes)).toBe(true);
   expect((await alice.put("/bucket/key", large)).outcome).toBe("200");
-  world.clock.pass(DAY_MS);
-  await world.collect();
+  fixture.clock.advance(DAY_MS);
+  await fixture.collect();
   expect(large.equals((await alice.get("/bucket/key")).bytes)).toBe(true);
-  expect(world.cluster.namesIn(DATA_POOL)).toHaveLength(1);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(1);
 });

@@ -1,24 +1,24 @@
-/** Several gateways, some of which die, and clients that want different things of the same few keys. */
+/** Random concurrent operations on a few keys through several gateways, some of which crash. */
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { createPrng, type Prng, randomInt } from "../../../../cluster/base/prng.ts";
-import { DATA_POOL } from "../../store/toy-cluster.ts";
+import { DATA_POOL } from "../../store/fake-cluster.ts";
 import {
   DAY_MS,
-  during,
-  type GatewayWorld,
+  ENABLE_VERSIONING,
+  type GatewayFixture,
+  runUntilDone,
   startBucket,
-  type ToyGateway,
-  VERSIONED,
+  type TestGateway,
 } from "./gateway-fixture.ts";
 import type { S3Caller } from "./s3-caller.ts";
 
 const KEYS = ["a", "b", "c"];
 const STEPS = 12;
 
-/** Its operations take one time or another, so that those of others come between them. */
-function startSlow(world: GatewayWorld, prng: Prng): ToyGateway {
-  const gateway = world.startGateway();
+/** Starts a gateway whose operations have random delays, so that they interleave with others. */
+function startSlow(fixture: GatewayFixture, prng: Prng): TestGateway {
+  const gateway = fixture.startGateway();
   const operate = gateway.client.operate.bind(gateway.client);
   gateway.client.operate = async (at, steps, options) => {
     for (let turns = randomInt(prng, 4); turns > 0; turns--) await new Promise(setImmediate);
@@ -46,7 +46,7 @@ class Client {
     return values[randomInt(this.#prng, values.length)] as T;
   }
 
-  /** Some are too large for the index. */
+  /** Some bodies are too large to store inline. */
   #body(text: string): string {
     return text.repeat(this.#any([1, 1, 20_000]));
   }
@@ -57,73 +57,79 @@ class Client {
     const condition = this.#any([{}, {}, { "if-none-match": "*" }]);
     switch (this.#any(["put", "put", "delete", "copy", "parts", "read"])) {
       case "put":
-        return allowed(await caller.put(path, this.#body(text), condition), 200, 412);
+        return expectStatus(await caller.put(path, this.#body(text), condition), 200, 412);
       case "delete":
-        return allowed(await caller.delete(path), 204);
+        return expectStatus(await caller.delete(path), 204);
       case "copy": {
         const source = { "x-amz-copy-source": `/bucket/${this.#any(KEYS)}` };
-        // A copy onto itself is refused.
-        return allowed(await caller.put(path, "", { ...source, ...condition }), 200, 400, 404, 412);
+        // A copy onto itself returns 400.
+        return expectStatus(
+          await caller.put(path, "", { ...source, ...condition }),
+          200,
+          400,
+          404,
+          412,
+        );
       }
       case "parts": {
         const id = (await caller.post(`${path}?uploads`)).one("UploadId");
         const { etag } = await caller.put(`${path}?partNumber=1&uploadId=${id}`, this.#body(text));
         const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
         const body = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
-        return allowed(await caller.post(`${path}?uploadId=${id}`, body, condition), 200, 412);
+        return expectStatus(await caller.post(`${path}?uploadId=${id}`, body, condition), 200, 412);
       }
       case "read": {
         const found = await caller.get(path);
-        allowed(found, 200, 404);
+        expectStatus(found, 200, 404);
         if (found.status === 200) expect(found.etag).toBe(etagOf(found.bytes, found.etag));
       }
     }
   }
 }
 
-function allowed(
+function expectStatus(
   { status, outcome }: { status: number; outcome: string },
   ...statuses: number[]
 ): void {
-  if (!statuses.includes(status)) throw new Error(`${outcome} is none of ${statuses}`);
+  if (!statuses.includes(status)) throw new Error(`got ${outcome}, expected one of ${statuses}`);
 }
 
-/** What it must be for these bytes, in one part or as a whole. */
+/** The expected ETag of these bytes, as a single-part or one-part multipart object. */
 function etagOf(bytes: Uint8Array, etag: string): string {
   const md5 = createHash("md5").update(bytes).digest();
-  const isOfParts = etag.endsWith('-1"');
-  return isOfParts
+  const isMultipart = etag.endsWith('-1"');
+  return isMultipart
     ? `"${createHash("md5").update(md5).digest("hex")}-1"`
     : `"${md5.toString("hex")}"`;
 }
 
-async function collectAll(world: GatewayWorld): Promise<void> {
+async function collectAll(fixture: GatewayFixture): Promise<void> {
   for (let round = 0; round < 4; round++) {
-    world.clock.pass(DAY_MS);
-    await world.collect();
+    fixture.clock.advance(DAY_MS);
+    await fixture.collect();
   }
 }
 
 test.each(Array.from({ length: 12 }, (_, seed) => seed))(
-  "whatever clients do at once, what is listed can be read and nothing else is kept (%i)",
+  "every listed version is readable and no stripes leak (seed %i)",
   async (seed) => {
     const prng = createPrng(seed);
-    const world = await startBucket(...KEYS);
-    const alice = world.caller();
-    if (seed % 2 === 1) await alice.put("/bucket?versioning", VERSIONED);
-    const gateways = Array.from({ length: 4 }, () => startSlow(world, prng));
+    const fixture = await startBucket(...KEYS);
+    const alice = fixture.caller();
+    if (seed % 2 === 1) await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+    const gateways = Array.from({ length: 4 }, () => startSlow(fixture, prng));
     const running = gateways.map((gateway, index) => {
-      const client = new Client(world.caller("alice", gateway), prng, `${index}`).run();
-      // Two of them live.
+      const client = new Client(fixture.caller("alice", gateway), prng, `${index}`).run();
+      // The first two gateways do not crash.
       return index < 2
         ? client
-        : Promise.race([client, gateway.client.dieAfter(randomInt(prng, 60))]);
+        : Promise.race([client, gateway.client.pauseAfter(randomInt(prng, 60))]);
     });
     const splitting = (await gateways[0]?.buckets.get({ tenant: "", name: "bucket" }))?.index.split(
       "a",
     );
-    await during(world, Promise.all([...running, splitting]));
-    await collectAll(world);
+    await runUntilDone(fixture, Promise.all([...running, splitting]));
+    await collectAll(fixture);
     const versions = await alice.get("/bucket?versions");
     const keys = versions.all("Key");
     for (const [index, versionId] of versions.all("VersionId").entries()) {
@@ -139,9 +145,9 @@ test.each(Array.from({ length: 12 }, (_, seed) => seed))(
     for (const [index, id] of uploads.all("UploadId").entries()) {
       await alice.delete(`/bucket/${uploads.all("Key")[index]}?uploadId=${id}`);
     }
-    await collectAll(world);
-    expect(world.cluster.namesIn(DATA_POOL)).toEqual([]);
+    await collectAll(fixture);
+    expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
     expect((await alice.delete("/bucket")).outcome).toBe("204");
-    expect(world.errors).toEqual([]);
+    expect(fixture.errors).toEqual([]);
   },
 );

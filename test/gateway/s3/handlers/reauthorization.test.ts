@@ -4,13 +4,13 @@ import { ClusterError } from "../../../../cluster/base/error.ts";
 import { Secret } from "../../../../cluster/config/config-value.ts";
 import { slowCallerTo } from "../../http/assembled-gateway.ts";
 import {
-  divide,
-  type GatewayWorld,
-  limitUsers,
+  ENABLE_VERSIONING,
+  type GatewayFixture,
+  presplitIndex,
+  setQuota,
   startBucket,
-  VERSIONED,
 } from "./gateway-fixture.ts";
-import type { S3Answer, S3Caller } from "./s3-caller.ts";
+import type { ClientResponse, S3Caller } from "./s3-caller.ts";
 
 const DENIED = "403 AccessDenied";
 const PUBLIC = { "x-amz-acl": "public-read" };
@@ -26,7 +26,7 @@ function policy(...statements: readonly object[]): string {
 }
 const ALLOW_ALL = { Effect: "Allow", Action: "s3:*" };
 
-function postForm(caller: S3Caller, fields: Record<string, string> = {}): Promise<S3Answer> {
+function postForm(caller: S3Caller, fields: Record<string, string> = {}): Promise<ClientResponse> {
   const parts = Object.entries({ key: "key", ...fields, file: "form" }).map(
     ([name, value]) => `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n${value}\r\n`,
   );
@@ -45,14 +45,14 @@ type Upload = Awaited<ReturnType<typeof startUpload>>;
 
 /** Alice's bucket, open to everyone, with an object and an upload in its second shard. */
 async function start() {
-  const world = await startBucket();
-  await divide(world, "b");
+  const fixture = await startBucket();
+  await presplitIndex(fixture, "b");
   // Alice uses another gateway, so her changes do not invalidate the first gateway's cache.
-  const alice = world.caller("alice", world.startGateway());
+  const alice = fixture.caller("alice", fixture.startGateway());
   await alice.put("/bucket?policy", policy(ALLOW_ALL));
   await alice.put("/bucket/key", "original");
   const upload = await startUpload(alice);
-  world.clock.pass(1_000);
+  fixture.clock.advance(1_000);
   const paths = [
     "?versions",
     "?uploads",
@@ -65,13 +65,13 @@ async function start() {
   const snapshot = () =>
     Promise.all(
       [upload.path, ...paths.map((path) => `/bucket${path}`)].map(
-        async (path) => (await world.caller("alice", world.startGateway()).get(path)).text,
+        async (path) => (await fixture.caller("alice", fixture.startGateway()).get(path)).text,
       ),
     );
-  return { world, alice, upload, snapshot };
+  return { fixture, alice, upload, snapshot };
 }
 
-type Request = (caller: S3Caller, upload: Upload) => Promise<S3Answer>;
+type Request = (caller: S3Caller, upload: Upload) => Promise<ClientResponse>;
 
 const WITH_BODY: Record<string, Request> = {
   PutObject: (bob) => bob.put("/bucket/key", "new"),
@@ -85,37 +85,37 @@ const WITH_BODY: Record<string, Request> = {
   PutBucketAcl: (bob) => bob.put("/bucket?acl", "", PUBLIC),
   PutBucketPolicy: (bob) => bob.put("/bucket?policy", policy(ALLOW_ALL)),
   PutBucketTagging: (bob) => bob.put("/bucket?tagging", TAGS),
-  PutBucketVersioning: (bob) => bob.put("/bucket?versioning", VERSIONED),
+  PutBucketVersioning: (bob) => bob.put("/bucket?versioning", ENABLE_VERSIONING),
 };
 
 const ROTATED = { accessKey: "bob", secretKey: new Secret("rotated"), createdMs: 1 };
 
-describe.each<[string, string, (world: GatewayWorld, alice: S3Caller) => unknown]>([
+describe.each<[string, string, (fixture: GatewayFixture, alice: S3Caller) => unknown]>([
   ["the policy is deleted", "AccessDenied", (_, alice) => alice.delete("/bucket?policy")],
   [
     "the user is suspended",
     "InvalidAccessKeyId",
-    (world) => world.changeUser("bob", { isSuspended: true }),
+    (fixture) => fixture.changeUser("bob", { isSuspended: true }),
   ],
   [
     "the secret key is replaced",
     "InvalidAccessKeyId",
-    (world) => world.changeUser("bob", { keys: [ROTATED] }),
+    (fixture) => fixture.changeUser("bob", { keys: [ROTATED] }),
   ],
 ])("if %s while the body is pending", (_, code, revoke) => {
   test.each(Object.entries(WITH_BODY))("%s changes nothing", async (_, send) => {
-    const { world, alice, upload, snapshot } = await start();
+    const { fixture, alice, upload, snapshot } = await start();
     const before = await snapshot();
-    const bob = slowCallerTo(world.gateway, "bob", async () => await revoke(world, alice));
+    const bob = slowCallerTo(fixture.gateway, "bob", async () => await revoke(fixture, alice));
     expect((await send(bob, upload)).one("Code")).toBe(code);
     expect(await snapshot()).toEqual(before);
   });
 });
 
 test.each(Object.entries(WITH_BODY))("%s survives an unrelated policy change", async (_, send) => {
-  const { world, alice, upload } = await start();
+  const { fixture, alice, upload } = await start();
   const change = () => alice.put("/bucket?policy", policy({ Sid: "new", ...ALLOW_ALL }));
-  expect((await send(slowCallerTo(world.gateway, "bob", change), upload)).one("Code")).toBe("");
+  expect((await send(slowCallerTo(fixture.gateway, "bob", change), upload)).one("Code")).toBe("");
 });
 
 test.each<[string, string, Request]>([
@@ -128,23 +128,23 @@ test.each<[string, string, Request]>([
   ["DeleteObject", "remove", (bob) => bob.delete("/bucket/key")],
   ["DeleteObjectTagging", "amend", (bob) => bob.delete("/bucket/key?tagging")],
 ])("%s is denied if access is revoked while its commit is in flight", async (_, method, send) => {
-  const { world, alice, upload, snapshot } = await start();
+  const { fixture, alice, upload, snapshot } = await start();
   const before = await snapshot();
-  world.gateway.client.before(method, () => alice.delete("/bucket?policy"));
-  expect((await send(world.caller("bob"), upload)).outcome).toBe(DENIED);
+  fixture.gateway.client.before(method, () => alice.delete("/bucket?policy"));
+  expect((await send(fixture.caller("bob"), upload)).outcome).toBe(DENIED);
   expect(await snapshot()).toEqual(before);
 });
 
 test("CreateBucket fails if the user is suspended while the body is pending", async () => {
-  const world = await startBucket();
-  const suspend = async () => world.changeUser("bob", { isSuspended: true });
-  expect((await slowCallerTo(world.gateway, "bob", suspend).put("/other")).status).toBe(403);
+  const fixture = await startBucket();
+  const suspend = async () => fixture.changeUser("bob", { isSuspended: true });
+  expect((await slowCallerTo(fixture.gateway, "bob", suspend).put("/other")).status).toBe(403);
 });
 
 test("a request does not commit to a bucket that was re-created in the meantime", async () => {
-  const world = await startBucket();
-  const alice = world.caller();
-  const slow = slowCallerTo(world.gateway, "alice", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  const slow = slowCallerTo(fixture.gateway, "alice", async () => {
     await alice.delete("/bucket");
     await alice.put("/bucket");
   });
@@ -155,8 +155,8 @@ test("a request does not commit to a bucket that was re-created in the meantime"
 test.each(["/bucket/key", "/bucket/key?acl", "/bucket?acl"])(
   "a public access block applies to a pending PUT %s",
   async (path) => {
-    const { world, alice } = await start();
-    const bob = slowCallerTo(world.gateway, "bob", () =>
+    const { fixture, alice } = await start();
+    const bob = slowCallerTo(fixture.gateway, "bob", () =>
       alice.put("/bucket?publicAccessBlock", BLOCK_PUBLIC_ACLS),
     );
     expect((await bob.put(path, "", PUBLIC)).outcome).toBe(DENIED);
@@ -165,13 +165,13 @@ test.each(["/bucket/key", "/bucket/key?acl", "/bucket?acl"])(
 
 test("concurrent changes of bucket settings all succeed", async () => {
   const { alice } = await start();
-  const answers = await Promise.all([
+  const responses = await Promise.all([
     ...Array.from({ length: 50 }, () => alice.put("/bucket?acl", "", PUBLIC)),
     alice.put("/bucket?tagging", TAGS),
-    alice.put("/bucket?versioning", VERSIONED),
+    alice.put("/bucket?versioning", ENABLE_VERSIONING),
     alice.delete("/bucket?policy"),
   ]);
-  expect(answers.filter(({ status }) => status >= 300)).toEqual([]);
+  expect(responses.filter(({ status }) => status >= 300)).toEqual([]);
 });
 
 describe.each(["body", "commit"])("PutObjectAcl with its %s pending", (stage) => {
@@ -182,15 +182,15 @@ describe.each(["body", "commit"])("PutObjectAcl with its %s pending", (stage) =>
       (alice) => alice.put("/bucket/key?acl", "", { "x-amz-acl": "private" }),
     ],
   ])("is denied if %s", async (_, change) => {
-    const world = await startBucket();
-    const alice = world.caller();
+    const fixture = await startBucket();
+    const alice = fixture.caller();
     await alice.put("/bucket/key", "shared", { "x-amz-grant-write-acp": "id=bob" });
-    const bob = slowCallerTo(world.gateway, "bob", async () => {
+    const bob = slowCallerTo(fixture.gateway, "bob", async () => {
       if (stage === "body") await change(alice);
-      else world.gateway.client.before("amend", () => change(alice));
+      else fixture.gateway.client.before("amend", () => change(alice));
     });
     expect((await bob.put("/bucket/key?acl", "", PUBLIC)).outcome).toBe(DENIED);
-    expect((await world.caller("").get("/bucket/key")).outcome).toBe(DENIED);
+    expect((await fixture.caller("").get("/bucket/key")).outcome).toBe(DENIED);
   });
 });
 
@@ -202,9 +202,9 @@ describe("the ACL and tags of a new object", () => {
     ["s3:PutObjectAcl", { "x-amz-grant-read": "id=acme$carol" }, { acl: "authenticated-read" }],
     ["s3:PutObjectTagging", TAGGED, { tagging: TAGS }],
   ])("are subject to a Deny of %s: %j", async (Action, headers, fields) => {
-    const { world, alice } = await start();
+    const { fixture, alice } = await start();
     await alice.put("/bucket?policy", policy(ALLOW_ALL, { Effect: "Deny", Action }));
-    const bob = world.caller("bob");
+    const bob = fixture.caller("bob");
     expect((await bob.put("/bucket/new", "x", headers)).outcome).toBe(DENIED);
     expect((await bob.put("/bucket/new", "", { ...COPY, ...headers })).outcome).toBe(DENIED);
     expect((await bob.post("/bucket/new?uploads", "", headers)).outcome).toBe(DENIED);
@@ -219,10 +219,10 @@ describe("the ACL and tags of a new object", () => {
     { Action: "s3:GetObjectTagging" },
     { Action: "s3:PutObject", Condition: { StringEquals: { "s3:RequestObjectTag/k": "v" } } },
   ])("include the tags that a copy inherits: Deny %j", async (statement) => {
-    const { world, alice } = await start();
+    const { fixture, alice } = await start();
     await alice.put("/bucket/key?tagging", TAGS);
     await alice.put("/bucket?policy", policy(ALLOW_ALL, { Effect: "Deny", ...statement }));
-    const bob = world.caller("bob");
+    const bob = fixture.caller("bob");
     expect((await bob.put("/bucket/new", "", COPY)).outcome).toBe(DENIED);
     const untagged = { ...COPY, "x-amz-tagging-directive": "REPLACE" };
     expect((await bob.put("/bucket/new", "", untagged)).outcome).toBe("200");
@@ -233,12 +233,12 @@ describe("quota", () => {
   const EXCEEDED = "403 QuotaExceeded";
 
   test("stays reserved for a pending upload after the cached usage expires", async () => {
-    const world = await startBucket();
-    limitUsers(world, { bytesMax: 10 });
+    const fixture = await startBucket();
+    setQuota(fixture, { bytesMax: 10 });
     let second = "";
-    const slow = slowCallerTo(world.gateway, "alice", async () => {
-      world.clock.pass(6_000);
-      second = (await world.caller().put("/bucket/second", "123456789")).outcome;
+    const slow = slowCallerTo(fixture.gateway, "alice", async () => {
+      fixture.clock.advance(6_000);
+      second = (await fixture.caller().put("/bucket/second", "123456789")).outcome;
     });
     expect([(await slow.put("/bucket/first", "123456789")).outcome, second]).toEqual([
       "200",
@@ -247,37 +247,37 @@ describe("quota", () => {
   });
 
   test("is checked again at commit against writes through other gateways", async () => {
-    const world = await startBucket();
-    limitUsers(world, { bytesMax: 10 });
-    const slow = slowCallerTo(world.gateway, "alice", async () => {
-      await world.caller("alice", world.startGateway()).put("/bucket/second", "123456789");
-      world.clock.pass(6_000);
+    const fixture = await startBucket();
+    setQuota(fixture, { bytesMax: 10 });
+    const slow = slowCallerTo(fixture.gateway, "alice", async () => {
+      await fixture.caller("alice", fixture.startGateway()).put("/bucket/second", "123456789");
+      fixture.clock.advance(6_000);
     });
     expect((await slow.put("/bucket/first", "123456789")).outcome).toBe(EXCEEDED);
   });
 
   test("is released when an upload is rejected", async () => {
-    const world = await startBucket();
-    limitUsers(world, { bytesMax: 10 });
-    const alice = world.caller();
+    const fixture = await startBucket();
+    setQuota(fixture, { bytesMax: 10 });
+    const alice = fixture.caller();
     expect((await alice.put("/bucket/key", "123456789", { "if-match": "*" })).status).toBe(404);
     expect((await alice.put("/bucket/key", "123456789")).outcome).toBe("200");
   });
 
   test("limits the buckets that concurrent requests create", async () => {
-    const world = await startBucket();
-    world.changeUser("bob", { bucketsMax: 1 });
-    const bob = world.caller("bob");
+    const fixture = await startBucket();
+    fixture.changeUser("bob", { bucketsMax: 1 });
+    const bob = fixture.caller("bob");
     await Promise.all([bob.put("/one"), bob.put("/two")]);
-    // Both may have been refused, but neither may keep the slot.
+    // Both may have been rejected, but neither may keep the slot.
     await bob.put("/three");
     expect((await bob.get("/")).all("Name")).toHaveLength(1);
   });
 
   test("limits the objects that multipart uploads complete", async () => {
-    const world = await startBucket();
-    limitUsers(world, { objectsMax: 1 });
-    const alice = world.caller();
+    const fixture = await startBucket();
+    setQuota(fixture, { objectsMax: 1 });
+    const alice = fixture.caller();
     const [first, second] = [await startUpload(alice, "a"), await startUpload(alice, "b")];
     expect((await alice.post(first.path, first.parts)).outcome).toBe("200");
     expect((await alice.post(second.path, second.parts)).outcome).toBe(EXCEEDED);
@@ -285,8 +285,8 @@ describe("quota", () => {
 });
 
 test("a public access block applies to a multipart upload that was initiated earlier", async () => {
-  const { world, alice } = await start();
-  const bob = world.caller("bob");
+  const { fixture, alice } = await start();
+  const bob = fixture.caller("bob");
   const { path, parts } = await startUpload(bob, "new", PUBLIC);
   await alice.put("/bucket?publicAccessBlock", BLOCK_PUBLIC_ACLS);
   expect((await bob.post(path, parts)).outcome).toBe(DENIED);
@@ -294,11 +294,11 @@ test("a public access block applies to a multipart upload that was initiated ear
 });
 
 test("versioning that is reported as enabled applies even if enabling it timed out", async () => {
-  const { world } = await start();
-  const alice = world.caller();
+  const { fixture } = await start();
+  const alice = fixture.caller();
   const timeout = new ClusterError("TIMEOUT", "shard unavailable");
-  world.gateway.client.before("configure", () => Promise.reject(timeout));
-  expect((await alice.put("/bucket?versioning", VERSIONED)).status).toBe(503);
+  fixture.gateway.client.before("configure", () => Promise.reject(timeout));
+  expect((await alice.put("/bucket?versioning", ENABLE_VERSIONING)).status).toBe(503);
   expect((await alice.get("/bucket?versioning")).one("Status")).toBe("Enabled");
   await alice.put("/bucket/key", "new");
   expect((await alice.get("/bucket/key?versionId=null")).text).toBe("original");

@@ -1,24 +1,24 @@
-/** A client of S3 in a test: signs what it sends, and reads of answers what tests ask for. */
-import type { HttpRequest } from "../../../../gateway/s3/protocol/http-request.ts";
+/** A minimal S3 client for tests. It signs requests and extracts values from responses. */
+import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
 import { type Credentials, httpRequest, signV4 } from "../auth/signer.ts";
 
-export interface Reply {
+export interface RawResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | undefined>>;
   readonly bytes: Uint8Array;
 }
 
-export type Send = (request: HttpRequest, body: Uint8Array) => Promise<Reply>;
+export type Send = (request: HttpRequest, body: Uint8Array) => Promise<RawResponse>;
 
 type Headers = Readonly<Record<string, string>>;
 type Body = string | Uint8Array;
 
-export class S3Answer {
+export class ClientResponse {
   readonly status: number;
-  readonly headers: Reply["headers"];
+  readonly headers: RawResponse["headers"];
   readonly bytes: Uint8Array;
 
-  constructor({ status, headers, bytes }: Reply) {
+  constructor({ status, headers, bytes }: RawResponse) {
     this.status = status;
     this.headers = headers;
     this.bytes = bytes;
@@ -37,7 +37,7 @@ export class S3Answer {
     return this.headers["x-amz-version-id"] ?? "";
   }
 
-  /** What stands in all elements of that name. */
+  /** Returns the text of all elements with this name. */
   all(element: string): readonly string[] {
     const found = this.text.matchAll(new RegExp(`<${element}>([^<]*)</${element}>`, "g"));
     return [...found].map(([, text = ""]) => text.replaceAll("&quot;", '"'));
@@ -47,7 +47,7 @@ export class S3Answer {
     return this.all(element)[0] ?? "";
   }
 
-  /** "200", "404 NoSuchKey": what most tests want to know. */
+  /** The status and any error code, such as "200" or "404 NoSuchKey". */
   get outcome(): string {
     const code = this.status < 300 ? "" : this.one("Code");
     return code === "" ? String(this.status) : `${this.status} ${code}`;
@@ -57,7 +57,7 @@ export class S3Answer {
 export class S3Caller {
   readonly #send: Send;
   readonly #host: string;
-  /** Undefined sends unsigned requests. */
+  /** If undefined, requests are unsigned. */
   readonly #credentials: Credentials | undefined;
   readonly #wallMs: () => number;
 
@@ -78,7 +78,7 @@ export class S3Caller {
     path: string,
     body: Body = "",
     headers: Headers = {},
-  ): Promise<S3Answer> {
+  ): Promise<ClientResponse> {
     const bytes = Buffer.from(body as string);
     const length = String(bytes.byteLength);
     const isEmpty = bytes.byteLength === 0 && method !== "PUT" && method !== "POST";
@@ -90,26 +90,26 @@ export class S3Caller {
     const credentials = this.#credentials;
     const signed =
       credentials === undefined ? request : signV4(request, { ...credentials, nowMs }, bytes);
-    return new S3Answer(await this.#send(signed, bytes));
+    return new ClientResponse(await this.#send(signed, bytes));
   }
 
-  get(path: string, headers?: Headers): Promise<S3Answer> {
+  get(path: string, headers?: Headers): Promise<ClientResponse> {
     return this.send("GET", path, "", headers);
   }
 
-  head(path: string, headers?: Headers): Promise<S3Answer> {
+  head(path: string, headers?: Headers): Promise<ClientResponse> {
     return this.send("HEAD", path, "", headers);
   }
 
-  put(path: string, body?: Body, headers?: Headers): Promise<S3Answer> {
+  put(path: string, body?: Body, headers?: Headers): Promise<ClientResponse> {
     return this.send("PUT", path, body, headers);
   }
 
-  post(path: string, body?: Body, headers?: Headers): Promise<S3Answer> {
+  post(path: string, body?: Body, headers?: Headers): Promise<ClientResponse> {
     return this.send("POST", path, body, headers);
   }
 
-  delete(path: string, headers?: Headers): Promise<S3Answer> {
+  delete(path: string, headers?: Headers): Promise<ClientResponse> {
     return this.send("DELETE", path, "", headers);
   }
 }

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { deletedXml, readDelete } from "../../../../gateway/s3/protocol/delete-objects.ts";
-import { S3Error } from "../../../../gateway/s3/protocol/s3-error.ts";
-import { expectXml } from "./expect-xml.ts";
+import { S3Error } from "../../../../gateway/s3/s3-error.ts";
+import { expectXml } from "./fixture.ts";
 
-test("each object may have a version and conditions of its own", () => {
+test("parses a version ID and conditions for each object", () => {
   const body = `<Delete>
     <Object><Key> a&amp;b </Key><VersionId>null</VersionId></Object>
     <Object>
@@ -25,7 +25,7 @@ test("each object may have a version and conditions of its own", () => {
   });
 });
 
-test("there are between 1 and 1,000, and nothing that is not understood", () => {
+test("requires 1 to 1,000 objects and rejects unknown elements", () => {
   const bodyOf = (count: number, more = "") =>
     `<Delete>${`<Object><Key>a</Key>${more}</Object>`.repeat(count)}</Delete>`;
   expect(readDelete(bodyOf(1000)).objects).toHaveLength(1000);
@@ -35,7 +35,7 @@ test("there are between 1 and 1,000, and nothing that is not understood", () => 
   expect(() => readDelete(bodyOf(1, "<IfOlderThan>x</IfOlderThan>"))).toThrow(malformed);
 });
 
-test("each outcome is answered, and only failures if nothing else is wanted", () => {
+test("reports every result, or only errors in quiet mode", () => {
   const deletions = [
     { key: "a", versionId: undefined, outcome: {} },
     { key: "b", versionId: "1", outcome: { deleteMarker: "1" } },

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import { lifecycleRules } from "../../../../gateway/s3/protocol/lifecycle.ts";
 import { lifecycleXml, readLifecycle } from "../../../../gateway/s3/protocol/lifecycle-xml.ts";
-import { expectXml } from "./expect-xml.ts";
+import { expectXml } from "./fixture.ts";
 
 const bodyOf = (...rules: readonly string[]) =>
   `<LifecycleConfiguration xmlns="x">${rules.map((rule) => `<Rule>${rule}</Rule>`).join("")}</LifecycleConfiguration>`;
@@ -11,13 +11,13 @@ const DAYS = "<Expiration><Days>1</Days></Expiration>";
 const PREFIX = "<Prefix>a/</Prefix>";
 const TAG = "<Tag><Key>k</Key><Value>v</Value></Tag>";
 
-describe("a rule comes back", () => {
+describe("round-trips through XML and the codec", () => {
   test.each([
-    ["of the old form", `<ID>1</ID>${PREFIX}${ENABLED}${DAYS}`],
-    ["for everything", `<ID>1</ID><Filter></Filter><Status>Disabled</Status>${DAYS}`],
+    ["with a top-level prefix", `<ID>1</ID>${PREFIX}${ENABLED}${DAYS}`],
+    ["with an empty filter", `<ID>1</ID><Filter></Filter><Status>Disabled</Status>${DAYS}`],
     ["with one condition", `<ID>1</ID><Filter><Prefix></Prefix></Filter>${ENABLED}${DAYS}`],
     [
-      "with several",
+      "with several conditions",
       `<ID>1</ID>
        <Filter><And>
          ${PREFIX}${TAG}
@@ -30,14 +30,14 @@ describe("a rule comes back", () => {
        </NoncurrentVersionExpiration>`,
     ],
     [
-      "that clears up",
+      "that removes delete markers and uploads",
       `<ID>1</ID><Filter></Filter>${ENABLED}
        <Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>
        <AbortIncompleteMultipartUpload>
          <DaysAfterInitiation>2</DaysAfterInitiation>
        </AbortIncompleteMultipartUpload>`,
     ],
-  ])("%s as it was given, also from where it is stored", (_, rule) => {
+  ])("a rule %s", (_, rule) => {
     const rules = readLifecycle(bodyOf(rule));
     expectXml(lifecycleXml(rules), bodyOf(rule).replace('xmlns="x"', "xmlns"));
     const stored = decode(lifecycleRules, encode(lifecycleRules, rules));
@@ -45,13 +45,13 @@ describe("a rule comes back", () => {
   });
 });
 
-test("a rule without an id gets one that no other has", () => {
+test("generates a unique ID for a rule without one", () => {
   const nameless = `${PREFIX}${ENABLED}${DAYS}`;
   const rules = readLifecycle(bodyOf(nameless, `<ID>rule-1</ID>${nameless}`, nameless));
   expect(rules.map(({ id }) => id)).toEqual(["rule-2", "rule-1", "rule-3"]);
 });
 
-test("conditions side by side must hold like those inside And", () => {
+test("combines sibling conditions with those inside And", () => {
   const inner = "<And><Prefix>a</Prefix><Tag><Key>b</Key><Value></Value></Tag></And>";
   const [rule] = readLifecycle(bodyOf(`<Filter>${PREFIX}${TAG}${inner}</Filter>${ENABLED}${DAYS}`));
   expect(rule?.filter).toMatchObject({
@@ -73,26 +73,38 @@ const transition = (date: string) =>
 test.each([
   ["no rules", "MalformedXML", bodyOf()],
   ["no status", "MalformedXML", bodyOf(`${PREFIX}${DAYS}`)],
-  ["a status in small letters", "MalformedXML", bodyOf(`${PREFIX}<Status>enabled</Status>${DAYS}`)],
+  ["a lowercase status", "MalformedXML", bodyOf(`${PREFIX}<Status>enabled</Status>${DAYS}`)],
   ["neither filter nor prefix", "MalformedXML", bodyOf(`${ENABLED}${DAYS}`)],
-  ["both", "MalformedXML", bodyOf(`${PREFIX}<Filter/>${ENABLED}${DAYS}`)],
+  ["both filter and prefix", "MalformedXML", bodyOf(`${PREFIX}<Filter/>${ENABLED}${DAYS}`)],
   ["no action", "InvalidRequest", bodyOf(`${PREFIX}${ENABLED}`)],
-  ["an expiration of nothing", "MalformedXML", bodyOf(expiration(""))],
-  ["one of two kinds", "MalformedXML", bodyOf(expiration(`<Days>1</Days>${marker}`))],
-  ["no days", "InvalidArgument", bodyOf(expiration("<Days>0</Days>"))],
-  ["less than none", "InvalidArgument", bodyOf(expiration("<Days>-1</Days>"))],
-  ["no date", "MalformedXML", bodyOf(expiration("<Date>20200101</Date>"))],
-  // As boto3 sends 20200101.
-  ["a time of day", "InvalidArgument", bodyOf(expiration("<Date>1970-08-22T19:08:21Z</Date>"))],
-  ["a long id", "InvalidArgument", bodyOf(`<ID>${"a".repeat(256)}</ID>${PREFIX}${ENABLED}${DAYS}`)],
+  ["an empty expiration", "MalformedXML", bodyOf(expiration(""))],
+  ["two kinds of expiration", "MalformedXML", bodyOf(expiration(`<Days>1</Days>${marker}`))],
+  ["zero days", "InvalidArgument", bodyOf(expiration("<Days>0</Days>"))],
+  ["negative days", "InvalidArgument", bodyOf(expiration("<Days>-1</Days>"))],
+  ["a malformed date", "MalformedXML", bodyOf(expiration("<Date>20200101</Date>"))],
+  // This is what boto3 sends for 20200101.
   [
-    "an id twice",
+    "a date that is not at midnight",
+    "InvalidArgument",
+    bodyOf(expiration("<Date>1970-08-22T19:08:21Z</Date>")),
+  ],
+  ["a long ID", "InvalidArgument", bodyOf(`<ID>${"a".repeat(256)}</ID>${PREFIX}${ENABLED}${DAYS}`)],
+  [
+    "a duplicate ID",
     "InvalidArgument",
     bodyOf(...new Array(2).fill(`<ID>a</ID>${PREFIX}${ENABLED}${DAYS}`)),
   ],
-  ["uploads with tags", "InvalidRequest", bodyOf(`<Filter>${TAG}</Filter>${ENABLED}${abort}`)],
-  ["a transition at a time of day", "InvalidArgument", bodyOf(transition("1970-08-22T19:08:21Z"))],
+  [
+    "an upload abort with a tag filter",
+    "InvalidRequest",
+    bodyOf(`<Filter>${TAG}</Filter>${ENABLED}${abort}`),
+  ],
+  [
+    "a transition that is not at midnight",
+    "InvalidArgument",
+    bodyOf(transition("1970-08-22T19:08:21Z")),
+  ],
   ["a transition", "NotImplemented", bodyOf(transition("2022-09-27"))],
-])("%s: %s", (_, code, body) => {
+])("rejects %s with %s", (_, code, body) => {
   expect(() => readLifecycle(body)).toThrow(expect.objectContaining({ code }));
 });

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import {
+  encodeToken,
   readObjectsQuery,
   readPartsQuery,
   readUploadsQuery,
   readVersionsQuery,
-  tokenOf,
 } from "../../../../gateway/s3/protocol/listing-query.ts";
 import {
   type ListedObject,
@@ -13,9 +13,9 @@ import {
   uploadsXml,
   versionsXml,
 } from "../../../../gateway/s3/protocol/listing-xml.ts";
-import { readQuery } from "../../../../gateway/s3/protocol/uri.ts";
+import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
 import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
-import { expectXml } from "./expect-xml.ts";
+import { expectXml } from "./fixture.ts";
 
 const owner = { id: "u1", displayName: "Ann" };
 const OBJECT: ListedObject = {
@@ -29,11 +29,11 @@ const OBJECT: ListedObject = {
 const OWNER = "<Owner><ID>u1</ID><DisplayName>Ann</DisplayName></Owner>";
 const MODIFIED = "<LastModified>1970-01-01T00:00:00.000Z</LastModified>";
 
-describe("objects", () => {
-  const next = { key: "quux ab/", isGroup: true };
-  const page = { entries: [OBJECT], groups: ["foo/", next.key], next };
+describe("ListObjects", () => {
+  const next = { key: "quux ab/", isCommonPrefix: true };
+  const page = { entries: [OBJECT], commonPrefixes: ["foo/", next.key], next };
 
-  test("in version 1", () => {
+  test("writes version 1", () => {
     const query = readObjectsQuery(readQuery("delimiter=/&max-keys=3&marker=A"));
     expectXml(
       objectsXml("abc", query, page),
@@ -50,8 +50,8 @@ describe("objects", () => {
     );
   });
 
-  test("in version 2, encoded", () => {
-    const token = tokenOf({ key: "A", isGroup: false });
+  test("writes version 2 with URL encoding", () => {
+    const token = encodeToken({ key: "A", isCommonPrefix: false });
     const query = readObjectsQuery(
       readQuery(
         `list-type=2&delimiter=/&encoding-type=url&start-after=%0a&continuation-token=${token}`,
@@ -62,7 +62,7 @@ describe("objects", () => {
       objectsXml("abc", query, { ...page, entries: [{ ...OBJECT, checksum }] }),
       `<ListBucketResult xmlns>
          <Name>abc</Name><Prefix></Prefix><ContinuationToken>${token}</ContinuationToken>
-         <NextContinuationToken>${tokenOf(next)}</NextContinuationToken>
+         <NextContinuationToken>${encodeToken(next)}</NextContinuationToken>
          <StartAfter>%0A</StartAfter><KeyCount>3</KeyCount><MaxKeys>1000</MaxKeys>
          <Delimiter>/</Delimiter><EncodingType>url</EncodingType><IsTruncated>true</IsTruncated>
          <Contents>
@@ -76,8 +76,8 @@ describe("objects", () => {
     );
   });
 
-  test("only version 2 encodes the prefix too", () => {
-    const nothing = { entries: [], groups: [], next: undefined };
+  test("URL-encodes the prefix only in version 2", () => {
+    const nothing = { entries: [], commonPrefixes: [], next: undefined };
     const listing = (version: number) => {
       const query = readQuery(`list-type=${version}&encoding-type=url&prefix=%0a&delimiter=%0a`);
       return writeXml(objectsXml("abc", readObjectsQuery(query), nothing));
@@ -86,8 +86,8 @@ describe("objects", () => {
     expect(listing(2)).toMatch(/<Prefix>%0A<\/Prefix>.*<Delimiter>%0A<\/Delimiter>/);
   });
 
-  test("a marker that was given empty is repeated, a delimiter is not", () => {
-    const nothing = { entries: [], groups: [], next: undefined };
+  test("echoes an empty marker but not an empty delimiter", () => {
+    const nothing = { entries: [], commonPrefixes: [], next: undefined };
     const listing = (query: string) =>
       writeXml(objectsXml("abc", readObjectsQuery(readQuery(query)), nothing));
     const second = listing("list-type=2&continuation-token=&delimiter=");
@@ -97,15 +97,15 @@ describe("objects", () => {
   });
 });
 
-test("versions and delete markers stand in their order", () => {
+test("ListObjectVersions interleaves versions and delete markers", () => {
   const query = readVersionsQuery(readQuery("prefix=a"));
   const entries = [
     { ...OBJECT, isDeleteMarker: true, versionId: "2", isLatest: true },
     { ...OBJECT, isDeleteMarker: false, versionId: "null", isLatest: false },
   ] as const;
-  const next = { key: "a+ b", isGroup: false, versionId: "null" };
+  const next = { key: "a+ b", isCommonPrefix: false, versionId: "null" };
   expectXml(
-    versionsXml("abc", query, { entries, groups: [], next }),
+    versionsXml("abc", query, { entries, commonPrefixes: [], next }),
     `<ListVersionsResult xmlns>
        <Name>abc</Name><Prefix>a</Prefix><KeyMarker></KeyMarker><VersionIdMarker></VersionIdMarker>
        <NextKeyMarker>a+ b</NextKeyMarker><NextVersionIdMarker>null</NextVersionIdMarker>
@@ -131,10 +131,10 @@ const UPLOAD = {
 };
 const INITIATOR = "<Initiator><ID>u2</ID><DisplayName>Bob</DisplayName></Initiator>";
 
-test("uploads", () => {
+test("writes ListMultipartUploads", () => {
   const query = readUploadsQuery(readQuery("delimiter=/&encoding-type=url&max-uploads=9999"));
   expectXml(
-    uploadsXml("abc", query, { entries: [UPLOAD], groups: ["b/"], next: undefined }),
+    uploadsXml("abc", query, { entries: [UPLOAD], commonPrefixes: ["b/"], next: undefined }),
     `<ListMultipartUploadsResult xmlns>
        <Bucket>abc</Bucket><KeyMarker></KeyMarker><UploadIdMarker></UploadIdMarker>
        <NextKeyMarker></NextKeyMarker><NextUploadIdMarker></NextUploadIdMarker>
@@ -149,7 +149,7 @@ test("uploads", () => {
   );
 });
 
-test("parts", () => {
+test("writes ListParts", () => {
   const checksum = { algorithm: "SHA1", value: "x=" } as const;
   const part = { number: 2, modifiedMs: 0, etag: "abc", size: 3, checksum };
   const query = readPartsQuery(readQuery("max-parts=1&part-number-marker=1"));

@@ -1,19 +1,25 @@
 import { expect, test } from "vitest";
 import {
+  checksumXml,
   completedXml,
   copiedXml,
   initiatedXml,
   postedXml,
+  readChecksums,
   readCompletedParts,
+  readPartNumber,
 } from "../../../../gateway/s3/protocol/multipart.ts";
-import { expectXml } from "./expect-xml.ts";
+import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
+import { readXml } from "../../../../gateway/s3/xml/xml-reader.ts";
+import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
+import { expectXml } from "./fixture.ts";
 
 const bodyOf = (parts: string) =>
   `<CompleteMultipartUpload xmlns="x">${parts}</CompleteMultipartUpload>`;
 const part = (number: number | string) =>
   `<Part><PartNumber>${number}</PartNumber><ETag>"a"</ETag></Part>`;
 
-test("an upload ends with the list of its parts", () => {
+test("parses the part list of CompleteMultipartUpload", () => {
   const body = bodyOf(`
     <Part><ETag>&quot;abc&quot;</ETag><PartNumber>1</PartNumber></Part>
     <Part>
@@ -25,7 +31,7 @@ test("an upload ends with the list of its parts", () => {
   ]);
 });
 
-test("the largest list that S3 has is read", () => {
+test("parses a list of 10,000 parts", () => {
   const parts = Array.from({ length: 10_000 }, (_, index) => part(index + 1));
   expect(readCompletedParts(bodyOf(parts.join("")))).toHaveLength(10_000);
 });
@@ -38,11 +44,11 @@ test.each([
   [bodyOf(part("x")), "MalformedXML"],
   [bodyOf("<Part><PartNumber>1</PartNumber></Part>"), "MalformedXML"],
   [bodyOf(part(2) + part(1)), "InvalidPartOrder"],
-])("%s is %s", (body, code) => {
+])("rejects %s with %s", (body, code) => {
   expect(() => readCompletedParts(body)).toThrow(expect.objectContaining({ code }));
 });
 
-test("what is answered", () => {
+test("writes the initiate, complete, POST and copy responses", () => {
   const object = { location: "http://s3.test/abc/a%3E", bucket: "abc", key: "a>", etag: "def-2" };
   const checksum = { algorithm: "CRC32", value: "x==", type: "COMPOSITE" } as const;
   expectXml(
@@ -74,7 +80,26 @@ test("what is answered", () => {
   );
 });
 
-test("of a part that is named twice the last one counts", () => {
+test("the last entry of a duplicated part wins", () => {
   const [first, ...others] = readCompletedParts(bodyOf(part(1) + part(1).replace('"a"', '"b"')));
   expect([first?.etag, others]).toEqual(["b", []]);
+});
+
+test("round-trips a checksum element", () => {
+  const checksum = { algorithm: "CRC64NVME", value: "Qeh8oXvGiSo=" } as const;
+  const [element] = checksumXml({ ...checksum, type: "FULL_OBJECT" });
+  expect(element).toEqual(["ChecksumCRC64NVME", "Qeh8oXvGiSo="]);
+  const part = writeXml(["Part", [...checksumXml(checksum), ["ChecksumSHA1", ""]]]);
+  expect(readChecksums(readXml(part, "Part"))).toEqual([checksum]);
+});
+
+test("accepts only part numbers from 1 to 10,000", () => {
+  expect(readPartNumber(readQuery("uploadId=x"))).toBeUndefined();
+  expect(readPartNumber(readQuery("partNumber=1"))).toBe(1);
+  expect(readPartNumber(readQuery("partNumber=10000"))).toBe(10_000);
+  for (const text of ["", "0", "-1", "10001", "1.0", "1e3", "x"]) {
+    expect(() => readPartNumber(readQuery(`partNumber=${text}`)), text).toThrow(
+      expect.objectContaining({ code: "InvalidArgument" }),
+    );
+  }
 });

@@ -3,8 +3,7 @@ import {
   attributesXml,
   readAttributesRequest,
 } from "../../../../gateway/s3/protocol/object-attributes.ts";
-import { expectXml } from "./expect-xml.ts";
-import { requestOf } from "./request-of.ts";
+import { expectXml, requestOf } from "./fixture.ts";
 
 const requested = (attributes: string, more: Record<string, string> = {}) =>
   readAttributesRequest(
@@ -19,7 +18,7 @@ const OBJECT = {
   parts: { total: 6, listed: [{ number: 4, size: 5, checksum: undefined }], isTruncated: true },
 } as const;
 
-test("all that can be asked for, in the order of S3", () => {
+test("writes all attributes in S3's order", () => {
   const request = requested("ObjectSize, ETag,ObjectParts,Checksum,StorageClass", {
     "x-amz-max-parts": "1",
     "x-amz-part-number-marker": "3",
@@ -42,7 +41,7 @@ test("all that can be asked for, in the order of S3", () => {
   );
 });
 
-test("what an object does not have is left out", () => {
+test("omits attributes that the object lacks", () => {
   const plain = { ...OBJECT, checksum: undefined, parts: undefined };
   expectXml(
     attributesXml(requested("Checksum,ObjectParts,ObjectSize"), plain),
@@ -52,6 +51,6 @@ test("what an object does not have is left out", () => {
   );
 });
 
-test.each(["", "Etag", "ETag,Color"])("%j is refused", (attributes) => {
+test.each(["", "Etag", "ETag,Color"])("rejects the attribute list %j", (attributes) => {
   expect(() => requested(attributes)).toThrow(expect.objectContaining({ code: "InvalidArgument" }));
 });

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { routeOf } from "../../../../gateway/s3/protocol/route.ts";
-import { requestOf } from "./request-of.ts";
+import { OPERATIONS, routeRequest } from "../../../../gateway/s3/protocol/route.ts";
+import { requestOf } from "./fixture.ts";
 
 const DOMAINS = ["s3.test", "eu.s3.test", "localhost"];
 
 function route(line: string, headers: Record<string, string> = {}) {
-  return routeOf(requestOf(line, headers), DOMAINS);
+  return routeRequest(requestOf(line, headers), DOMAINS);
 }
 
-describe("the bucket and the key", () => {
+describe("bucket and key", () => {
   test.each([
     ["/", "localhost:7480", undefined, undefined],
     ["/abc", "localhost", "abc", undefined],
@@ -21,24 +21,24 @@ describe("the bucket and the key", () => {
     ["/a", "x.abc.s3.test", "x.abc", "a"],
     ["/a", "abc.eu.s3.test", "abc", "a"],
     ["/abc/a", "eu.s3.test", "abc", "a"],
-  ])("of %s at %s are %s and %s", (path, host, bucket, key) => {
+  ])("%s at host %s has bucket %s and key %s", (path, host, bucket, key) => {
     expect(route(`GET ${path}`, { host })).toMatchObject(
       JSON.parse(JSON.stringify({ bucket, key })),
     );
   });
 
-  test("a host that a proxy added counts for nothing: it is not signed", () => {
+  test("ignores X-Forwarded-Host, which is not signed", () => {
     const headers = { host: "s3.test", "x-forwarded-host": "abc.s3.test" };
     expect(route("GET /", headers).operation).toBe("ListBuckets");
   });
 
-  test("a bucket of another tenant", () => {
+  test("parses a tenant prefix", () => {
     expect(route("GET /acme%3Aabc/a")).toMatchObject({ tenant: "acme", bucket: "abc" });
     expect(route("GET /:abc?x")).toMatchObject({ tenant: "", bucket: "abc" });
   });
 });
 
-describe("the operation", () => {
+describe("operation", () => {
   test.each([
     ["GET /", "ListBuckets"],
     ["GET /?x-id=ListBuckets", "ListBuckets"],
@@ -55,11 +55,11 @@ describe("the operation", () => {
     ["PUT /abc/a?partNumber=1&uploadId=x", "UploadPart"],
     ["POST /abc/a?uploads", "CreateMultipartUpload"],
     ["OPTIONS /abc/a?acl&tagging", "Preflight"],
-  ])("of %s is %s", (line, operation) => {
+  ])("%s is %s", (line, operation) => {
     expect(route(line).operation).toBe(operation);
   });
 
-  test("depends on whether there is something to copy, and on the kind of a form", () => {
+  test("depends on x-amz-copy-source and the content type", () => {
     const copy = { "x-amz-copy-source": "abc/b" };
     expect(route("PUT /abc/a", copy).operation).toBe("CopyObject");
     expect(route("PUT /abc/a?partNumber=1&uploadId=x", copy).operation).toBe("UploadPartCopy");
@@ -84,6 +84,13 @@ test.each([
   ["GET /abc/a?prefix=%", "InvalidURI"],
   ["GET *", "InvalidURI"],
   [`PUT /abc/${"a".repeat(1025)}`, "KeyTooLongError"],
-])("%s is %s", (line, code) => {
+])("rejects %s with %s", (line, code) => {
   expect(() => route(line)).toThrow(expect.objectContaining({ code }));
+});
+
+test("each operation appears once in the routing table", () => {
+  const names = Object.values(OPERATIONS).flatMap((table) =>
+    Object.values(table).flatMap((methods) => Object.values(methods ?? {})),
+  );
+  expect(names.toSorted()).toEqual([...new Set(names)].toSorted());
 });

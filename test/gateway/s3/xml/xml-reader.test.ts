@@ -1,25 +1,26 @@
 import { expect, test } from "vitest";
 import {
   checkChildren,
-  onlyText,
-  optional,
+  MAX_XML_BYTES,
+  optionalChild,
   parseXmlInSlices,
   readXml,
-  XML_SIZE_MAX,
+  requiredText,
+  XmlParseQueue,
 } from "../../../../gateway/s3/xml/xml-reader.ts";
 
 const malformed = expect.objectContaining({ code: "MalformedXML" });
 
-test("namespaces, prefixes, a byte order mark and CDATA make no difference", () => {
+test("ignores namespaces, prefixes and a byte order mark, and reads CDATA", () => {
   const plain = readXml("<Tag><Key>a &amp; b</Key></Tag>", "Tag");
-  expect(onlyText(plain, "Key")).toBe("a & b");
+  expect(requiredText(plain, "Key")).toBe("a & b");
   const other = readXml(
     Buffer.from(
       '\ufeff<?xml version="1.0"?>\n<s:Tag xmlns:s="x"><s:Key>a <![CDATA[& b]]></s:Key></s:Tag>',
     ),
     "Tag",
   );
-  expect(onlyText(other, "Key")).toBe("a & b");
+  expect(requiredText(other, "Key")).toBe("a & b");
 });
 
 test.each([
@@ -32,24 +33,49 @@ test.each([
   ["an unknown entity", "<Tag>&a;</Tag>"],
   ["deep nesting", `${"<Tag>".repeat(17)}${"</Tag>".repeat(17)}`],
   ["too many elements", `<Tag>${"<a/>".repeat(100_000)}</Tag>`],
-  ["too long a document", `<Tag>${" ".repeat(XML_SIZE_MAX)}</Tag>`],
-])("%s is refused", (_, text) => {
+  ["an oversized document", `<Tag>${" ".repeat(MAX_XML_BYTES)}</Tag>`],
+])("rejects %s", (_, text) => {
   expect(() => readXml(text, "Tag")).toThrow(malformed);
 });
 
-test("an element that is not known, came twice or holds others is refused where it matters", () => {
+test("the accessors reject unknown, repeated, nested and missing elements", () => {
   const tag = readXml("<Tag><Key>a</Key><Key>b</Key><Value><b/></Value></Tag>", "Tag");
   expect(() => checkChildren(tag, "Key")).toThrow(malformed);
-  expect(() => optional(tag, "Key")).toThrow(malformed);
-  expect(() => onlyText(tag, "Value")).toThrow(malformed);
-  expect(() => onlyText(tag, "Other")).toThrow(malformed);
+  expect(() => optionalChild(tag, "Key")).toThrow(malformed);
+  expect(() => requiredText(tag, "Value")).toThrow(malformed);
+  expect(() => requiredText(tag, "Other")).toThrow(malformed);
 });
 
-test("pauses between slices, which may split entities, line ends and surrogate pairs", async () => {
-  // The unit has an odd length, so a slice boundary falls on each of its positions.
+test("yields between input slices, which may split entities, line ends and surrogate pairs", async () => {
+  // The repeated text has an odd length, so a slice boundary falls on each of its positions.
   const document = Buffer.from(`<Tag>${"&amp;\r\n\u{1f600}".repeat(40_000)}</Tag>`);
   let pauses = 0;
   const { text } = await parseXmlInSlices(document, async () => void pauses++);
   expect(text).toBe("&\n\u{1f600}".repeat(40_000));
   expect(pauses).toBe(10);
+});
+
+const LARGE = Buffer.from(`<a>${"x".repeat(100_000)}</a>`);
+
+test("does not interleave the slices of large documents", async () => {
+  const queue = new XmlParseQueue();
+  const order: string[] = [];
+  const parse = (name: string) => queue.parse(LARGE, async () => void order.push(name));
+  await Promise.all([parse("a"), parse("b")]);
+  expect(order.join("")).toBe("aaaabbbb");
+});
+
+test("a full queue rejects only large documents, and recovers after parse errors", async () => {
+  const queue = new XmlParseQueue();
+  const parse = (bytes: Uint8Array) =>
+    queue
+      .parse(bytes, async () => {})
+      .then(
+        () => "parsed",
+        ({ code }) => code,
+      );
+  const malformed = Array(16).fill(Buffer.alloc(MAX_XML_BYTES));
+  const outcomes = await Promise.all([...malformed, LARGE, Buffer.from("<a/>")].map(parse));
+  expect(outcomes.slice(-3)).toEqual(["MalformedXML", "SlowDown", "parsed"]);
+  expect(await parse(LARGE)).toBe("parsed");
 });

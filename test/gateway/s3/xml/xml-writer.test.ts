@@ -1,17 +1,20 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { onlyText, readXml } from "../../../../gateway/s3/xml/xml-reader.ts";
+import { readXml, requiredText } from "../../../../gateway/s3/xml/xml-reader.ts";
 import {
   element,
   elementsOf,
   encodeXml,
-  given,
+  optionalNode,
   writeXml,
 } from "../../../../gateway/s3/xml/xml-writer.ts";
-import { anyText } from "../protocol/any-text.ts";
+import { anyText } from "../protocol/fixture.ts";
 
-test("a document is the declaration, the namespace and its elements in order", () => {
-  const node = ["A", [["B", "1"], ...given("C", 0), ...given("D", undefined), ["E", []]]] as const;
+test("writes the declaration, the namespace and the elements in order", () => {
+  const node = [
+    "A",
+    [["B", "1"], ...optionalNode("C", 0), ...optionalNode("D", undefined), ["E", []]],
+  ] as const;
   expect(writeXml(node)).toBe(
     '<?xml version="1.0" encoding="UTF-8"?>\n' +
       '<A xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><B>1</B><C>0</C><E></E></A>',
@@ -21,18 +24,18 @@ test("a document is the declaration, the namespace and its elements in order", (
   );
 });
 
-test("any text is read back as it was, but for characters that XML cannot say", () => {
+test("round-trips any text, replacing characters that XML cannot represent", () => {
   fc.assert(
     fc.property(anyText, (text) => {
       const document = readXml(writeXml(["A", [["Key", text]]]), "A");
-      // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what XML cannot say.
-      const sayable = text.replace(/[\0-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]/g, "\ufffd");
-      expect(onlyText(document, "Key")).toBe(sayable);
+      // biome-ignore lint/suspicious/noControlCharactersInRegex: XML cannot represent them.
+      const representable = text.replace(/[\0-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]/g, "\ufffd");
+      expect(requiredText(document, "Key")).toBe(representable);
     }),
   );
 });
 
-test("a long document is the same in bytes, whatever its characters", () => {
+test("encodeXml and writeXml agree on a long non-ASCII document", () => {
   const names = Array.from({ length: 5_000 }, (_, index) => `<${index} \u{1f33f}ä`);
   const asData = ["List", names.map((name) => ["Key", name] as const)] as const;
   const asText = ["List", [elementsOf(names, (name) => element("Key", name))]] as const;

@@ -1,33 +1,38 @@
-/** What must be true of every command, in random runs of them on random maps. */
+/** Properties of all commands, checked on random command sequences and random maps. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { type Epoch, epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
-import { mapProblems } from "../../../../cluster/map/map-problems.ts";
+import {
+  applyIncremental,
+  computeDigest,
+  diffMaps,
+  toIncremental,
+} from "../../../../cluster/map/incremental.ts";
 import type { OsdInfo } from "../../../../cluster/map/osd-info.ts";
 import { MAP_FLAGS, type OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { applyDelta, deltaOf, digestOf, editOf } from "../../../../cluster/map/osd-map-delta.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { SECTIONS } from "../../../../cluster/map/osd-map-sections.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
-import { type Inverse, inverseOf, undo } from "../../../../cluster/map/undo.ts";
+import { selectUndoRows, type UndoRows, undo } from "../../../../cluster/map/undo.ts";
+import { validateMap } from "../../../../cluster/map/validate.ts";
 import { type Command, commandCodec } from "../../../../cluster/message/command.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import { encodeBinary } from "../../../../crush/format/binary.ts";
 import { TUNABLES_PROFILES } from "../../../../crush/map/tunables.ts";
 import { applyCommand } from "../../../../monitor/controller/commands/apply-command.ts";
-import { osdMapWorld } from "../../../cluster/map/osd-map-world.ts";
-import { crushText, osdCountOf, RULES } from "../../../cluster/map/world.ts";
-import { cleanReports, contextOf } from "./fixture.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import { crushText, osdCountOf, RULES } from "../../../cluster/map/placement-fixture.ts";
+import { cleanReports, makeContext } from "./fixture.ts";
 
 const { KELP_LONG } = process.env;
 const RUNS = KELP_LONG === "1" ? 2_000 : 120;
 
-const OSD_MAX = 6;
-const osd = fc.nat(OSD_MAX).map(osdId);
+const MAX_OSD = 6;
+const osd = fc.nat(MAX_OSD).map(osdId);
 const osds = fc.array(osd, { maxLength: 3 });
 const pg = fc.record({ pool: fc.constantFrom(1, 1, 2, 3).map(poolId), seed: fc.nat(8) });
-const share = fc.constantFrom(0, 0.25, 0.5, 1, 1, 1.5);
+const reweight = fc.constantFrom(0, 0.25, 0.5, 1, 1, 1.5);
 const confirm = fc.constantFrom(true, true, false);
 const poolName = fc.constantFrom("pool1", "pool1", "pool2", "pool2", "new", "");
 const item = fc.constantFrom(
@@ -42,13 +47,13 @@ const maybe = <T>(value: fc.Arbitrary<T>) => fc.option(value, { nil: undefined }
 const pair = fc.record({ from: osd, to: osd });
 const flags = fc.array(fc.constantFrom(...MAP_FLAGS), { maxLength: 2 });
 const ratio = maybe(fc.constantFrom(0.5, 0.8, 0.9, 0.99));
-const wholeMap = fc.oneof(
+const crushMapFile = fc.oneof(
   fc.constantFrom(
     ...Object.values(RULES).map((steps) => utf8(crushText({ racks: 2, hosts: 2, osds: 1 }, steps))),
   ),
   fc
     .integer({ min: 1, max: 3 })
-    .map((hosts) => encodeBinary(osdMapWorld({ racks: 2, hosts, osds: 2 }).crush)),
+    .map((hosts) => encodeBinary(buildOsdMap({ racks: 2, hosts, osds: 2 }).crush)),
   fc.uint8Array({ maxLength: 8 }),
 );
 
@@ -62,8 +67,8 @@ const commands = fc.oneof(
   named("osdIn", { osds }),
   named("osdOut", { osds }),
   named("osdDown", { osds }),
-  named("osdReweight", { osd, weight: share }),
-  named("osdPrimaryAffinity", { osd, affinity: share }),
+  named("osdReweight", { osd, weight: reweight }),
+  named("osdPrimaryAffinity", { osd, affinity: reweight }),
   named("osdDestroy", { osd, confirm }),
   named("osdPurge", { osd, confirm }),
   named("osdLost", { osd, confirm }),
@@ -101,7 +106,7 @@ const commands = fc.oneof(
     bucketType: fc.constantFrom("host", "rack", "root", "osd", "row"),
     parent: maybe(bucket),
   }),
-  named("crushAdd", { osd, weight: share, parent: bucket, deviceClass: maybe(deviceClass) }),
+  named("crushAdd", { osd, weight: reweight, parent: bucket, deviceClass: maybe(deviceClass) }),
   named("crushMove", { item, parent: bucket }),
   named("crushLink", { item, parent: bucket }),
   named("crushUnlink", { item, parent: bucket }),
@@ -120,7 +125,7 @@ const commands = fc.oneof(
   }),
   named("crushRemoveRule", { name: rule }),
   named("crushTunables", { profile: fc.constantFrom(...TUNABLES_PROFILES.keys(), "x") }),
-  named("crushSetMap", { map: wholeMap }),
+  named("crushSetMap", { map: crushMapFile }),
   named("flagSet", { flags }),
   named("flagUnset", { flags }),
   named("ratiosSet", { nearfull: ratio, backfillfull: ratio, full: ratio }),
@@ -142,17 +147,17 @@ const maps = fc
     osds: fc.integer({ min: 1, max: 2 }),
     rule: fc.constantFrom(...Object.values(RULES)),
     size: fc.integer({ min: 1, max: 4 }),
-    down: fc.array(fc.nat(OSD_MAX), { maxLength: 2 }),
-    out: fc.array(fc.nat(OSD_MAX), { maxLength: 2 }),
+    down: fc.array(fc.nat(MAX_OSD), { maxLength: 2 }),
+    out: fc.array(fc.nat(MAX_OSD), { maxLength: 2 }),
     upmaps: fc.array(fc.tuple(fc.nat(7), pair), { maxLength: 3 }),
     temporary: fc.array(fc.tuple(fc.nat(7), osd), { maxLength: 2 }),
   })
   .map(({ rule: steps, size, down, out, upmaps, temporary, ...tree }) => {
     const here = (seed: number) => ({ pool: poolId(1), seed });
-    const isThere = (id: number) => id < osdCountOf(tree);
-    const pairs = upmaps.filter(([, { from, to }]) => isThere(from) && isThere(to));
-    const rows = temporary.filter(([, one]) => isThere(one));
-    return osdMapWorld(tree, {
+    const exists = (id: number) => id < osdCountOf(tree);
+    const pairs = upmaps.filter(([, { from, to }]) => exists(from) && exists(to));
+    const rows = temporary.filter(([, one]) => exists(one));
+    return buildOsdMap(tree, {
       steps,
       pools: [{ pgNum: 8, size }, { pgNum: 4 }],
       osd: (id) => ({
@@ -183,65 +188,71 @@ const runs = fc.record({
   }),
 });
 
-/** Calls `look` with each command and the drafts before and after it; they are the same one if it was refused. */
-function checkRuns(look: (before: OsdMap, command: Command, after: OsdMap) => void): void {
+/**
+ * Calls `inspect` with the maps before and after each command. They are identical if it was
+ * rejected.
+ */
+function checkRuns(inspect: (before: OsdMap, command: Command, after: OsdMap) => void): void {
   fc.assert(
     fc.property(runs, ({ start, steps }) => {
-      const history = new Map<Epoch, Inverse>();
+      const history = new Map<Epoch, UndoRows>();
       let published = start;
-      let draft = start;
+      let pending = start;
       for (const { command, isPublished } of steps) {
-        const context = contextOf({
+        const context = makeContext({
           force: true,
           settings: { poolDefaultSize: 3, poolDeleteAllowed: true, pgsPerOsdMax: 250 },
-          stats: { reports: () => cleanReports(published), movedAt: published.epoch },
-          inverseOf: (of) => history.get(of),
+          stats: { reports: () => cleanReports(published), remappedAt: published.epoch },
+          findUndoRows: (of) => history.get(of),
         });
-        // As it arrives, so that nothing is tried that no operator could send.
+        // Round-trip through the codec, so only commands that an operator can send are tested.
         const sent = decode(commandCodec, encode(commandCodec, command));
-        const result = applyCommand(draft, sent, context);
-        const after = result.type === "edit" ? result.map : draft;
-        look(draft, sent, after);
-        draft = after;
-        const edit = isPublished ? editOf(published, draft) : undefined;
+        const result = applyCommand(pending, sent, context);
+        const after = result.type === "edit" ? result.map : pending;
+        inspect(pending, sent, after);
+        pending = after;
+        const edit = isPublished ? diffMaps(published, pending) : undefined;
         if (edit === undefined) continue;
-        history.set(edit.map.epoch, inverseOf(edit.changes));
+        history.set(edit.map.epoch, selectUndoRows(edit.changes));
         published = edit.map;
-        draft = edit.map;
+        pending = edit.map;
       }
     }),
     { numRuns: RUNS },
   );
 }
 
-test("no command gives a map that must not be published, or that nothing can be placed by", () => {
+test("every command yields a valid map that can be used for placement", () => {
   checkRuns((_, __, after) => {
-    expect(mapProblems(after)).toEqual([]);
+    expect(validateMap(after)).toEqual([]);
     const placement = placementOf(after);
     for (const id of after.pools.keys()) placement.mapPool(id, "acting");
   });
 });
 
-test("no command changes the map that it was given, or its epoch", () => {
+test("no command mutates its input map or changes the epoch", () => {
   const digests = new WeakMap<OsdMap, bigint>();
   checkRuns((before, _, after) => {
-    expect(digestOf(before)).toBe(digests.get(before) ?? digestOf(before));
-    digests.set(after, digestOf(after));
+    expect(computeDigest(before)).toBe(digests.get(before) ?? computeDigest(before));
+    digests.set(after, computeDigest(after));
     expect([after.epoch, after.digest]).toEqual([before.epoch, before.digest]);
   });
 });
 
-test("what a command changed is told by rows, and one that changed none gives the same draft", () => {
+test("every change appears in the incremental, and a no-op returns the same map", () => {
   checkRuns((before, _, after) => {
-    const base = { ...before, digest: digestOf(before) };
-    const edit = editOf(base, { ...after, digest: base.digest });
+    const base = { ...before, digest: computeDigest(before) };
+    const edit = diffMaps(base, { ...after, digest: base.digest });
     if (edit === undefined) expect(after).toBe(before);
-    else expect(applyDelta(base, deltaOf(edit.changes)).digest).toBe(digestOf(edit.map));
+    else
+      expect(applyIncremental(base, toIncremental(edit.changes)).digest).toBe(
+        computeDigest(edit.map),
+      );
   });
 });
 
-/** Which commands may change a fact; whatever is not listed changes none. */
-const OSD_FACTS: Partial<Record<keyof OsdInfo, readonly Command["type"][]>> = {
+/** The commands that may change each state field. No other command may. */
+const OSD_STATE_OWNERS: Partial<Record<keyof OsdInfo, readonly Command["type"][]>> = {
   uuid: ["osdNew", "osdDestroy"],
   destroyed: ["osdNew", "osdDestroy"],
   born: ["osdDestroy"],
@@ -255,7 +266,7 @@ const OSD_FACTS: Partial<Record<keyof OsdInfo, readonly Command["type"][]>> = {
   isNew: ["osdIn", "osdOut", "osdReweight"],
 };
 
-const MAP_FACTS: Partial<Record<keyof OsdMap, readonly Command["type"][]>> = {
+const MAP_STATE_OWNERS: Partial<Record<keyof OsdMap, readonly Command["type"][]>> = {
   pools: ["poolCreate", "poolDelete"],
   poolIdMax: ["poolCreate"],
   creating: ["poolCreate", "poolDelete", "pgRecreate"],
@@ -264,10 +275,10 @@ const MAP_FACTS: Partial<Record<keyof OsdMap, readonly Command["type"][]>> = {
   blocklist: ["blocklistAdd", "blocklistRemove"],
 };
 
-test("no command changes a fact that is not its own", () => {
+test("commands change only the state fields they own", () => {
   checkRuns((before, { type }, after) => {
-    for (const [fact, owners] of Object.entries(MAP_FACTS)) {
-      const field = fact as keyof OsdMap;
+    for (const [key, owners] of Object.entries(MAP_STATE_OWNERS)) {
+      const field = key as keyof OsdMap;
       if (owners.includes(type) || after[field] === before[field]) continue;
       expect(after[field]).toEqual(before[field]);
     }
@@ -278,10 +289,10 @@ test("no command changes a fact that is not its own", () => {
         continue;
       }
       const fields = Object.keys(info) as (keyof OsdInfo)[];
-      const strange = fields.filter(
-        (field) => now[field] !== info[field] && OSD_FACTS[field]?.includes(type) !== true,
+      const unexpected = fields.filter(
+        (field) => now[field] !== info[field] && OSD_STATE_OWNERS[field]?.includes(type) !== true,
       );
-      expect([strange, now.up && !info.up]).toEqual([[], false]);
+      expect([unexpected, now.up && !info.up]).toEqual([[], false]);
     }
     for (const id of after.osds.keys()) {
       if (!before.osds.has(id)) expect([type, after.osds.get(id)?.up]).toEqual(["osdNew", false]);
@@ -289,30 +300,30 @@ test("no command changes a fact that is not its own", () => {
   });
 });
 
-test("no pool gets an id that was ever used, and its kind never changes", () => {
+test("pool IDs are never reused, and pool info never changes", () => {
   checkRuns((before, _, after) => {
     expect(after.poolIdMax).toBeGreaterThanOrEqual(before.poolIdMax);
-    for (const [id, facts] of after.pools) {
+    for (const [id, info] of after.pools) {
       if (!before.pools.has(id)) expect(id).toBeGreaterThan(before.poolIdMax);
-      else expect(facts).toEqual(before.pools.get(id));
+      else expect(info).toEqual(before.pools.get(id));
     }
   });
 });
 
-/** They make or remove what facts speak of, so that undoing them is refused. */
+/** These create or remove OSDs and pools, so they cannot be undone. */
 const IRREVERSIBLE: readonly Command["type"][] = ["osdNew", "osdPurge", "poolCreate", "poolDelete"];
 
-test("whatever a command did to intent can be undone at once, and then is as it was", () => {
+test("an immediate undo restores all operator-set configuration", () => {
   let undoneCount = 0;
   checkRuns((before, { type }, after) => {
-    const edit = editOf(before, after);
+    const edit = diffMaps(before, after);
     if (edit === undefined) return;
-    const result = undo(edit.map, inverseOf(edit.changes));
+    const result = undo(edit.map, selectUndoRows(edit.changes));
     if (result.type === "refused") {
       expect(IRREVERSIBLE).toContain(type);
       return;
     }
-    const left = SECTIONS.filter(({ isIntent }) => isIntent).flatMap((section) => [
+    const left = SECTIONS.filter(({ isUndoable }) => isUndoable).flatMap((section) => [
       ...section.changes(before, result.map),
     ]);
     expect(left).toEqual([]);

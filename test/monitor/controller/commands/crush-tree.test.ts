@@ -2,16 +2,18 @@ import { describe, expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
+import { CrushError, type CrushErrorCode } from "../../../../crush/map/error.ts";
 import { itemWeightsOf } from "../../../../crush/map/make-bucket.ts";
-import { idOf } from "../../../../crush/map/map-draft.ts";
-import { bucketOf } from "../../../../crush/map/types.ts";
-import { already, done, MAP, refusal } from "./fixture.ts";
+import { findIdByName } from "../../../../crush/map/map-draft.ts";
+import { bucketOf, type CrushMap } from "../../../../crush/map/types.ts";
+import { editCrush } from "../../../../monitor/controller/commands/crush-tree.ts";
+import { MAP, runCommand, runNoOp, runRejected } from "./fixture.ts";
 
 const ONE = 0x10000;
 
-/** Names and weights of what a bucket holds. */
+/** The names and weights of a bucket's items. */
 function contentOf({ crush }: OsdMap, name: string): Record<string, number> {
-  const bucket = bucketOf(crush, idOf(crush.itemNames, name) ?? 0);
+  const bucket = bucketOf(crush, findIdByName(crush.itemNames, name) ?? 0);
   if (bucket === undefined) throw new Error(`no bucket ${name}`);
   const weights = itemWeightsOf(bucket);
   return Object.fromEntries(
@@ -20,133 +22,139 @@ function contentOf({ crush }: OsdMap, name: string): Record<string, number> {
 }
 
 const run = (...commands: Command[]) =>
-  commands.reduce((map, command) => done(map, command, { force: true }).map, MAP);
+  commands.reduce((map, command) => runCommand(map, command, { force: true }).map, MAP);
 
 const buckets = "buckets: host0, host1, host2, host3, rack0, rack1, default";
 
 describe("a bucket", () => {
-  test("is added once, as a root or below one", () => {
+  test("is added idempotently, as a root or under a parent", () => {
     const add: Command = {
       type: "crushAddBucket",
       name: "host9",
       bucketType: "host",
       parent: "rack1",
     };
-    const { map, what } = done(MAP, add);
-    expect(what).toBe('add host "host9" to "rack1"');
+    const { map, description } = runCommand(MAP, add);
+    expect(description).toBe('added host "host9" to "rack1"');
     expect(contentOf(map, "rack1")).toEqual({ host2: 2, host3: 2, host9: 0 });
-    expect(already(map, add)).toBe('host "host9" is there already');
-    expect(already(map, { type: "crushAddBucket", name: "host9", bucketType: "host" })).toBe(
-      'host "host9" is there already',
+    expect(runNoOp(map, add)).toBe('host "host9" already exists');
+    expect(runNoOp(map, { type: "crushAddBucket", name: "host9", bucketType: "host" })).toBe(
+      'host "host9" already exists',
     );
-    const root = done(MAP, { type: "crushAddBucket", name: "other", bucketType: "root" });
+    const root = runCommand(MAP, { type: "crushAddBucket", name: "other", bucketType: "root" });
     expect(contentOf(root.map, "other")).toEqual({});
   });
 
-  test("has a type and a parent that there are, and a name that nothing has", () => {
+  test("needs an existing type and parent, and an unused name", () => {
     const add = (name: string, bucketType: string, parent?: string): Command => ({
       type: "crushAddBucket",
       name,
       bucketType,
       ...(parent !== undefined && { parent }),
     });
-    expect(refusal(MAP, add("x", "row")).message).toBe(
-      'there is no type "row" of buckets; types: host, rack, root',
+    expect(runRejected(MAP, add("x", "row")).message).toBe(
+      'bucket type "row" does not exist; types: host, rack, root',
     );
-    expect(refusal(MAP, add("x", "osd")).code).toBe("NOT_FOUND");
-    expect(refusal(MAP, add("x", "host", "rack7")).message).toBe(
-      `there is no device or bucket "rack7" in the CRUSH map; ${buckets}`,
+    expect(runRejected(MAP, add("x", "osd")).code).toBe("NOT_FOUND");
+    expect(runRejected(MAP, add("x", "host", "rack7")).message).toBe(
+      `CRUSH item "rack7" does not exist; ${buckets}`,
     );
-    expect(refusal(MAP, add("host0", "rack")).code).toBe("EXISTS");
-    expect(refusal(MAP, add("host0", "host", "rack1")).code).toBe("EXISTS");
-    expect(refusal(MAP, add("osd.1", "host")).code).toBe("EXISTS");
-    expect(refusal(MAP, add("a b", "host")).code).toBe("INVALID");
+    expect(runRejected(MAP, add("host0", "rack")).code).toBe("EXISTS");
+    expect(runRejected(MAP, add("host0", "host", "rack1")).code).toBe("EXISTS");
+    expect(runRejected(MAP, add("osd.1", "host")).code).toBe("EXISTS");
+    expect(runRejected(MAP, add("a b", "host")).code).toBe("INVALID");
   });
 
-  test("is renamed and swapped with another", () => {
-    const { map } = done(MAP, { type: "crushRename", from: "host0", to: "alpha" });
+  test("can be renamed or swapped", () => {
+    const { map } = runCommand(MAP, { type: "crushRename", from: "host0", to: "alpha" });
     expect(contentOf(map, "rack0")).toEqual({ alpha: 2, host1: 2 });
-    expect(already(MAP, { type: "crushRename", from: "host0", to: "host0" })).toContain("already");
-    expect(refusal(MAP, { type: "crushRename", from: "host0", to: "host1" }).code).toBe("EXISTS");
-    expect(refusal(MAP, { type: "crushRename", from: "osd.0", to: "x" }).code).toBe("INVALID");
-    const swapped = done(MAP, { type: "crushSwap", first: "host0", second: "host2" }).map;
+    expect(runNoOp(MAP, { type: "crushRename", from: "host0", to: "host0" })).toContain("already");
+    expect(runRejected(MAP, { type: "crushRename", from: "host0", to: "host1" }).code).toBe(
+      "EXISTS",
+    );
+    expect(runRejected(MAP, { type: "crushRename", from: "osd.0", to: "x" }).code).toBe("INVALID");
+    const swapped = runCommand(MAP, { type: "crushSwap", first: "host0", second: "host2" }).map;
     expect(contentOf(swapped, "rack0")).toEqual({ host2: 2, host1: 2 });
-    expect(refusal(MAP, { type: "crushSwap", first: "host0", second: "rack1" }).code).toBe(
+    expect(runRejected(MAP, { type: "crushSwap", first: "host0", second: "rack1" }).code).toBe(
       "INVALID",
     );
-    expect(refusal(MAP, { type: "crushSwap", first: "host0", second: "x" }).code).toBe("NOT_FOUND");
+    expect(runRejected(MAP, { type: "crushSwap", first: "host0", second: "x" }).code).toBe(
+      "NOT_FOUND",
+    );
   });
 });
 
 describe("an item", () => {
-  test("moves with all that it holds, once", () => {
+  test("moves with its subtree, idempotently", () => {
     const move: Command = { type: "crushMove", item: "host0", parent: "rack1" };
-    const { map, what } = done(MAP, move);
-    expect(what).toBe('move "host0" to "rack1"');
+    const { map, description } = runCommand(MAP, move);
+    expect(description).toBe('moved "host0" to "rack1"');
     expect(contentOf(map, "default")).toEqual({ rack0: 2, rack1: 6 });
-    expect(already(map, move)).toBe('"host0" is in "rack1" already');
-    expect(refusal(MAP, { type: "crushMove", item: "default", parent: "rack0" }).code).toBe(
+    expect(runNoOp(map, move)).toBe('"host0" is already in "rack1"');
+    expect(runRejected(MAP, { type: "crushMove", item: "default", parent: "rack0" }).code).toBe(
       "INVALID",
     );
-    expect(refusal(MAP, { type: "crushMove", item: "x", parent: "rack0" }).code).toBe("NOT_FOUND");
-    expect(refusal(MAP, { type: "crushMove", item: "host0", parent: "osd.1" }).code).toBe(
+    expect(runRejected(MAP, { type: "crushMove", item: "x", parent: "rack0" }).code).toBe(
+      "NOT_FOUND",
+    );
+    expect(runRejected(MAP, { type: "crushMove", item: "host0", parent: "osd.1" }).code).toBe(
       "INVALID",
     );
   });
 
-  test("is linked and unlinked, once", () => {
+  test("is linked and unlinked idempotently", () => {
     const link: Command = { type: "crushLink", item: "host0", parent: "rack1" };
-    const { map } = done(MAP, link);
+    const { map } = runCommand(MAP, link);
     expect(contentOf(map, "default")).toEqual({ rack0: 4, rack1: 6 });
-    expect(already(map, link)).toBe('"host0" is in "rack1" already');
+    expect(runNoOp(map, link)).toBe('"host0" is already in "rack1"');
     const unlink: Command = { type: "crushUnlink", item: "host0", parent: "rack0" };
-    const { map: unlinked } = done(map, unlink);
+    const { map: unlinked } = runCommand(map, unlink);
     expect(contentOf(unlinked, "rack0")).toEqual({ host1: 2 });
-    expect(already(unlinked, unlink)).toBe('"host0" is not in "rack0"');
+    expect(runNoOp(unlinked, unlink)).toBe('"host0" is not in "rack0"');
     for (const type of ["crushLink", "crushUnlink"] as const) {
-      expect(refusal(MAP, { type, item: "x", parent: "rack0" }).code).toBe("NOT_FOUND");
-      expect(refusal(MAP, { type, item: "host0", parent: "x" }).code).toBe("NOT_FOUND");
+      expect(runRejected(MAP, { type, item: "x", parent: "rack0" }).code).toBe("NOT_FOUND");
+      expect(runRejected(MAP, { type, item: "host0", parent: "x" }).code).toBe("NOT_FOUND");
     }
-    expect(refusal(MAP, { type: "crushLink", item: "rack0", parent: "host0" }).code).toBe(
+    expect(runRejected(MAP, { type: "crushLink", item: "rack0", parent: "host0" }).code).toBe(
       "INVALID",
     );
   });
 
-  test("weighs what it is given, a bucket all devices below it", () => {
+  test("is reweighted, including all devices under a bucket", () => {
     const reweight = (item: string, weight: number): Command => ({
       type: "crushReweight",
       item,
       weight,
     });
-    const { map, what } = done(MAP, reweight("rack0", 2.5));
-    expect(what).toBe('give "rack0" the CRUSH weight 2.500');
+    const { map, description } = runCommand(MAP, reweight("rack0", 2.5));
+    expect(description).toBe('set CRUSH weight of "rack0" to 2.500');
     expect(contentOf(map, "default")).toEqual({ rack0: 10, rack1: 4 });
-    expect(already(map, reweight("osd.0", 2.5))).toBe('"osd.0" has the CRUSH weight 2.500 already');
+    expect(runNoOp(map, reweight("osd.0", 2.5))).toBe('"osd.0" already has CRUSH weight 2.500');
     for (const weight of [-1, 101, Number.NaN, Number.POSITIVE_INFINITY]) {
-      expect(refusal(MAP, reweight("osd.0", weight)).message).toBe(
-        `the CRUSH weight of a device is from 0 to 100, not ${weight}`,
+      expect(runRejected(MAP, reweight("osd.0", weight)).message).toBe(
+        `CRUSH weight must be between 0 and 100, got ${weight}`,
       );
     }
-    expect(refusal(MAP, reweight("osd.9", 1)).code).toBe("NOT_FOUND");
+    expect(runRejected(MAP, reweight("osd.9", 1)).code).toBe("NOT_FOUND");
     const empty = run({ type: "crushAddBucket", name: "e", bucketType: "host" });
-    expect(refusal(empty, reweight("e", 1)).code).toBe("INVALID");
+    expect(runRejected(empty, reweight("e", 1)).code).toBe("INVALID");
   });
 
-  test("is removed if it holds nothing and no rule takes it", () => {
-    const { map } = done(MAP, { type: "crushRemove", item: "osd.0" });
+  test("is removed only if it is empty and no rule uses it", () => {
+    const { map } = runCommand(MAP, { type: "crushRemove", item: "osd.0" });
     expect(contentOf(map, "host0")).toEqual({ "osd.1": 1 });
-    expect(refusal(MAP, { type: "crushRemove", item: "host0" })).toEqual({
+    expect(runRejected(MAP, { type: "crushRemove", item: "host0" })).toEqual({
       code: "IN_USE",
-      message: '"host0" still holds 2 items; move or remove them first',
+      message: '"host0" still contains 2 items; move or remove them first',
     });
     const bare = run(
       { type: "crushUnlink", item: "rack0", parent: "default" },
       { type: "crushUnlink", item: "rack1", parent: "default" },
     );
-    expect(refusal(bare, { type: "crushRemove", item: "default" }).message).toContain(
-      'takes "default", which would go away; change the rule first',
+    expect(runRejected(bare, { type: "crushRemove", item: "default" }).message).toMatch(
+      /cannot remove "default": rule .* takes it; change the rule first/,
     );
-    expect(refusal(MAP, { type: "crushRemove", item: "osd.9" }).code).toBe("NOT_FOUND");
+    expect(runRejected(MAP, { type: "crushRemove", item: "osd.9" }).code).toBe("NOT_FOUND");
   });
 });
 
@@ -158,33 +166,69 @@ describe("a device", () => {
     parent: "host3",
     ...given,
   });
-  const made = done(MAP, { type: "osdNew", uuid: "a" }).map;
+  const withNewOsd = runCommand(MAP, { type: "osdNew", uuid: "a" }).map;
 
-  test("is added for an OSD that there is, once", () => {
-    const { map, what } = done(made, add({ deviceClass: "ssd" }));
-    expect(what).toBe('add osd.8 to "host3" with weight 1.500');
+  test("is added idempotently for an existing OSD", () => {
+    const { map, description } = runCommand(withNewOsd, add({ deviceClass: "ssd" }));
+    expect(description).toBe('added osd.8 to "host3" with weight 1.500');
     expect(contentOf(map, "host3")).toEqual({ "osd.6": 1, "osd.7": 1, "osd.8": 1.5 });
     expect(map.crush.classNames).toEqual(new Map([[0, "ssd"]]));
-    expect(already(map, add())).toBe('osd.8 is in "host3" with that weight already');
-    expect(refusal(MAP, add()).message).toContain("there is no osd.8; OSDs: osd.0,");
+    expect(runNoOp(map, add())).toBe('osd.8 is already in "host3" with that weight');
+    expect(runRejected(MAP, add()).message).toContain("osd.8 does not exist; OSDs: osd.0,");
   });
 
-  test("that stands elsewhere is moved or reweighted, not added", () => {
-    const { map } = done(made, add());
+  test("cannot be added again with another parent or weight", () => {
+    const { map } = runCommand(withNewOsd, add());
     for (const given of [{ weight: 2 }, { parent: "host0" }]) {
-      expect(refusal(map, add(given))).toEqual({
+      expect(runRejected(map, add(given))).toEqual({
         code: "EXISTS",
-        message: 'osd.8 stands in "host3" already; move or reweight it',
+        message: 'osd.8 is already in "host3"; move or reweight it instead',
       });
     }
-    expect(refusal(made, add({ parent: "osd.1" })).code).toBe("INVALID");
-    expect(refusal(made, add({ weight: -1 })).code).toBe("INVALID");
+    expect(runRejected(withNewOsd, add({ parent: "osd.1" })).code).toBe("INVALID");
+    expect(runRejected(withNewOsd, add({ weight: -1 })).code).toBe("INVALID");
   });
 
-  test("that was unlinked is put back", () => {
+  test("can be added again after an unlink", () => {
     const unlinked = run({ type: "crushUnlink", item: "osd.0", parent: "host0" });
-    const { map } = done(unlinked, add({ osd: osdId(0), weight: 3, parent: "host2" }));
+    const { map } = runCommand(unlinked, add({ osd: osdId(0), weight: 3, parent: "host2" }));
     expect(contentOf(map, "host2")).toEqual({ "osd.4": 1, "osd.5": 1, "osd.0": 3 });
     expect(contentOf(map, "default")).toEqual({ rack0: 3, rack1: 7 });
   });
+});
+
+const changed = (change: (crush: CrushMap) => CrushMap) =>
+  editCrush(MAP, { description: "do it", unchanged: "it is done already", change });
+
+test("a CRUSH edit without effect returns the pending map", () => {
+  const copy = changed((crush) => ({ ...crush, buckets: [...crush.buckets] }));
+  expect(copy).toEqual({ type: "edit", map: MAP, description: "it is done already" });
+  expect(copy).toHaveProperty("map", MAP);
+});
+
+test("a CRUSH edit returns a new map with the same epoch", () => {
+  const done = changed((crush) => ({ ...crush, itemNames: new Map(crush.itemNames).set(0, "x") }));
+  expect(done).toMatchObject({ type: "edit", description: "do it", map: { epoch: MAP.epoch } });
+});
+
+test("CRUSH errors become rejections, and other errors propagate", () => {
+  const codeOf = (code: CrushErrorCode) =>
+    changed(() => {
+      throw new CrushError(code, "no");
+    });
+  const cases: [CrushErrorCode, string][] = [
+    ["UNKNOWN", "NOT_FOUND"],
+    ["DUPLICATE", "EXISTS"],
+    ["IN_USE", "IN_USE"],
+    ["LOOP", "INVALID"],
+    ["LIMIT", "INVALID"],
+  ];
+  for (const [code, expected] of cases) {
+    expect(codeOf(code)).toEqual({ type: "refused", code: expected, message: "no" });
+  }
+  expect(() =>
+    changed(() => {
+      throw new RangeError("a bug");
+    }),
+  ).toThrow("a bug");
 });

@@ -1,10 +1,10 @@
-/** Commands given to small maps: two racks of two hosts of two OSDs each, and two pools. */
+/** Fixture for command tests: two racks of two hosts with two OSDs each, and two pools. */
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
-import { mapProblems } from "../../../../cluster/map/map-problems.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { pgState } from "../../../../cluster/map/pg-state.ts";
 import { isOsd } from "../../../../cluster/map/placement.ts";
+import { validateMap } from "../../../../cluster/map/validate.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
 import { applyCommand } from "../../../../monitor/controller/commands/apply-command.ts";
 import type {
@@ -12,13 +12,13 @@ import type {
   CommandResult,
   PgReport,
 } from "../../../../monitor/controller/commands/command-context.ts";
-import type { Refusal } from "../../../../monitor/controller/edit/edit.ts";
-import { osdMapWorld } from "../../../cluster/map/osd-map-world.ts";
-import type { Tree } from "../../../cluster/map/world.ts";
+import type { Rejection } from "../../../../monitor/controller/edit/edit.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import type { Tree } from "../../../cluster/map/placement-fixture.ts";
 
 export const TREE: Tree = { racks: 2, hosts: 2, osds: 2 };
 
-export const MAP: OsdMap = osdMapWorld(TREE, {
+export const MAP: OsdMap = buildOsdMap(TREE, {
   pools: [
     { pgNum: 8, name: "rbd" },
     { pgNum: 4, name: "data", size: 2, minSize: 1 },
@@ -28,54 +28,58 @@ export const MAP: OsdMap = osdMapWorld(TREE, {
 export const osds = (...ids: number[]) => ids.map(osdId);
 export const pg = (pool: number, seed: number) => ({ pool: poolId(pool), seed });
 
-export function contextOf(given: Partial<CommandContext> = {}): CommandContext {
+export function makeContext(given: Partial<CommandContext> = {}): CommandContext {
   return {
     wallMs: 1_000_000,
     force: false,
-    stats: { reports: () => [], movedAt: epoch(0) },
+    stats: { reports: () => [], remappedAt: epoch(0) },
     settings: { poolDefaultSize: 3, poolDeleteAllowed: false, pgsPerOsdMax: 250 },
-    inverseOf: () => undefined,
+    findUndoRows: () => undefined,
     ...given,
   };
 }
 
-type Done = Exclude<CommandResult, Refusal>;
+type Success = Exclude<CommandResult, Rejection>;
 
-/** What came of a command that is to be carried out. */
-export function done(draft: OsdMap, command: Command, context: Partial<CommandContext> = {}): Done {
-  const result = applyCommand(draft, command, contextOf(context));
+/** Runs a command that must succeed. */
+export function runCommand(
+  pending: OsdMap,
+  command: Command,
+  context: Partial<CommandContext> = {},
+): Success {
+  const result = applyCommand(pending, command, makeContext(context));
   if (result.type === "refused") throw new Error(`${result.code}: ${result.message}`);
-  const problems = mapProblems(result.map);
+  const problems = validateMap(result.map);
   if (problems.length > 0) throw new Error(problems.join("; "));
   return result;
 }
 
-export function refusal(
-  draft: OsdMap,
+export function runRejected(
+  pending: OsdMap,
   command: Command,
   context: Partial<CommandContext> = {},
-): Omit<Refusal, "type"> {
-  const result = applyCommand(draft, command, contextOf(context));
-  if (result.type === "edit") throw new Error(`carried out: ${result.what}`);
+): Omit<Rejection, "type"> {
+  const result = applyCommand(pending, command, makeContext(context));
+  if (result.type === "edit") throw new Error(`expected a rejection, got: ${result.description}`);
   const { code, message } = result;
   return { code, message };
 }
 
-/** That nothing was left to do, with the sentence that says so. */
-export function already(
-  draft: OsdMap,
+/** Runs a command that must be a no-op, and returns its message. */
+export function runNoOp(
+  pending: OsdMap,
   command: Command,
   context: Partial<CommandContext> = {},
 ): string {
-  const { map, what } = done(draft, command, context);
-  if (map !== draft) throw new Error(`changed something: ${what}`);
-  return what;
+  const { map, description } = runCommand(pending, command, context);
+  if (map !== pending) throw new Error(`expected a no-op, got: ${description}`);
+  return description;
 }
 
-/** Every PG where the map places it, and whatever is different about some. */
+/** An active+clean report for every PG, with optional overrides. */
 export function cleanReports(
   map: OsdMap,
-  other: (report: PgReport) => Partial<PgReport> = () => ({}),
+  overrides: (report: PgReport) => Partial<PgReport> = () => ({}),
 ): PgReport[] {
   const placement = placementOf(map);
   return [...map.pools].flatMap(([pool, { pgNum }]) =>
@@ -87,7 +91,7 @@ export function cleanReports(
         acting: placement.pgToActing({ pool, seed }).osds.filter(isOsd),
         epoch: epoch(map.epoch),
       };
-      return { ...report, ...other(report) };
+      return { ...report, ...overrides(report) };
     }),
   );
 }

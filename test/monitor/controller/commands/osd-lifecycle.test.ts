@@ -1,116 +1,121 @@
 import { describe, expect, test } from "vitest";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
-import { FULL_SHARE, NEW_OSD, type OsdInfo } from "../../../../cluster/map/osd-info.ts";
+import { DEFAULT_REWEIGHT, NEW_OSD, type OsdInfo } from "../../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
-import { OSD_ID_MAX } from "../../../../monitor/controller/commands/osd-lifecycle.ts";
-import { published } from "../../../cluster/map/osd-map-world.ts";
-import { already, cleanReports, done, MAP, osds, pg, refusal } from "./fixture.ts";
+import { MAX_OSD_ID, withoutOsd } from "../../../../monitor/controller/commands/osd-lifecycle.ts";
+import { published } from "../../../cluster/map/osd-map-fixture.ts";
+import { cleanReports, MAP, osds, pg, runCommand, runNoOp, runRejected } from "./fixture.ts";
 
 const osd = osdId(3);
 const info = (map: OsdMap, id = osd) => map.osds.get(id) as OsdInfo;
 const UUID = "00000000-0000-4000-8000-aaaaaaaaaaaa";
 
-/** osd.3 is down, in a map that was published. */
-const DOWN = published(MAP, done(MAP, { type: "osdDown", osds: [osd] }).map);
-const ENDS = ["osdDestroy", "osdPurge", "osdLost"] as const;
-const end = (type: (typeof ENDS)[number], confirm = true): Command => ({ type, osd, confirm });
+/** A published map in which osd.3 is down. */
+const DOWN = published(MAP, runCommand(MAP, { type: "osdDown", osds: [osd] }).map);
+const IRREVERSIBLE = ["osdDestroy", "osdPurge", "osdLost"] as const;
+const irreversible = (type: (typeof IRREVERSIBLE)[number], confirm = true): Command => ({
+  type,
+  osd,
+  confirm,
+});
 
 describe("a new OSD", () => {
-  test("gets the lowest free id, is out and has no place yet", () => {
-    const made = done(MAP, { type: "osdNew", uuid: UUID });
-    expect(made).toMatchObject({ what: "add osd.8", reply: { osd: 8 } });
-    expect(info(made.map, osdId(8))).toEqual({ ...NEW_OSD, uuid: UUID });
-    expect(made.map.shares.get(osdId(8))).toEqual({ ...FULL_SHARE, weight: 0 });
-    expect(made.map.crush).toBe(MAP.crush);
+  test("gets the lowest free ID, is out, and has no CRUSH location", () => {
+    const created = runCommand(MAP, { type: "osdNew", uuid: UUID });
+    expect(created).toMatchObject({ description: "added osd.8", reply: { osd: 8 } });
+    expect(info(created.map, osdId(8))).toEqual({ ...NEW_OSD, uuid: UUID });
+    expect(created.map.reweights.get(osdId(8))).toEqual({ ...DEFAULT_REWEIGHT, weight: 0 });
+    expect(created.map.crush).toBe(MAP.crush);
   });
 
-  test("gets the same id when it asks again", () => {
-    const made = done(MAP, { type: "osdNew", uuid: UUID });
-    for (const asked of [{}, { osd: osdId(8) }]) {
-      expect(already(made.map, { type: "osdNew", uuid: UUID, ...asked })).toBe(
-        `osd.8 has the uuid ${UUID} already`,
+  test("gets the same ID on a retry", () => {
+    const created = runCommand(MAP, { type: "osdNew", uuid: UUID });
+    for (const extra of [{}, { osd: osdId(8) }]) {
+      expect(runNoOp(created.map, { type: "osdNew", uuid: UUID, ...extra })).toBe(
+        `osd.8 already has UUID ${UUID}`,
       );
     }
-    expect(refusal(made.map, { type: "osdNew", uuid: UUID, osd: osdId(9) })).toEqual({
+    expect(runRejected(created.map, { type: "osdNew", uuid: UUID, osd: osdId(9) })).toEqual({
       code: "MISMATCH",
-      message: `the store with the uuid ${UUID} is osd.8, not osd.9`,
+      message: `UUID ${UUID} belongs to osd.8, not osd.9`,
     });
   });
 
-  test("gets the id that it asks for, unless another store has it", () => {
-    const made = done(MAP, { type: "osdNew", uuid: UUID, osd: osdId(20) });
-    expect(made.reply).toEqual({ osd: 20 });
-    expect(done(made.map, { type: "osdNew", uuid: "b" }).reply).toEqual({ osd: 8 });
-    expect(refusal(MAP, { type: "osdNew", uuid: UUID, osd })).toEqual({
+  test("gets the requested ID unless another store has it", () => {
+    const created = runCommand(MAP, { type: "osdNew", uuid: UUID, osd: osdId(20) });
+    expect(created.reply).toEqual({ osd: 20 });
+    expect(runCommand(created.map, { type: "osdNew", uuid: "b" }).reply).toEqual({ osd: 8 });
+    expect(runRejected(MAP, { type: "osdNew", uuid: UUID, osd })).toEqual({
       code: "EXISTS",
       message: "osd.3 belongs to another store; destroy it first",
     });
   });
 
-  test("needs a uuid, and an id within bounds", () => {
+  test("needs a valid UUID and ID", () => {
     for (const uuid of ["", " ", "x".repeat(65), "a/b"]) {
-      expect(refusal(MAP, { type: "osdNew", uuid }).code).toBe("INVALID");
+      expect(runRejected(MAP, { type: "osdNew", uuid }).code).toBe("INVALID");
     }
-    expect(refusal(MAP, { type: "osdNew", uuid: UUID, osd: osdId(OSD_ID_MAX + 1) }).message).toBe(
-      `the ids of OSDs are from 0 to ${OSD_ID_MAX}, not ${OSD_ID_MAX + 1}`,
-    );
+    expect(
+      runRejected(MAP, { type: "osdNew", uuid: UUID, osd: osdId(MAX_OSD_ID + 1) }).message,
+    ).toBe(`OSD ID must be between 0 and ${MAX_OSD_ID}, got ${MAX_OSD_ID + 1}`);
   });
 });
 
-describe("what cannot be undone", () => {
-  test("needs an OSD that is down, and was when the last epoch was published", () => {
-    for (const type of ENDS) {
-      expect(refusal(MAP, end(type))).toMatchObject({ code: "IN_USE" });
-      expect(refusal(MAP, end(type)).message).toContain("osd.3 is up; it must be down to be");
-      const goesDown = done(MAP, { type: "osdDown", osds: [osd] }).map;
-      expect(refusal(goesDown, end(type))).toEqual({
+describe("an irreversible OSD command", () => {
+  test("requires the OSD to be down in the published map", () => {
+    for (const type of IRREVERSIBLE) {
+      expect(runRejected(MAP, irreversible(type))).toMatchObject({ code: "IN_USE" });
+      expect(runRejected(MAP, irreversible(type)).message).toContain("osd.3 is up and cannot be");
+      const goesDown = runCommand(MAP, { type: "osdDown", osds: [osd] }).map;
+      expect(runRejected(goesDown, irreversible(type))).toEqual({
         code: "LATER",
-        message: "osd.3 goes down in the epoch that is being made; ask again",
+        message: "osd.3 is being marked down; try again",
       });
-      expect(refusal(MAP, { type, osd: osdId(50), confirm: true }).code).toBe("NOT_FOUND");
+      expect(runRejected(MAP, { type, osd: osdId(50), confirm: true }).code).toBe("NOT_FOUND");
     }
   });
 
-  test("needs a confirmation, and says before whether data depends on the OSD", () => {
-    const flag = "; add --yes-i-really-mean-it if that is meant";
-    for (const type of ENDS) expect(refusal(DOWN, end(type, false)).code).toBe("UNCONFIRMED");
-    expect(refusal(DOWN, end("osdDestroy", false)).message).toBe(
+  test("requires confirmation and reports whether data is at risk", () => {
+    const flag = "; add --yes-i-really-mean-it to proceed";
+    for (const type of IRREVERSIBLE)
+      expect(runRejected(DOWN, irreversible(type, false)).code).toBe("UNCONFIRMED");
+    expect(runRejected(DOWN, irreversible("osdDestroy", false)).message).toBe(
       "osd.3 would be destroyed, which cannot be undone; " +
         `this is not safe: 12 of 12 PGs have not reported since the last change${flag}`,
     );
-    const out = done(DOWN, { type: "osdOut", osds: [osd] }).map;
-    const stats = { reports: () => cleanReports(out), movedAt: out.epoch };
-    expect(refusal(out, end("osdPurge", false), { stats }).message).toBe(
+    const out = runCommand(DOWN, { type: "osdOut", osds: [osd] }).map;
+    const stats = { reports: () => cleanReports(out), remappedAt: out.epoch };
+    expect(runRejected(out, irreversible("osdPurge", false), { stats }).message).toBe(
       `osd.3 would be purged, which cannot be undone; no data depends on it${flag}`,
     );
   });
 });
 
 describe("a destroyed OSD", () => {
-  const { map: destroyed, what } = done(DOWN, end("osdDestroy"));
+  const { map: destroyed, description } = runCommand(DOWN, irreversible("osdDestroy"));
 
-  test("keeps its id, its place and its weight, but has no store", () => {
-    expect(what).toBe("destroy osd.3");
+  test("keeps its ID, CRUSH location and reweight, but loses its UUID", () => {
+    expect(description).toBe("destroyed osd.3");
     expect(info(destroyed)).toMatchObject({ destroyed: true, uuid: "", born: 0, address: "" });
     expect(info(destroyed).downAt).toBe(info(DOWN).downAt);
-    // No PG waits for what it had.
+    // It is also marked lost, so no PG waits for it.
     expect(info(destroyed).lostAt).toBe(info(DOWN).downAt);
-    expect(destroyed.shares).toEqual(DOWN.shares);
+    expect(destroyed.reweights).toEqual(DOWN.reweights);
     expect(destroyed.crush).toBe(DOWN.crush);
-    expect(already(destroyed, end("osdDestroy"))).toBe("osd.3 is destroyed already");
+    expect(runNoOp(destroyed, irreversible("osdDestroy"))).toBe("osd.3 is already destroyed");
   });
 
-  test("leaves its id to another store that asks for it", () => {
-    const { map } = done(destroyed, { type: "osdNew", uuid: UUID, osd });
+  test("passes its ID only to a new store that explicitly requests that ID", () => {
+    const { map } = runCommand(destroyed, { type: "osdNew", uuid: UUID, osd });
     expect(info(map)).toMatchObject({ destroyed: false, uuid: UUID, born: 0, up: false });
-    expect(done(destroyed, { type: "osdNew", uuid: UUID }).reply).toEqual({ osd: 8 });
+    expect(runCommand(destroyed, { type: "osdNew", uuid: UUID }).reply).toEqual({ osd: 8 });
   });
 });
 
 describe("a purged OSD", () => {
-  test("is in no part of the map any more", () => {
+  test("is removed from every part of the map", () => {
     const upmaps: OsdMap = {
       ...DOWN,
       pgUpmap: pgTable([[pg(1, 0), osds(3, 4, 6)]]),
@@ -125,38 +130,86 @@ describe("a purged OSD", () => {
         ],
       ]),
     };
-    const { map } = done(upmaps, end("osdPurge"));
+    const { map } = runCommand(upmaps, irreversible("osdPurge"));
     expect(map.osds.has(osd)).toBe(false);
-    expect(map.shares.has(osd)).toBe(false);
+    expect(map.reweights.has(osd)).toBe(false);
     expect(map.crush.itemNames.has(osd)).toBe(false);
     expect(map.crush.buckets.some((bucket) => bucket?.items.includes(osd))).toBe(false);
     expect(map.pgUpmap).toEqual(pgTable());
     expect(map.pgUpmapItems).toEqual(pgTable([[pg(1, 2), [{ from: osdId(4), to: osdId(6) }]]]));
-    expect(refusal(map, end("osdPurge")).code).toBe("NOT_FOUND");
-    expect(done(map, { type: "osdNew", uuid: UUID }).reply).toEqual({ osd: 3 });
+    expect(runRejected(map, irreversible("osdPurge")).code).toBe("NOT_FOUND");
+    expect(runCommand(map, { type: "osdNew", uuid: UUID }).reply).toEqual({ osd: 3 });
   });
 
-  test("need not have had a place", () => {
-    const made = published(MAP, done(MAP, { type: "osdNew", uuid: UUID }).map);
-    const { map } = done(made, { type: "osdPurge", osd: osdId(8), confirm: true });
+  test("does not need a CRUSH location", () => {
+    const created = published(MAP, runCommand(MAP, { type: "osdNew", uuid: UUID }).map);
+    const { map } = runCommand(created, { type: "osdPurge", osd: osdId(8), confirm: true });
     expect(map.osds).toEqual(MAP.osds);
   });
 });
 
 describe("a lost OSD", () => {
-  test("has lost what it had until it went down", () => {
-    const { map, what } = done(DOWN, end("osdLost"));
-    expect(what).toBe("give osd.3 up as lost");
+  test("has lost_at set to the epoch it went down", () => {
+    const { map, description } = runCommand(DOWN, irreversible("osdLost"));
+    expect(description).toBe("osd.3 marked lost");
     expect(info(map)).toEqual({ ...info(DOWN), lostAt: info(DOWN).downAt });
     expect(info(DOWN).downAt).toBe(epoch(2));
-    expect(already(map, end("osdLost"))).toBe("osd.3 is lost already");
+    expect(runNoOp(map, irreversible("osdLost"))).toBe("osd.3 is already marked lost");
   });
 
   test("must have been up once", () => {
-    const made = published(MAP, done(MAP, { type: "osdNew", uuid: UUID }).map);
-    expect(refusal(made, { type: "osdLost", osd: osdId(8), confirm: true })).toEqual({
+    const created = published(MAP, runCommand(MAP, { type: "osdNew", uuid: UUID }).map);
+    expect(runRejected(created, { type: "osdLost", osd: osdId(8), confirm: true })).toEqual({
       code: "INVALID",
-      message: "osd.8 was never up, so it has nothing to lose",
+      message: "osd.8 has never been up, so it cannot be marked lost",
     });
   });
+});
+
+test("removing an OSD drops only the entries that refer to it", () => {
+  const pair = (from: number, to: number) => ({ from: osdId(from), to: osdId(to) });
+  const map: OsdMap = {
+    ...MAP,
+    pgUpmap: pgTable([
+      [pg(1, 0), osds(1, 2, 3)],
+      [pg(1, 1), osds(2, 4, 6)],
+    ]),
+    pgUpmapItems: pgTable([
+      [pg(1, 2), [pair(3, 1)]],
+      [pg(1, 3), [pair(1, 3), pair(0, 2)]],
+      [pg(1, 4), [pair(0, 2)]],
+    ]),
+    pgTemp: pgTable([
+      [pg(1, 5), osds(3)],
+      [pg(1, 6), osds(4)],
+    ]),
+    primaryTemp: pgTable([
+      [pg(1, 5), osdId(3)],
+      [pg(1, 6), osdId(4)],
+    ]),
+  };
+  const { osds: left, reweights, ...rest } = withoutOsd(map, osdId(3));
+  expect([left.has(osdId(3)), reweights.has(osdId(3)), left.size, reweights.size]).toEqual([
+    false,
+    false,
+    7,
+    7,
+  ]);
+  expect(rest.pgUpmap).toEqual(pgTable([[pg(1, 1), osds(2, 4, 6)]]));
+  expect(rest.pgUpmapItems).toEqual(
+    pgTable([
+      [pg(1, 3), [pair(0, 2)]],
+      [pg(1, 4), [pair(0, 2)]],
+    ]),
+  );
+  expect(rest.pgTemp).toEqual(pgTable([[pg(1, 6), osds(4)]]));
+  expect(rest.primaryTemp).toEqual(pgTable([[pg(1, 6), osdId(4)]]));
+});
+
+test("removing an OSD shares the tables that do not refer to it", () => {
+  const map = withoutOsd(MAP, osdId(3));
+  expect(map.pgUpmap).toBe(MAP.pgUpmap);
+  expect(map.pgUpmapItems).toBe(MAP.pgUpmapItems);
+  expect(map.pgTemp).toBe(MAP.pgTemp);
+  expect(map.primaryTemp).toBe(MAP.primaryTemp);
 });

@@ -3,7 +3,7 @@ import { epoch, type OsdId, osdId } from "../../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
-import { already, done, MAP, osds, refusal } from "./fixture.ts";
+import { MAP, osds, runCommand, runNoOp, runRejected } from "./fixture.ts";
 
 const ONE = 0x10000;
 const ids: OsdId[] = osds(3);
@@ -14,101 +14,104 @@ function withInfo(map: OsdMap, changes: Partial<OsdInfo>): OsdMap {
   return { ...map, osds: new Map(map.osds).set(osd, { ...info, ...changes }) };
 }
 
-const share = (map: OsdMap) => map.shares.get(osd);
+const reweight = (map: OsdMap) => map.reweights.get(osd);
 const info = (map: OsdMap) => map.osds.get(osd);
 
-describe("a mark", () => {
-  test("is made once, and then is there already", () => {
+describe("marking OSDs", () => {
+  test("is idempotent", () => {
     const cases: [Command, string, string][] = [
-      [{ type: "osdOut", osds: ids }, "mark osd.3 out", "osd.3 is out already"],
-      [{ type: "osdDown", osds: ids }, "mark osd.3 down", "osd.3 is down already"],
+      [{ type: "osdOut", osds: ids }, "osd.3 marked out", "osd.3 is already out"],
+      [{ type: "osdDown", osds: ids }, "osd.3 marked down", "osd.3 is already down"],
       [
         { type: "osdReweight", osd, weight: 0.5 },
-        "reweight osd.3 to 0.5",
-        "osd.3 is of weight 0.5 already",
+        "reweighted osd.3 to 0.5",
+        "osd.3 is already reweighted to 0.5",
       ],
       [
         { type: "osdPrimaryAffinity", osd, affinity: 0 },
-        "set the primary affinity of osd.3 to 0",
-        "osd.3 is of primary affinity 0 already",
+        "set primary affinity of osd.3 to 0",
+        "osd.3 is already at primary affinity 0",
       ],
     ];
-    for (const [command, what, again] of cases) {
-      const marked = done(MAP, command);
-      expect(marked.what).toBe(what);
+    for (const [command, description, again] of cases) {
+      const marked = runCommand(MAP, command);
+      expect(marked.description).toBe(description);
       expect(marked.map).not.toBe(MAP);
-      expect(already(marked.map, command)).toBe(again);
+      expect(runNoOp(marked.map, command)).toBe(again);
     }
-    expect(already(MAP, { type: "osdIn", osds: osds(3, 4) })).toBe("osd.3, osd.4 are in already");
+    expect(runNoOp(MAP, { type: "osdIn", osds: osds(3, 4) })).toBe("osd.3, osd.4 are already in");
   });
 
-  test("is of all OSDs that are named, or of none", () => {
-    const { map, what } = done(MAP, { type: "osdOut", osds: osds(1, 2, 1) });
-    expect(what).toBe("mark osd.1, osd.2 out");
-    expect([...map.shares].filter(([, { weight }]) => weight === 0).map(([id]) => id)).toEqual([
+  test("applies to all listed OSDs or to none", () => {
+    const { map, description } = runCommand(MAP, { type: "osdOut", osds: osds(1, 2, 1) });
+    expect(description).toBe("osd.1, osd.2 marked out");
+    expect([...map.reweights].filter(([, { weight }]) => weight === 0).map(([id]) => id)).toEqual([
       1, 2,
     ]);
-    expect(refusal(MAP, { type: "osdOut", osds: osds(1, 77) })).toEqual({
+    expect(runRejected(MAP, { type: "osdOut", osds: osds(1, 77) })).toEqual({
       code: "NOT_FOUND",
-      message: "there is no osd.77; OSDs: osd.0, osd.1, osd.2, osd.3, osd.4, osd.5, osd.6, osd.7",
+      message:
+        "osd.77 does not exist; OSDs: osd.0, osd.1, osd.2, osd.3, osd.4, osd.5, osd.6, osd.7",
     });
-    expect(refusal(MAP, { type: "osdOut", osds: [] }).message).toBe("no OSD is named");
+    expect(runRejected(MAP, { type: "osdOut", osds: [] }).message).toBe("no OSD specified");
   });
 
-  test("of down is a fact of the epoch that is being made, and keeps the nonce", () => {
-    const { map } = done(MAP, { type: "osdDown", osds: ids });
+  test("down sets down_at to the pending epoch and keeps the nonce", () => {
+    const { map } = runCommand(MAP, { type: "osdDown", osds: ids });
     expect(info(map)).toEqual({ ...info(MAP), up: false, downAt: epoch(MAP.epoch + 1) });
-    expect(map.shares).toEqual(MAP.shares);
+    expect(map.reweights).toEqual(MAP.reweights);
   });
 
-  test("of down waits while the OSD comes up in the epoch that is being made", () => {
+  test("down is deferred if the OSD boots in the pending epoch", () => {
     const booting = withInfo(MAP, { upFrom: epoch(MAP.epoch + 1) });
-    expect(refusal(booting, { type: "osdDown", osds: ids })).toEqual({
+    expect(runRejected(booting, { type: "osdDown", osds: ids })).toEqual({
       code: "LATER",
-      message: "osd.3 comes up in the epoch that is being made; ask again",
+      message: "osd.3 is being marked up; try again",
     });
   });
 });
 
-describe("the weight of an OSD", () => {
-  test("that was marked out for being down comes back when an operator marks it in", () => {
-    const out = done(MAP, { type: "osdOut", osds: ids }).map;
+describe("an OSD's reweight", () => {
+  test("is restored by osd in after an automatic mark-out", () => {
+    const out = runCommand(MAP, { type: "osdOut", osds: ids }).map;
     const kept = withInfo(out, { weightBeforeOut: ONE / 4 });
-    const { map } = done(kept, { type: "osdIn", osds: ids });
-    expect(share(map)?.weight).toBe(ONE / 4);
+    const { map } = runCommand(kept, { type: "osdIn", osds: ids });
+    expect(reweight(map)?.weight).toBe(ONE / 4);
     expect(info(map)?.weightBeforeOut).toBeUndefined();
   });
 
-  test("is all of it when it was an operator who marked it out", () => {
-    const out = done(MAP, { type: "osdOut", osds: ids }).map;
-    expect(share(done(out, { type: "osdIn", osds: ids }).map)?.weight).toBe(ONE);
+  test("is set to 1 by osd in after a manual mark-out", () => {
+    const out = runCommand(MAP, { type: "osdOut", osds: ids }).map;
+    expect(reweight(runCommand(out, { type: "osdIn", osds: ids }).map)?.weight).toBe(ONE);
   });
 
-  test("is the operator's from then on, so that a boot does not change it", () => {
-    const waits = withInfo(done(MAP, { type: "osdOut", osds: ids }).map, {
+  test("is not changed by a boot once an operator has set it", () => {
+    const waits = withInfo(runCommand(MAP, { type: "osdOut", osds: ids }).map, {
       weightBeforeOut: ONE,
       isNew: true,
     });
-    const { map } = done(waits, { type: "osdOut", osds: ids });
+    const { map } = runCommand(waits, { type: "osdOut", osds: ids });
     expect(info(map)).toMatchObject({ weightBeforeOut: undefined, isNew: false });
-    expect(share(map)?.weight).toBe(0);
+    expect(reweight(map)?.weight).toBe(0);
   });
 
-  test("is cut off to 16 binary digits as Ceph does", () => {
+  test("is truncated to 16 fractional bits, as in Ceph", () => {
     const weighs = (weight: number) =>
-      share(done(MAP, { type: "osdReweight", osd, weight }).map)?.weight;
+      reweight(runCommand(MAP, { type: "osdReweight", osd, weight }).map)?.weight;
     expect([0, 0.3, 0.99999, 0.5].map(weighs)).toEqual([0, 19660, 65535, 32768]);
   });
 
-  test("and its affinity are from 0 to 1", () => {
+  test("and primary affinity must be between 0 and 1", () => {
     for (const value of [-0.1, 1.01, Number.NaN, Number.POSITIVE_INFINITY]) {
-      expect(refusal(MAP, { type: "osdReweight", osd, weight: value })).toEqual({
+      expect(runRejected(MAP, { type: "osdReweight", osd, weight: value })).toEqual({
         code: "INVALID",
-        message: `a weight is from 0 to 1, not ${value}`,
+        message: `weight must be between 0 and 1, got ${value}`,
       });
-      const affinity = refusal(MAP, { type: "osdPrimaryAffinity", osd, affinity: value });
-      expect(affinity.message).toBe(`a primary affinity is from 0 to 1, not ${value}`);
+      const affinity = runRejected(MAP, { type: "osdPrimaryAffinity", osd, affinity: value });
+      expect(affinity.message).toBe(`primary affinity must be between 0 and 1, got ${value}`);
     }
-    expect(refusal(MAP, { type: "osdReweight", osd: osdId(99), weight: 1 }).code).toBe("NOT_FOUND");
+    expect(runRejected(MAP, { type: "osdReweight", osd: osdId(99), weight: 1 }).code).toBe(
+      "NOT_FOUND",
+    );
   });
 });

@@ -4,60 +4,60 @@ import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
 import { applyCommand } from "../../../../monitor/controller/commands/apply-command.ts";
 import type { PgReport } from "../../../../monitor/controller/commands/command-context.ts";
-import { published } from "../../../cluster/map/osd-map-world.ts";
-import { cleanReports, contextOf, done, MAP, osds, refusal } from "./fixture.ts";
+import { published } from "../../../cluster/map/osd-map-fixture.ts";
+import { cleanReports, MAP, makeContext, osds, runCommand, runRejected } from "./fixture.ts";
 
-const OUT = published(MAP, done(MAP, { type: "osdOut", osds: osds(3) }).map);
-const DOWN = published(OUT, done(OUT, { type: "osdDown", osds: osds(3) }).map);
+const OUT = published(MAP, runCommand(MAP, { type: "osdOut", osds: osds(3) }).map);
+const DOWN = published(OUT, runCommand(OUT, { type: "osdDown", osds: osds(3) }).map);
 
-function ask(
+function runCheck(
   type: "osdSafeToDestroy" | "osdOkToStop",
   map: OsdMap,
   ids: readonly OsdId[],
   reports: readonly PgReport[],
 ): string {
-  const context = contextOf({ stats: { reports: () => reports, movedAt: epoch(0) } });
+  const context = makeContext({ stats: { reports: () => reports, remappedAt: epoch(0) } });
   const result = applyCommand(map, { type, osds: ids }, context);
   if (result.type === "refused") return result.message;
   expect(result.map).toBe(map);
-  return result.what;
+  return result.description;
 }
 
 const state = (...names: PgStateName[]) => ({ state: pgState(...names) });
 const onlyFirst = (changes: Partial<PgReport>) => (report: PgReport) =>
   report.pg.pool === 1 && report.pg.seed === 0 ? changes : {};
 
-describe("an OSD is safe to destroy", () => {
-  test("when every PG is clean without it", () => {
+describe("osd safe-to-destroy", () => {
+  test("succeeds when every PG is clean without the OSD", () => {
     for (const map of [OUT, DOWN]) {
-      expect(ask("osdSafeToDestroy", map, osds(3), cleanReports(map))).toBe(
+      expect(runCheck("osdSafeToDestroy", map, osds(3), cleanReports(map))).toBe(
         "osd.3 is safe to destroy",
       );
     }
-    const stats = { reports: () => cleanReports(OUT), movedAt: OUT.epoch };
-    const { reply } = done(OUT, { type: "osdSafeToDestroy", osds: osds(3) }, { stats });
+    const stats = { reports: () => cleanReports(OUT), remappedAt: OUT.epoch };
+    const { reply } = runCommand(OUT, { type: "osdSafeToDestroy", osds: osds(3) }, { stats });
     expect(reply).toEqual({ safeToDestroy: [3] });
   });
 
-  test("but not while a PG is on it, by its up set or its acting set", () => {
-    const said = ask("osdSafeToDestroy", MAP, osds(0), cleanReports(MAP));
-    expect(said).toMatch(/^osd\.0 is not safe to destroy: PG .* (is|are) on osd\.0$/);
+  test("fails while the OSD is in a PG's up or acting set", () => {
+    const message = runCheck("osdSafeToDestroy", MAP, osds(0), cleanReports(MAP));
+    expect(message).toMatch(/^osd\.0 is not safe to destroy: PG .* (is|are) on osd\.0$/);
     for (const sets of [{ up: osds(3) }, { acting: osds(3) }]) {
-      expect(ask("osdSafeToDestroy", OUT, osds(3), cleanReports(OUT, onlyFirst(sets)))).toBe(
+      expect(runCheck("osdSafeToDestroy", OUT, osds(3), cleanReports(OUT, onlyFirst(sets)))).toBe(
         "osd.3 is not safe to destroy: PG 1.0 is on osd.3",
       );
     }
   });
 
-  test("but not while a PG is on its way", () => {
+  test("fails while a PG is not active+clean", () => {
     for (const other of [state("active"), state("peering"), state("active", "recovering")]) {
-      expect(ask("osdSafeToDestroy", OUT, osds(3), cleanReports(OUT, onlyFirst(other)))).toBe(
+      expect(runCheck("osdSafeToDestroy", OUT, osds(3), cleanReports(OUT, onlyFirst(other)))).toBe(
         "osd.3 is not safe to destroy: PG 1.0 is not active+clean",
       );
     }
   });
 
-  test("but not while anything is unknown", () => {
+  test("fails while a PG is unknown or stale", () => {
     const all = cleanReports(OUT);
     const unknown: (readonly PgReport[])[] = [
       all.slice(1),
@@ -65,50 +65,50 @@ describe("an OSD is safe to destroy", () => {
       cleanReports(OUT, onlyFirst(state("active", "clean", "stale"))),
     ];
     for (const reports of unknown) {
-      expect(ask("osdSafeToDestroy", OUT, osds(3), reports)).toBe(
+      expect(runCheck("osdSafeToDestroy", OUT, osds(3), reports)).toBe(
         "osd.3 is not safe to destroy: 1 of 12 PGs have not reported since the last change",
       );
     }
-    expect(ask("osdSafeToDestroy", OUT, osds(3), [])).toContain("12 of 12 PGs");
+    expect(runCheck("osdSafeToDestroy", OUT, osds(3), [])).toContain("12 of 12 PGs");
   });
 
-  test("but not by what was said before it went down", () => {
+  test("ignores reports from before the OSD went down", () => {
     const early = cleanReports(DOWN, onlyFirst({ epoch: epoch(DOWN.epoch - 1) }));
-    expect(ask("osdSafeToDestroy", DOWN, osds(3), early)).toContain("1 of 12 PGs");
+    expect(runCheck("osdSafeToDestroy", DOWN, osds(3), early)).toContain("1 of 12 PGs");
   });
 
-  test("but not by what was said before it was marked out: nothing has moved by then", () => {
+  test("ignores reports from before the OSD was marked out", () => {
     const early = cleanReports(OUT, () => ({ epoch: MAP.epoch }));
-    const stats = { reports: () => early, movedAt: OUT.epoch };
+    const stats = { reports: () => early, remappedAt: OUT.epoch };
     const command = { type: "osdSafeToDestroy", osds: osds(3) } as const;
-    expect(refusal(OUT, command, { stats }).message).toContain("12 of 12 PGs");
+    expect(runRejected(OUT, command, { stats }).message).toContain("12 of 12 PGs");
   });
 
-  test("and reports of PGs that are not there count for nothing", () => {
+  test("ignores reports about nonexistent PGs", () => {
     const [first] = cleanReports(OUT) as [PgReport];
-    const gone = { ...first, pg: { ...first.pg, seed: 99 } };
-    const reports = [...cleanReports(OUT).slice(1), gone];
-    expect(ask("osdSafeToDestroy", OUT, osds(3), reports)).toContain("1 of 12 PGs");
+    const nonexistentPgReport = { ...first, pg: { ...first.pg, seed: 99 } };
+    const reports = [...cleanReports(OUT).slice(1), nonexistentPgReport];
+    expect(runCheck("osdSafeToDestroy", OUT, osds(3), reports)).toContain("1 of 12 PGs");
   });
 });
 
-describe("an OSD is ok to stop", () => {
-  test("while each of its PGs keeps min_size copies without it", () => {
-    expect(ask("osdOkToStop", MAP, osds(0), cleanReports(MAP))).toBe("osd.0 is ok to stop");
+describe("osd ok-to-stop", () => {
+  test("succeeds if every PG keeps min_size replicas", () => {
+    expect(runCheck("osdOkToStop", MAP, osds(0), cleanReports(MAP))).toBe("osd.0 is ok to stop");
   });
 
-  test("but not all at once that a PG is on", () => {
+  test("fails for OSDs that together take a PG below min_size", () => {
     const [first] = cleanReports(MAP) as [PgReport];
-    const said = ask("osdOkToStop", MAP, first.acting.slice(0, 2), cleanReports(MAP));
-    expect(said).toMatch(/are not ok to stop: PG 1\.0.* would be below min_size$/);
+    const message = runCheck("osdOkToStop", MAP, first.acting.slice(0, 2), cleanReports(MAP));
+    expect(message).toMatch(/are not ok to stop: PG 1\.0.* would be below min_size$/);
   });
 
-  test("but not beside one that is down by now, whatever the PG said", () => {
+  test("accounts for OSDs that went down after the last report", () => {
     const [first] = cleanReports(MAP) as [PgReport];
     const [one, other] = first.acting as [OsdId, OsdId, OsdId];
-    const map = published(MAP, done(MAP, { type: "osdDown", osds: [one] }).map);
+    const map = published(MAP, runCommand(MAP, { type: "osdDown", osds: [one] }).map);
     expect(
-      ask(
+      runCheck(
         "osdOkToStop",
         map,
         [other],
@@ -117,23 +117,30 @@ describe("an OSD is ok to stop", () => {
     ).toContain("PG 1.0");
   });
 
-  test("but not where a PG is not active, or some of its copies may be old", () => {
+  test("fails if one of the OSD's PGs is inactive or degraded", () => {
     const [{ acting }] = cleanReports(MAP) as [PgReport];
     for (const other of [state("peering"), state("active", "degraded")]) {
-      const said = ask("osdOkToStop", MAP, acting.slice(0, 1), cleanReports(MAP, onlyFirst(other)));
-      expect(said).toContain("PG 1.0 is degraded or not active already");
+      const message = runCheck(
+        "osdOkToStop",
+        MAP,
+        acting.slice(0, 1),
+        cleanReports(MAP, onlyFirst(other)),
+      );
+      expect(message).toContain("PG 1.0 is already degraded or inactive");
     }
   });
 
-  test("whatever becomes of PGs that it has no part in", () => {
+  test("ignores the state of PGs on other OSDs", () => {
     const [{ acting }] = cleanReports(MAP) as [PgReport];
     const free = [...MAP.osds.keys()].find((id) => !acting.includes(id)) as OsdId;
     const reports = cleanReports(MAP, onlyFirst(state("active", "degraded")));
-    expect(ask("osdOkToStop", MAP, [free], reports)).toBe(`osd.${free} is ok to stop`);
+    expect(runCheck("osdOkToStop", MAP, [free], reports)).toBe(`osd.${free} is ok to stop`);
   });
 
-  test("but not while anything is unknown", () => {
-    expect(ask("osdOkToStop", MAP, osds(0), cleanReports(MAP).slice(1))).toContain("1 of 12 PGs");
-    expect(refusal(MAP, { type: "osdOkToStop", osds: osds(0) }).code).toBe("UNSAFE");
+  test("fails while a PG is unknown", () => {
+    expect(runCheck("osdOkToStop", MAP, osds(0), cleanReports(MAP).slice(1))).toContain(
+      "1 of 12 PGs",
+    );
+    expect(runRejected(MAP, { type: "osdOkToStop", osds: osds(0) }).code).toBe("UNSAFE");
   });
 });

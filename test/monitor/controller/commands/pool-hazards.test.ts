@@ -1,15 +1,18 @@
 import { expect, test } from "vitest";
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
+import { diffMaps } from "../../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { editOf } from "../../../../cluster/map/osd-map-delta.ts";
-import { inverseOf } from "../../../../cluster/map/undo.ts";
+import { selectUndoRows } from "../../../../cluster/map/undo.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
 import { printText } from "../../../../crush/format/text-printer.ts";
-import { contextOf, done, MAP, osds, refusal } from "./fixture.ts";
+import { MAP, makeContext, osds, runCommand, runRejected } from "./fixture.ts";
 
 function forceAll(map: OsdMap, ...commands: Command[]): OsdMap {
-  return commands.reduce((draft, command) => done(draft, command, { force: true }).map, map);
+  return commands.reduce(
+    (current, command) => runCommand(current, command, { force: true }).map,
+    map,
+  );
 }
 
 const reweight = (item: string, weight: number): Command => ({
@@ -38,7 +41,7 @@ test.each<[string, Command, string]>([
   ["an unlink", { type: "crushUnlink", item: "host0", parent: "rack0" }, "1 OSD"],
   ["a reweight", reweight("host0", 0), "1 OSD"],
 ])("refuses %s that leaves a pool below min_size, unless forced", (_, command, count) => {
-  expect(refusal(BASE, command)).toEqual({
+  expect(runRejected(BASE, command)).toEqual({
     code: "UNSAFE",
     message: expect.stringContaining(
       `pool "rbd" would have PGs mapped to ${count} (min_size is 2)`,
@@ -49,21 +52,24 @@ test.each<[string, Command, string]>([
 
 test("refuses to undo the repair of a pool", () => {
   const broken = forceAll(BASE, setRule("empty"));
-  const { map, changes } = present(editOf(broken, done(broken, setRule("one-rack")).map), "edit");
-  const context = { inverseOf: () => inverseOf(changes) };
-  expect(refusal(map, { type: "undo", epoch: map.epoch }, context).code).toBe("UNSAFE");
+  const { map, changes } = assertDefined(
+    diffMaps(broken, runCommand(broken, setRule("one-rack")).map),
+    "edit",
+  );
+  const context = { findUndoRows: () => selectUndoRows(changes) };
+  expect(runRejected(map, { type: "undo", epoch: map.epoch }, context).code).toBe("UNSAFE");
 });
 
 test("allows edits to a pool that is short of OSDs unless they make it worse", () => {
   const short = forceAll(BASE, moveToSpare("host0"));
-  expect(done(short, reweight("host1", 2)).map).not.toBe(short);
-  expect(refusal(short, moveToSpare("host1")).code).toBe("UNSAFE");
+  expect(runCommand(short, reweight("host1", 2)).map).not.toBe(short);
+  expect(runRejected(short, moveToSpare("host1")).code).toBe("UNSAFE");
 });
 
 test("allows a confirmed purge of dead OSDs", () => {
   const down = forceAll(BASE, { type: "osdDown", osds: osds(0, 1) });
-  let { map } = present(editOf(BASE, down), "edit");
-  for (const osd of osds(0, 1)) map = done(map, { type: "osdPurge", osd, confirm: true }).map;
+  let { map } = assertDefined(diffMaps(BASE, down), "edit");
+  for (const osd of osds(0, 1)) map = runCommand(map, { type: "osdPurge", osd, confirm: true }).map;
   expect(map.osds.size).toBe(BASE.osds.size - 2);
 });
 
@@ -72,7 +78,7 @@ test.each<Command>([
   { type: "poolDelete", name: "rbd", nameAgain: "rbd", confirm: true },
 ])("refuses $type of a gateway pool unless forced", (command) => {
   const map = forceAll(MAP, { type: "poolSet", name: "rbd", application: "s3", confirm: true });
-  const settings = { ...contextOf().settings, poolDeleteAllowed: true };
-  expect(refusal(map, command, { settings }).message).toMatch(/holds S3 data.*--force/);
-  expect(done(map, command, { settings, force: true }).map).not.toBe(map);
+  const settings = { ...makeContext().settings, poolDeleteAllowed: true };
+  expect(runRejected(map, command, { settings }).message).toMatch(/holds S3 data.*--force/);
+  expect(runCommand(map, command, { settings, force: true }).map).not.toBe(map);
 });

@@ -1,327 +1,378 @@
 import { describe, expect, test } from "vitest";
 import type { UpmapChanges } from "../../../../cluster/balancer/upmap-changes.ts";
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
-import { REQUESTS_PER_EPOCH_MAX } from "../../../../cluster/map/epoch-record.ts";
-import { EMPTY_MAP } from "../../../../cluster/map/osd-map-delta.ts";
+import { MAX_REQUESTS_PER_EPOCH } from "../../../../cluster/map/epoch-record.ts";
+import { diffMaps, EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
-import { ControllerDesk, done, MAP, OPERATOR, SETTINGS } from "./controller-harness.ts";
+import { validateMap } from "../../../../cluster/map/validate.ts";
+import { createInitialMap } from "../../../../monitor/controller/core/controller-core.ts";
+import { ControllerHarness, commandDone, MAP, OPERATOR, SETTINGS } from "./controller-harness.ts";
 
 const NOOUT = { type: "flagSet", flags: ["noout"] } as const;
 const NOSCRUB = { type: "flagSet", flags: ["noscrub"] } as const;
 const UNSET = { type: "flagUnset", flags: ["noout"] } as const;
 
-describe("whoever asks for a change", () => {
-  test("is answered when the epoch with it is published, and not before", () => {
-    const desk = new ControllerDesk();
-    const call = desk.order(NOOUT);
-    desk.pass(10_000);
-    expect(desk.wanted("publish")).toMatchObject([{ map: { epoch: 2 } }]);
-    expect(desk.answerTo(call)).toBeUndefined();
-    desk.confirm();
-    expect(desk.answerTo(call)).toEqual({ ...done(2), text: "set noout" });
-    expect(desk.map.flags).toEqual(new Set(["noout"]));
+describe("a command", () => {
+  test("gets its response only after its epoch is published", () => {
+    const harness = new ControllerHarness();
+    const callId = harness.sendCommand(NOOUT);
+    harness.advance(10_000);
+    expect(harness.effectsOf("publish")).toMatchObject([{ map: { epoch: 2 } }]);
+    expect(harness.responseTo(callId)).toBeUndefined();
+    harness.commit();
+    expect(harness.responseTo(callId)).toEqual({ ...commandDone(2), text: "set noout" });
+    expect(harness.map.flags).toEqual(new Set(["noout"]));
   });
 
-  test("is answered at once if it is refused, whatever is under way", () => {
-    const desk = new ControllerDesk();
-    desk.order(NOOUT);
-    desk.gather();
-    const call = desk.order({ type: "osdOut", osds: [osdId(99)] });
-    expect(desk.answerTo(call)).toMatchObject({ type: "refused", code: "NOT_FOUND" });
+  test("is rejected immediately, even while an epoch is in flight", () => {
+    const harness = new ControllerHarness();
+    harness.sendCommand(NOOUT);
+    harness.endBatch();
+    const callId = harness.sendCommand({ type: "osdOut", osds: [osdId(99)] });
+    expect(harness.responseTo(callId)).toMatchObject({ type: "refused", code: "NOT_FOUND" });
   });
 
-  test("is answered at once if all was so already and nothing is under way", () => {
-    const desk = new ControllerDesk();
-    expect(desk.answerTo(desk.order(UNSET))).toMatchObject(done(1));
+  test("completes immediately if it is a no-op and nothing is pending", () => {
+    const harness = new ControllerHarness();
+    expect(harness.responseTo(harness.sendCommand(UNSET))).toMatchObject(commandDone(1));
   });
 
-  test("waits for what is under way if that made it so", () => {
-    const desk = new ControllerDesk();
-    desk.order(NOOUT);
-    desk.gather();
-    const call = desk.order(NOOUT);
-    expect(desk.answerTo(call)).toBeUndefined();
-    desk.confirm();
-    expect(desk.answerTo(call)).toMatchObject(done(2));
+  test("waits for the in-flight epoch that made it a no-op", () => {
+    const harness = new ControllerHarness();
+    harness.sendCommand(NOOUT);
+    harness.endBatch();
+    const callId = harness.sendCommand(NOOUT);
+    expect(harness.responseTo(callId)).toBeUndefined();
+    harness.commit();
+    expect(harness.responseTo(callId)).toMatchObject(commandDone(2));
   });
 
-  test("with others within a moment gets one epoch together with them", () => {
-    const desk = new ControllerDesk();
-    const calls = [desk.order(NOOUT), desk.order(NOSCRUB), desk.down(3)];
-    expect(desk.wanted("publish")).toEqual([]);
-    expect(desk.wanted("wake")).toHaveLength(1);
-    desk.gather();
-    desk.confirm();
-    for (const call of calls) expect(desk.answerTo(call)).toMatchObject(done(2));
-    const [{ record } = {}] = desk.wanted("publish");
+  test("shares an epoch with others in the same batch window", () => {
+    const harness = new ControllerHarness();
+    const calls = [harness.sendCommand(NOOUT), harness.sendCommand(NOSCRUB), harness.down(3)];
+    expect(harness.effectsOf("publish")).toEqual([]);
+    expect(harness.effectsOf("wake")).toHaveLength(1);
+    harness.endBatch();
+    harness.commit();
+    for (const callId of calls) expect(harness.responseTo(callId)).toMatchObject(commandDone(2));
+    const [{ record } = {}] = harness.effectsOf("publish");
     expect(record?.causes).toEqual([
       { author: "ops", what: "set noout" },
       { author: "ops", what: "set noscrub" },
-      { author: "ops", what: "mark osd.3 down" },
+      { author: "ops", what: "osd.3 marked down" },
     ]);
     expect(record?.requests).toEqual(["r1", "r2", "r3"]);
   });
 
-  test("while an epoch is in flight is in the next one", () => {
-    const desk = new ControllerDesk();
-    desk.order(NOOUT);
-    desk.gather();
-    const call = desk.order(NOSCRUB);
-    desk.gather();
-    expect(desk.wanted("publish")).toHaveLength(1);
-    desk.confirm();
-    desk.gather();
-    expect(desk.wanted("publish").map(({ map }) => map.epoch)).toEqual([2, 3]);
-    expect(desk.answerTo(call)).toBeUndefined();
-    desk.confirm();
-    expect(desk.answerTo(call)).toMatchObject(done(3));
+  test("goes into the next epoch while one is in flight", () => {
+    const harness = new ControllerHarness();
+    harness.sendCommand(NOOUT);
+    harness.endBatch();
+    const callId = harness.sendCommand(NOSCRUB);
+    harness.endBatch();
+    expect(harness.effectsOf("publish")).toHaveLength(1);
+    harness.commit();
+    harness.endBatch();
+    expect(harness.effectsOf("publish").map(({ map }) => map.epoch)).toEqual([2, 3]);
+    expect(harness.responseTo(callId)).toBeUndefined();
+    harness.commit();
+    expect(harness.responseTo(callId)).toMatchObject(commandDone(3));
   });
 
-  test("and takes it back within the same moment makes no epoch", () => {
-    const desk = new ControllerDesk();
-    const calls = [desk.order(NOOUT), desk.order(UNSET)];
-    expect(desk.settle()).toBe(0);
-    for (const call of calls) expect(desk.answerTo(call)).toMatchObject(done(1));
+  test("creates no epoch if it is reverted within the batch window", () => {
+    const harness = new ControllerHarness();
+    const calls = [harness.sendCommand(NOOUT), harness.sendCommand(UNSET)];
+    expect(harness.publishAll()).toBe(0);
+    for (const callId of calls) expect(harness.responseTo(callId)).toMatchObject(commandDone(1));
   });
 
-  test("is told to come later where an epoch is full, until that is in flight", () => {
-    const desk = new ControllerDesk();
-    desk.order(NOSCRUB);
-    desk.gather();
+  test("is rejected with LATER while the pending epoch is full", () => {
+    const harness = new ControllerHarness();
+    harness.sendCommand(NOSCRUB);
+    harness.endBatch();
     const flip = (index: number) => (index % 2 === 0 ? NOOUT : UNSET);
-    const calls = Array.from({ length: REQUESTS_PER_EPOCH_MAX + 1 }, (_, at) =>
-      desk.order(flip(at)),
+    const calls = Array.from({ length: MAX_REQUESTS_PER_EPOCH + 1 }, (_, at) =>
+      harness.sendCommand(flip(at)),
     );
     const last = calls.at(-1) ?? 0;
-    expect(desk.answerTo(last)).toMatchObject({ type: "refused", code: "LATER" });
+    expect(harness.responseTo(last)).toMatchObject({ type: "refused", code: "LATER" });
     const others = calls.slice(0, -1);
-    expect(others.every((call) => desk.answerTo(call) === undefined)).toBe(true);
-    desk.confirm();
-    desk.settle();
-    expect(others.every((call) => desk.answerTo(call)?.type === "commandDone")).toBe(true);
+    expect(others.every((callId) => harness.responseTo(callId) === undefined)).toBe(true);
+    harness.commit();
+    harness.publishAll();
+    expect(others.every((callId) => harness.responseTo(callId)?.type === "commandDone")).toBe(true);
   });
 
-  test("of nothing that a controller knows is refused", () => {
-    const desk = new ControllerDesk();
-    const call = desk.ask("osd.1", { type: "probed", nonce: 1, records: [] });
-    expect(desk.answerTo(call)).toMatchObject({
+  test("of an unsupported message type is rejected", () => {
+    const harness = new ControllerHarness();
+    const callId = harness.send("osd.1", { type: "probed", nonce: 1, records: [] });
+    expect(harness.responseTo(callId)).toMatchObject({
       type: "refused",
-      message: "a controller does not answer probed",
+      message: "the controller does not handle probed messages",
     });
   });
 });
 
 describe("a deposed controller", () => {
-  test("answers that it is none, to everybody who waits, and publishes nothing more", () => {
-    const desk = new ControllerDesk();
-    const inFlight = desk.order(NOOUT);
-    desk.gather();
-    const drafted = desk.order(NOSCRUB);
-    const relying = desk.order(NOOUT);
-    const booting = desk.boot(99 % 12, { nonce: 7_777 });
-    desk.step({ type: "deposed" });
-    for (const call of [inFlight, drafted, relying, booting]) {
-      expect(desk.answerTo(call)).toEqual({ type: "notController" });
+  test("responds notController to all waiting requests and stops publishing", () => {
+    const harness = new ControllerHarness();
+    const inFlight = harness.sendCommand(NOOUT);
+    harness.endBatch();
+    const pendingCall = harness.sendCommand(NOSCRUB);
+    const dependent = harness.sendCommand(NOOUT);
+    const booting = harness.boot(99 % 12, { nonce: 7_777 });
+    harness.step({ type: "deposed" });
+    for (const callId of [inFlight, pendingCall, dependent, booting]) {
+      expect(harness.responseTo(callId)).toEqual({ type: "notController" });
     }
-    desk.pass(60_000);
-    desk.step({ type: "woken" });
-    desk.step({ type: "balanced", base: MAP, changes: undefined });
-    expect(desk.wanted("publish")).toHaveLength(1);
-    expect(desk.answerTo(desk.order(NOOUT))).toEqual({ type: "notController" });
-    expect(desk.answerTo(desk.ask(OPERATOR, { type: "askHealth" }))).toEqual({
+    harness.advance(60_000);
+    harness.step({ type: "timerFired" });
+    harness.step({ type: "balanced", base: MAP, changes: undefined });
+    expect(harness.effectsOf("publish")).toHaveLength(1);
+    expect(harness.responseTo(harness.sendCommand(NOOUT))).toEqual({ type: "notController" });
+    expect(harness.responseTo(harness.send(OPERATOR, { type: "queryHealth" }))).toEqual({
       type: "notController",
     });
   });
 
-  test("tells nobody of what it did not get published", () => {
-    const desk = new ControllerDesk();
-    desk.order(NOOUT);
-    desk.gather();
-    desk.step({ type: "deposed" });
-    expect(desk.events).toEqual([expect.stringContaining(" leads; health is ")]);
+  test("does not log changes that were not published", () => {
+    const harness = new ControllerHarness();
+    harness.sendCommand(NOOUT);
+    harness.endBatch();
+    harness.step({ type: "deposed" });
+    expect(harness.events).toEqual([expect.stringContaining(" elected; health is ")]);
   });
 
-  test("begins its next term with nothing", () => {
-    const desk = new ControllerDesk();
-    desk.order(NOOUT);
-    desk.gather();
-    desk.order(NOSCRUB);
-    desk.step({ type: "deposed" });
-    desk.elect();
-    expect(desk.settle()).toBe(0);
-    expect(desk.map.flags).toEqual(new Set());
-    expect(desk.answerTo(desk.order(NOOUT))).toBeUndefined();
-    desk.settle();
-    expect(desk.map.flags).toEqual(new Set(["noout"]));
+  test("starts its next term without the old pending changes", () => {
+    const harness = new ControllerHarness();
+    harness.sendCommand(NOOUT);
+    harness.endBatch();
+    harness.sendCommand(NOSCRUB);
+    harness.step({ type: "deposed" });
+    harness.elect();
+    expect(harness.publishAll()).toBe(0);
+    expect(harness.map.flags).toEqual(new Set());
+    expect(harness.responseTo(harness.sendCommand(NOOUT))).toBeUndefined();
+    harness.publishAll();
+    expect(harness.map.flags).toEqual(new Set(["noout"]));
   });
 
-  test("is not confused by what the term before had begun", () => {
-    const desk = new ControllerDesk();
-    desk.step({ type: "deposed" });
-    desk.elect();
-    desk.step({ type: "probed", osd: osdId(3), result: "refused" });
-    desk.step({ type: "balanced", base: EMPTY_MAP, changes: undefined });
-    desk.step({ type: "woken" });
-    expect(desk.settle()).toBe(0);
+  test("ignores late results from the previous term", () => {
+    const harness = new ControllerHarness();
+    harness.step({ type: "deposed" });
+    harness.elect();
+    harness.step({ type: "probed", osd: osdId(3), result: "refused" });
+    harness.step({ type: "balanced", base: EMPTY_MAP, changes: undefined });
+    harness.step({ type: "timerFired" });
+    expect(harness.publishAll()).toBe(0);
   });
 });
 
 describe("an election", () => {
-  test("of a new cluster begins it with a root and a rule", () => {
-    const desk = new ControllerDesk({ elected: { map: EMPTY_MAP, oldest: epoch(0) } });
-    expect(desk.settle()).toBe(1);
-    expect(desk.events).toEqual([expect.stringContaining(" leads;"), "begin the cluster"]);
-    expect(desk.map.crush.rules).toHaveLength(1);
+  test("creates the initial map in a new cluster", () => {
+    const harness = new ControllerHarness({ elected: { map: EMPTY_MAP, oldest: epoch(0) } });
+    expect(harness.publishAll()).toBe(1);
+    expect(harness.events).toEqual([
+      expect.stringContaining(" elected;"),
+      "created the initial OSD map",
+    ]);
+    expect(harness.map.crush.rules).toHaveLength(1);
   });
 
-  test("of any other changes nothing", () => {
-    const desk = new ControllerDesk();
-    expect(desk.settle()).toBe(0);
+  test("publishes nothing in an existing cluster", () => {
+    const harness = new ControllerHarness();
+    expect(harness.publishAll()).toBe(0);
   });
 
-  test("cannot come twice", () => {
-    const desk = new ControllerDesk();
-    expect(() => desk.elect()).toThrow("a term ends before the next begins");
+  test("is an error while a term is active", () => {
+    const harness = new ControllerHarness();
+    expect(() => harness.elect()).toThrow("an elected event must not arrive while already leading");
   });
 });
 
-describe("a request that is repeated", () => {
-  test("while it is in flight, or in the draft, waits with the first and is done once", () => {
-    const desk = new ControllerDesk();
-    const first = desk.down(3);
-    const inDraft = desk.order({ type: "osdDown", osds: [osdId(3)] }, "r1");
-    desk.gather();
-    const inFlight = desk.order({ type: "osdDown", osds: [osdId(3)] }, "r1");
-    expect([inDraft, inFlight].map((call) => desk.answerTo(call))).toEqual([undefined, undefined]);
-    desk.confirm();
-    expect(desk.answerTo(first)).toMatchObject(done(2));
-    for (const call of [inDraft, inFlight]) {
-      expect(desk.answerTo(call)).toEqual({ ...done(2), text: "was done before, in epoch 2" });
+describe("a retried request", () => {
+  test("waits with the original while it is pending or in flight, and is applied once", () => {
+    const harness = new ControllerHarness();
+    const first = harness.down(3);
+    const pendingCall = harness.sendCommand({ type: "osdDown", osds: [osdId(3)] }, "r1");
+    harness.endBatch();
+    const inFlight = harness.sendCommand({ type: "osdDown", osds: [osdId(3)] }, "r1");
+    expect([pendingCall, inFlight].map((callId) => harness.responseTo(callId))).toEqual([
+      undefined,
+      undefined,
+    ]);
+    harness.commit();
+    expect(harness.responseTo(first)).toMatchObject(commandDone(2));
+    for (const callId of [pendingCall, inFlight]) {
+      expect(harness.responseTo(callId)).toEqual({
+        ...commandDone(2),
+        text: "already applied in epoch 2",
+      });
     }
-    expect(desk.settle()).toBe(0);
+    expect(harness.publishAll()).toBe(0);
   });
 
-  test("later, or at a controller that has it from the history, is answered with its epoch", () => {
-    const desk = new ControllerDesk();
-    desk.order(NOOUT, "mine");
-    desk.settle();
-    desk.order(UNSET);
-    desk.settle();
-    expect(desk.answerTo(desk.order(NOOUT, "mine"))).toMatchObject(done(2));
-    const next = new ControllerDesk({
-      elected: { map: desk.map, requests: [{ ids: ["mine"], epoch: epoch(2) }] },
+  test("returns its original epoch, even from a new controller", () => {
+    const harness = new ControllerHarness();
+    harness.sendCommand(NOOUT, "mine");
+    harness.publishAll();
+    harness.sendCommand(UNSET);
+    harness.publishAll();
+    expect(harness.responseTo(harness.sendCommand(NOOUT, "mine"))).toMatchObject(commandDone(2));
+    const next = new ControllerHarness({
+      elected: { map: harness.map, requests: [{ ids: ["mine"], epoch: epoch(2) }] },
     });
-    expect(next.answerTo(next.order(NOOUT, "mine"))).toMatchObject(done(2));
-    expect([desk.map.flags.size, next.map.flags.size]).toEqual([0, 0]);
+    expect(next.responseTo(next.sendCommand(NOOUT, "mine"))).toMatchObject(commandDone(2));
+    expect([harness.map.flags.size, next.map.flags.size]).toEqual([0, 0]);
   });
 
-  test("after it was refused is judged anew", () => {
-    const desk = new ControllerDesk();
+  test("is evaluated again if the original was rejected", () => {
+    const harness = new ControllerHarness();
     const create = { type: "osdNew", uuid: "u", osd: osdId(3) } as const;
-    expect(desk.answerTo(desk.order(create, "mine"))).toMatchObject({ type: "refused" });
-    desk.order({ type: "flagSet", flags: ["noup"] }, "mine");
-    expect(desk.settle()).toBe(1);
+    expect(harness.responseTo(harness.sendCommand(create, "mine"))).toMatchObject({
+      type: "refused",
+    });
+    harness.sendCommand({ type: "flagSet", flags: ["noup"] }, "mine");
+    expect(harness.publishAll()).toBe(1);
   });
 });
 
-describe("what was just done can be undone", () => {
-  test("by its epoch, and only in the term that did it", () => {
-    const desk = new ControllerDesk();
-    desk.order(NOOUT);
-    desk.settle();
+describe("undo", () => {
+  test("works only for epochs of the current term", () => {
+    const harness = new ControllerHarness();
+    harness.sendCommand(NOOUT);
+    harness.publishAll();
     const undo = { type: "undo", epoch: epoch(2) } as const;
-    const call = desk.order(undo);
-    desk.settle();
-    expect(desk.answerTo(call)).toMatchObject({ ...done(3), text: "undo epoch 2" });
-    expect(desk.map.flags.size).toBe(0);
-    const next = new ControllerDesk({ elected: { map: desk.map } });
-    expect(next.answerTo(next.order(undo))).toMatchObject({ type: "refused", code: "NOT_FOUND" });
+    const callId = harness.sendCommand(undo);
+    harness.publishAll();
+    expect(harness.responseTo(callId)).toMatchObject({ ...commandDone(3), text: "undid epoch 2" });
+    expect(harness.map.flags.size).toBe(0);
+    const next = new ControllerHarness({ elected: { map: harness.map } });
+    expect(next.responseTo(next.sendCommand(undo))).toMatchObject({
+      type: "refused",
+      code: "NOT_FOUND",
+    });
   });
 });
 
-describe("settings", () => {
-  test("that change are in force from then on", () => {
-    const desk = new ControllerDesk();
-    desk.step({
+describe("changed settings", () => {
+  test("take effect immediately", () => {
+    const harness = new ControllerHarness();
+    harness.step({
       type: "settingsChanged",
       settings: { ...SETTINGS, absenceInterval: 1_000_000, downOutInterval: 5_000 },
     });
-    desk.down(3);
-    desk.settle();
-    desk.live(7_000);
-    expect(desk.events).toContain("mark osd.3 out: down for 5 s");
+    harness.down(3);
+    harness.publishAll();
+    harness.runFor(7_000);
+    expect(harness.events).toContain("osd.3 marked out: down for 5 s");
   });
 
-  test("that shorten the balancer's interval do not wait for the long one", () => {
-    const desk = new ControllerDesk({ settings: { balancerInterval: 86_400_000 } });
-    desk.everybodyReports();
-    desk.live(10_000);
-    expect(desk.wanted("balance")).toEqual([]);
-    desk.step({ type: "settingsChanged", settings: { ...SETTINGS, balancerInterval: 5_000 } });
-    desk.live(1_500);
-    expect(desk.wanted("balance")).toHaveLength(1);
+  test("shorten a balancer interval that is already running", () => {
+    const harness = new ControllerHarness({ settings: { balancerInterval: 86_400_000 } });
+    harness.reportAllStats();
+    harness.runFor(10_000);
+    expect(harness.effectsOf("balance")).toEqual([]);
+    harness.step({ type: "settingsChanged", settings: { ...SETTINGS, balancerInterval: 5_000 } });
+    harness.runFor(1_500);
+    expect(harness.effectsOf("balance")).toHaveLength(1);
   });
 
-  test("also between terms, and the wall clock too", () => {
-    const desk = new ControllerDesk();
-    desk.step({ type: "deposed" });
-    desk.step({ type: "settingsChanged", settings: { ...SETTINGS, balancer: "off" } });
-    desk.step({ type: "wallClock", offsetMs: 5_000_000 });
-    desk.elect();
-    desk.everybodyReports();
-    desk.order(NOOUT);
-    desk.live(120_000);
-    expect(desk.wanted("balance")).toEqual([]);
-    expect(desk.wanted("publish")[0]?.record.wallMs).toBe(6_000_000 + 50);
+  test("are kept between terms, as is the wall clock offset", () => {
+    const harness = new ControllerHarness();
+    harness.step({ type: "deposed" });
+    harness.step({ type: "settingsChanged", settings: { ...SETTINGS, balancer: "off" } });
+    harness.step({ type: "wallClock", offsetMs: 5_000_000 });
+    harness.elect();
+    harness.reportAllStats();
+    harness.sendCommand(NOOUT);
+    harness.runFor(120_000);
+    expect(harness.effectsOf("balance")).toEqual([]);
+    expect(harness.effectsOf("publish")[0]?.record.wallMs).toBe(6_000_000 + 50);
   });
 });
 
-describe("a plan of the balancer", () => {
+describe("a balancer plan", () => {
   const pg = { pool: poolId(1), seed: 0 };
   const row = placementOf(MAP).pgToRaw(pg).osds;
-  const from = osdId(present(row[0], "an OSD"));
-  const to = present(
+  const from = osdId(assertDefined(row[0], "an OSD"));
+  const to = assertDefined(
     [...MAP.osds.keys()].find((osd) => !row.includes(osd)),
     "another OSD",
   );
-  const changes: UpmapChanges = { set: [[pg, [{ from, to }]]], remove: [], removeWhole: [] };
+  const changes: UpmapChanges = { set: [[pg, [{ from, to }]]], remove: [], removeFull: [] };
 
-  function balancing(): ControllerDesk {
-    const desk = new ControllerDesk({ settings: { balancerInterval: 1_000 } });
-    desk.everybodyReports();
-    desk.live(3_000);
-    expect(desk.wanted("balance")).toEqual([
-      { type: "balance", map: MAP, misplacedRatioMax: 0.05 },
+  function balancing(): ControllerHarness {
+    const harness = new ControllerHarness({ settings: { balancerInterval: 1_000 } });
+    harness.reportAllStats();
+    harness.runFor(3_000);
+    expect(harness.effectsOf("balance")).toEqual([
+      { type: "balance", map: MAP, maxMisplacedRatio: 0.05 },
     ]);
-    return desk;
+    return harness;
   }
 
-  test("is put into the map, and then the next one is made", () => {
-    const desk = balancing();
-    desk.step({ type: "balanced", base: MAP, changes });
-    expect(desk.settle()).toBe(1);
-    expect(desk.wanted("publish").at(-1)?.record.causes).toEqual([
-      { author: "mon.1 balancer", what: "balance: 1 of 1 planned changes of upmaps" },
+  test("is applied, and the balancer runs again", () => {
+    const harness = balancing();
+    harness.step({ type: "balanced", base: MAP, changes });
+    expect(harness.publishAll()).toBe(1);
+    expect(harness.effectsOf("publish").at(-1)?.record.causes).toEqual([
+      { author: "mon.1 balancer", what: "balancer: updated upmaps of 1 PG" },
     ]);
-    desk.everybodyReports();
-    desk.live(3_000);
-    expect(desk.wanted("balance")).toHaveLength(2);
+    harness.reportAllStats();
+    harness.runFor(3_000);
+    expect(harness.effectsOf("balance")).toHaveLength(2);
   });
 
-  test("of a map that has changed where it counts is dropped", () => {
-    const desk = balancing();
-    desk.order({ type: "osdReweight", osd: from, weight: 0.5 });
-    desk.step({ type: "balanced", base: MAP, changes });
-    desk.settle();
-    expect(desk.map.pgUpmapItems.size).toBe(0);
+  test("is discarded if its inputs have changed", () => {
+    const harness = balancing();
+    harness.sendCommand({ type: "osdReweight", osd: from, weight: 0.5 });
+    harness.step({ type: "balanced", base: MAP, changes });
+    harness.publishAll();
+    expect(harness.map.pgUpmapItems.size).toBe(0);
   });
 
-  test("that comes to nothing lets the next one be made", () => {
-    const desk = balancing();
-    desk.step({ type: "balanced", base: desk.map, changes: undefined });
-    expect(desk.settle()).toBe(0);
-    desk.live(3_000);
-    expect(desk.wanted("balance")).toHaveLength(2);
+  test("that fails does not block the next one", () => {
+    const harness = balancing();
+    harness.step({ type: "balanced", base: harness.map, changes: undefined });
+    expect(harness.publishAll()).toBe(0);
+    harness.runFor(3_000);
+    expect(harness.effectsOf("balance")).toHaveLength(2);
   });
+});
+
+test("the initial map is valid and has one replicated rule", () => {
+  const { map, description } = createInitialMap(EMPTY_MAP);
+  expect(description).toBe("created the initial OSD map");
+  expect(validateMap(map)).toEqual([]);
+  expect(diffMaps(EMPTY_MAP, map)?.map.epoch).toBe(1);
+  expect(map.crush.rules).toHaveLength(1);
+});
+
+test("the initial rule places replicas on different hosts", () => {
+  const harness = new ControllerHarness({ elected: { map: EMPTY_MAP } });
+  harness.publishAll();
+  for (let osd = 0; osd < 3; osd++) {
+    const uuid = `33333333-0000-4000-8000-00000000000${osd}`;
+    harness.sendCommand({ type: "osdNew", uuid, osd: undefined });
+    harness.publishAll();
+    harness.boot(osd, { host: `host${osd}` });
+    harness.publishAll();
+  }
+  const pool = {
+    name: "rbd",
+    pgNum: 8,
+    size: 3,
+    minSize: 2,
+    rule: undefined,
+    application: "",
+    confirm: true,
+  };
+  harness.sendCommand({ type: "poolCreate", ...pool });
+  harness.publishAll();
+  for (let seed = 0; seed < 8; seed++) {
+    const { osds } = placementOf(harness.map).pgToUp({ pool: poolId(1), seed });
+    expect([...osds].sort()).toEqual([0, 1, 2]);
+  }
 });

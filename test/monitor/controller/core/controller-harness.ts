@@ -1,5 +1,5 @@
-/** A whole core: time passes as the test says, an epoch is published when the test says, and all that it wanted is kept. */
-import { assert, present } from "../../../../cluster/base/assert.ts";
+/** Drives the controller's state machine with a manual clock and manual publishing. */
+import { assert, assertDefined } from "../../../../cluster/base/assert.ts";
 import { type Epoch, epoch, osdId, type PeerName, peerName } from "../../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
@@ -10,16 +10,16 @@ import {
   createController,
   stepController,
 } from "../../../../monitor/controller/core/controller-core.ts";
-import type { ControllerSettings } from "../../../../monitor/controller/core/controller-settings.ts";
 import type {
   ControllerEffect,
   ControllerEvent,
+  ControllerSettings,
   ControllerState,
-  Term,
+  LeaderState,
 } from "../../../../monitor/controller/core/controller-state.ts";
-import { GATHER_MS } from "../../../../monitor/controller/core/drafting.ts";
-import { osdMapWorld } from "../../../cluster/map/osd-map-world.ts";
-import { DEFAULTS, TREE } from "../membership/membership-run.ts";
+import { BATCH_WINDOW_MS } from "../../../../monitor/controller/core/pending-map.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import { DEFAULTS, TREE } from "../membership/membership-harness.ts";
 import { osdStat, pgStat } from "../stats/stats-fixture.ts";
 
 export const SETTINGS: ControllerSettings = {
@@ -34,7 +34,7 @@ export const SETTINGS: ControllerSettings = {
 };
 
 /** Twelve OSDs that are up and in, and a pool. */
-export const MAP = osdMapWorld(TREE, { pools: [{ pgNum: 4 }] });
+export const MAP = buildOsdMap(TREE, { pools: [{ pgNum: 4 }] });
 export const OPERATOR = peerName("client.ops");
 
 type EffectOf<Type extends ControllerEffect["type"]> = Extract<
@@ -47,22 +47,22 @@ type MessageOf<Type extends ControllerMessage["type"]> = Extract<
 >;
 type Elected = Extract<ControllerEvent, { readonly type: "elected" }>;
 
-export interface DeskOptions {
+export interface HarnessOptions {
   readonly settings?: Partial<ControllerSettings>;
   readonly elected?: Partial<Elected>;
 }
 
-export class ControllerDesk {
+export class ControllerHarness {
   readonly state: ControllerState;
   nowMs = 1_000_000;
-  /** In the order in which they were given. */
-  readonly answers: { readonly call: number; readonly message: ControllerMessage }[] = [];
+  /** The controller's responses, in the order in which they were sent. */
+  readonly responses: { readonly callId: number; readonly message: ControllerMessage }[] = [];
   readonly effects: ControllerEffect[] = [];
   #lastCall = 0;
   #lastRequest = 0;
   #isInFlight = false;
 
-  constructor({ settings = {}, elected = {} }: DeskOptions = {}) {
+  constructor({ settings = {}, elected = {} }: HarnessOptions = {}) {
     this.state = createController({
       name: peerName("mon.1"),
       clusterId: "c1",
@@ -81,97 +81,100 @@ export class ControllerDesk {
     });
   }
 
-  get term(): Term {
-    return present(this.state.term, "a term");
+  get term(): LeaderState {
+    return assertDefined(this.state.leader, "a term");
   }
 
   get map(): OsdMap {
-    return this.term.drafting.published;
+    return this.term.pipeline.published;
   }
 
   step(event: ControllerEvent | { readonly type: "tick"; readonly lateMs: number }): void {
     if (event.type === "deposed") this.#isInFlight = false;
     for (const effect of stepController(this.state, event, this.nowMs)) {
       if (effect.type === "publish") {
-        assert(!this.#isInFlight, "one epoch is published at a time");
+        assert(!this.#isInFlight, "two epochs are in flight");
         this.#isInFlight = true;
       }
-      if (effect.type === "answer") {
-        assert(this.answerTo(effect.call) === undefined, `call ${effect.call} is answered once`);
-        this.answers.push({ call: effect.call, message: effect.message });
+      if (effect.type === "respond") {
+        assert(
+          this.responseTo(effect.callId) === undefined,
+          `call ${effect.callId} got two responses`,
+        );
+        this.responses.push({ callId: effect.callId, message: effect.message });
       } else this.effects.push(effect);
     }
   }
 
-  wanted<Type extends ControllerEffect["type"]>(type: Type): EffectOf<Type>[] {
+  effectsOf<Type extends ControllerEffect["type"]>(type: Type): EffectOf<Type>[] {
     return this.effects.filter((effect): effect is EffectOf<Type> => effect.type === type);
   }
 
   get events(): string[] {
-    return this.wanted("event").map(({ text }) => text);
+    return this.effectsOf("event").map(({ text }) => text);
   }
 
-  ask(from: PeerName | string, message: ControllerMessage): number {
+  send(from: PeerName | string, message: ControllerMessage): number {
     this.#lastCall += 1;
-    const call = this.#lastCall;
-    this.step({ type: "asked", from: from as PeerName, message, call });
-    return call;
+    const callId = this.#lastCall;
+    this.step({ type: "request", from: from as PeerName, message, callId });
+    return callId;
   }
 
-  order(command: Command, requestId?: string): number {
+  sendCommand(command: Command, requestId?: string): number {
     this.#lastRequest += 1;
     const id = requestId ?? `r${this.#lastRequest}`;
-    return this.ask(OPERATOR, { type: "command", requestId: id, author: "ops", command });
+    return this.send(OPERATOR, { type: "command", requestId: id, author: "ops", command });
   }
 
-  answerTo(call: number): ControllerMessage | undefined {
-    return this.answers.find((answer) => answer.call === call)?.message;
+  responseTo(callId: number): ControllerMessage | undefined {
+    return this.responses.find((response) => response.callId === callId)?.message;
   }
 
-  /** Ticks as they come. */
-  pass(ms: number): void {
+  /** Advances the clock, delivering ticks. */
+  advance(ms: number): void {
     for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
       this.nowMs = Math.min(this.nowMs + TICK_MS, endMs);
       this.step({ type: "tick", lateMs: 0 });
     }
   }
 
-  /** What comes together has come. */
-  gather(): void {
-    this.nowMs += GATHER_MS;
-    this.step({ type: "woken" });
+  /** Lets the batch window expire. */
+  endBatch(): void {
+    this.nowMs += BATCH_WINDOW_MS;
+    this.step({ type: "timerFired" });
   }
 
-  /** The epoch in flight is. */
-  confirm(): void {
-    assert(this.#isInFlight, "an epoch is in flight");
+  /** Commits the in-flight epoch. */
+  commit(): void {
+    assert(this.#isInFlight, "no epoch is in flight");
     this.#isInFlight = false;
     this.step({ type: "published" });
   }
 
-  /** Whatever is under way, in as many epochs as it takes; how many those were. */
-  settle(): number {
+  /** Publishes everything pending. Returns the number of epochs. */
+  publishAll(): number {
     for (let count = 0; ; count++) {
-      this.gather();
+      this.endBatch();
       if (!this.#isInFlight) return count;
-      this.confirm();
+      this.commit();
     }
   }
 
-  /** Time passes, and what comes of it is published. */
-  live(ms: number): void {
+  /** Advances the clock and publishes the resulting changes. */
+  runFor(ms: number): void {
     for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
-      this.pass(Math.min(500, endMs - this.nowMs));
-      this.settle();
+      this.advance(Math.min(500, endMs - this.nowMs));
+      this.publishAll();
     }
   }
 
-  /** The process registers first. */
+  /** Registers the OSD's session and sends a boot request. */
   boot(osd: number, given: Partial<MessageOf<"boot">> = {}, { registers = true } = {}): number {
-    const info = present(this.map.osds.get(osdId(osd)), `osd.${osd}`);
+    const info = assertDefined(this.map.osds.get(osdId(osd)), `osd.${osd}`);
     const registration = { nonce: given.nonce ?? 2_000 + osd };
-    if (registers) this.step({ type: "sessionSeen", osd: osdId(osd), registration });
-    return this.ask(`osd.${osd}`, {
+    if (registers) this.step({ type: "sessionChanged", osd: osdId(osd), registration });
+    return this.send(`osd.${osd}`, {
       type: "boot",
       osd: osdId(osd),
       uuid: info.uuid,
@@ -191,10 +194,10 @@ export class ControllerDesk {
     });
   }
 
-  /** As from a process that is up by the newest map, and whose PGs are all well. */
+  /** Sends a statistics report in which all of the OSD's PGs are clean. */
   stats(osd: number, given: Partial<MessageOf<"stats">> = {}): number {
     const { map } = this;
-    const { nonce } = present(map.osds.get(osdId(osd)), `osd.${osd}`);
+    const { nonce } = assertDefined(map.osds.get(osdId(osd)), `osd.${osd}`);
     const pgs = [...map.pools].flatMap(([pool, { pgNum }]) =>
       Array.from({ length: pgNum }, (_, seed) => ({ pool, seed }))
         .filter((pg) => placementOf(map).pgToActing(pg).primary === osd)
@@ -202,18 +205,18 @@ export class ControllerDesk {
     );
     const stat = osdStat({ totalBytes: 1_000, usedBytes: 10 });
     const message = { type: "stats", osd: osdId(osd), nonce, epoch: map.epoch, stat, pgs } as const;
-    return this.ask(`osd.${osd}`, { ...message, ...given });
+    return this.send(`osd.${osd}`, { ...message, ...given });
   }
 
-  everybodyReports(): void {
+  reportAllStats(): void {
     for (const [osd, { up }] of this.map.osds) if (up) this.stats(osd);
   }
 
   down(...osds: number[]): number {
-    return this.order({ type: "osdDown", osds: osds.map(osdId) });
+    return this.sendCommand({ type: "osdDown", osds: osds.map(osdId) });
   }
 }
 
-export function done(at: number): { type: "commandDone"; epoch: Epoch } {
+export function commandDone(at: number): { type: "commandDone"; epoch: Epoch } {
   return { type: "commandDone", epoch: epoch(at) };
 }

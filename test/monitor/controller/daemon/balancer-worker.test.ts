@@ -8,18 +8,18 @@ import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import { WorkerPool } from "../../../../cluster/runtime/worker-pool.ts";
 import {
   type BalanceTask,
-  balanceTask,
-  ROUND_CHANGES_MAX,
+  buildBalanceTask,
+  MAX_CHANGES_PER_RUN,
   work,
 } from "../../../../monitor/controller/daemon/balancer-worker.ts";
-import { osdMapWorld } from "../../../cluster/map/osd-map-world.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 
 const DIST = new URL("../../../../dist/", import.meta.url);
 const TREE = { racks: 3, hosts: 3, osds: 2 };
 
-/** With upmaps of both kinds, and OSDs that are away, out and lighter. */
+/** A map with both kinds of upmaps, and with a down, an out and a reweighted OSD. */
 function unevenMap(): OsdMap {
-  const map = osdMapWorld(TREE, {
+  const map = buildOsdMap(TREE, {
     pools: [
       { pgNum: 128, size: 3 },
       { pgNum: 32, size: 2, type: "erasure" },
@@ -34,30 +34,30 @@ function unevenMap(): OsdMap {
   };
 }
 
-test("a task has all that the balancer looks at", () => {
+test("a serialized balancer task gives the same plan as the full map", () => {
   const map = unevenMap();
   const plan = balanceUpmaps(placementMapOf(map), {
-    misplacedRatioMax: 1,
-    changesMax: ROUND_CHANGES_MAX,
+    maxMisplacedRatio: 1,
+    maxChanges: MAX_CHANGES_PER_RUN,
   });
   expect(plan.changes.set.length).toBeGreaterThan(10);
-  expect(work(balanceTask(map, 1))).toEqual(plan.changes);
+  expect(work(buildBalanceTask(map, 1))).toEqual(plan.changes);
 });
 
-test("the brake is handed on", () => {
+test("a balancer task includes the misplaced ratio limit", () => {
   const map = unevenMap();
-  const braked = work(balanceTask(map, 0.01)).set.length;
-  expect(braked).toBeLessThan(work(balanceTask(map, 1)).set.length);
+  const throttled = work(buildBalanceTask(map, 0.01)).set.length;
+  expect(throttled).toBeLessThan(work(buildBalanceTask(map, 1)).set.length);
 });
 
-test("another thread does the same", async () => {
+test("a worker thread computes the same plan", async () => {
   const pool = new WorkerPool<BalanceTask, UpmapChanges>({
     module: new URL("monitor/controller/daemon/balancer-worker.js", DIST),
     threadCount: 1,
-    waitingMax: 1,
+    maxQueuedTasks: 1,
     entry: new URL("cluster/runtime/worker-thread.js", DIST),
   });
-  const task = balanceTask(unevenMap(), 1);
+  const task = buildBalanceTask(unevenMap(), 1);
   expect(await pool.run(task)).toEqual(work(task));
   await pool.close();
 });

@@ -1,4 +1,4 @@
-/** Whole controllers and OSDs without data beside a toy server, in virtual time. */
+/** Runs real controllers and storeless OSDs against a fake coordinator, in virtual time. */
 import { type OsdId, osdId, type PeerName, peerName } from "../../../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../../../cluster/base/prng.ts";
 import { initCluster } from "../../../../cluster/coordination/cluster-node.ts";
@@ -12,17 +12,17 @@ import {
 } from "../../../../cluster/message/controller.ts";
 import { Messenger } from "../../../../cluster/net/messenger.ts";
 import type { StreamNetwork } from "../../../../cluster/net/stream.ts";
-import type { Received, TransportHandler } from "../../../../cluster/net/transport.ts";
+import type { InboundMessage, TransportHandler } from "../../../../cluster/net/transport.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
-import { SPOKEN } from "../../../../cluster/wire/handshake.ts";
+import { SUPPORTED_PROTOCOL } from "../../../../cluster/wire/handshake.ts";
 import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import { LeaderElection } from "../../../../cluster/zookeeper/recipe/leader-election.ts";
 import {
   Controller,
   type ControllerOptions,
 } from "../../../../monitor/controller/daemon/controller.ts";
-import { OsdMember, type OsdMemberOptions } from "../../../../osd/daemon/member.ts";
-import { ACL, KEY, MapWorld } from "../../../cluster/coordination/map-world.ts";
+import { OsdMembership, type OsdMembershipOptions } from "../../../../osd/daemon/membership.ts";
+import { ACL, KEY, MapFixture } from "../../../cluster/coordination/map-fixture.ts";
 import { ADDRESSES } from "../../../cluster/zookeeper/client/client-fixture.ts";
 import { lazyConnectivity } from "../../../support/lazy-connectivity.ts";
 import { uuidOf } from "../../../support/uuid-of.ts";
@@ -35,7 +35,7 @@ export interface RunningController {
 }
 
 export interface RunningOsd {
-  readonly member: OsdMember;
+  readonly member: OsdMembership;
   readonly client: ZooKeeperClient;
   readonly messenger: Messenger<ControllerMessage>;
   readonly failures: unknown[];
@@ -45,18 +45,18 @@ export function addressOf(name: PeerName): string {
   return `${name}:6800`;
 }
 
-export class ControllerWorld extends MapWorld {
+export class ControllerFixture extends MapFixture {
   readonly #prng = createPrng(11);
   readonly #networks = new Map<PeerName, StreamNetwork>();
   #count = 0;
 
-  static async open(): Promise<ControllerWorld> {
-    const world = new ControllerWorld(1, 10_000);
-    await world.start(...ADDRESSES);
-    const client = world.tree();
-    await world.until(initCluster(client, { id: "1", wallMs: 5, acl: ACL }));
-    await world.until(client.close());
-    return world;
+  static async open(): Promise<ControllerFixture> {
+    const fixture = new ControllerFixture(1, 10_000);
+    await fixture.start(...ADDRESSES);
+    const client = fixture.connect();
+    await fixture.until(initCluster(client, { id: "1", wallMs: 5, acl: ACL }));
+    await fixture.until(client.close());
+    return fixture;
   }
 
   host(name: PeerName): StreamNetwork {
@@ -73,7 +73,7 @@ export class ControllerWorld extends MapWorld {
       identity: {
         name,
         clusterKey: KEY,
-        ...SPOKEN,
+        ...SUPPORTED_PROTOCOL,
       },
       registry: controllerRegistry,
       network: this.host(name),
@@ -81,22 +81,22 @@ export class ControllerWorld extends MapWorld {
       log: this.log,
       prng: this.#prng,
       randomBytes: (size) => randomBytes(this.#prng, size),
-      handler: { receive: () => {}, answer: () => Promise.reject(), ...handler },
+      handler: { receive: () => {}, handleRequest: () => Promise.reject(), ...handler },
       fail: (error) => this.logged.push(`bug: ${String(error)}`),
     });
   }
 
-  /** Somebody who stands for election and answers what the test says. */
+  /** A fake controller that joins the election and responds with `respond`. */
   async candidate(
     name: PeerName,
-    answer: (received: Received<ControllerMessage>) => Promise<ControllerMessage>,
+    response: (received: InboundMessage<ControllerMessage>) => Promise<ControllerMessage>,
   ): Promise<{ election: LeaderElection; messenger: Messenger<ControllerMessage> }> {
     const messenger = this.messenger(name, {
-      answer: async (received) => ({ message: await answer(received) }),
+      handleRequest: async (received) => ({ message: await response(received) }),
     });
     await this.until(messenger.listen(addressOf(name)));
     const election = new LeaderElection({
-      client: this.tree(),
+      client: this.connect(),
       path: PATHS.controller,
       id: name,
       address: encode(controllerAddress, { name, address: addressOf(name) }),
@@ -106,22 +106,27 @@ export class ControllerWorld extends MapWorld {
     return { election, messenger };
   }
 
-  asker(name: PeerName = peerName("client.asker")): ControllerClient {
+  createClient(name: PeerName = peerName("client.asker")): ControllerClient {
     const transport = this.messenger(name);
     const { clock } = this;
-    return new ControllerClient({ client: this.tree(), transport, path: PATHS.controller, clock });
+    return new ControllerClient({
+      client: this.connect(),
+      transport,
+      path: PATHS.controller,
+      clock,
+    });
   }
 
-  async order(asker: ControllerClient, command: Command): Promise<ControllerMessage> {
+  async sendCommand(operator: ControllerClient, command: Command): Promise<ControllerMessage> {
     this.#count += 1;
     const requestId = `r${this.#count}`;
     const message = { type: "command", requestId, author: "ops", command } as const;
-    return await this.until(asker.request(message));
+    return await this.until(operator.request(message));
   }
 
   async run(name: PeerName, options: Partial<ControllerOptions> = {}): Promise<RunningController> {
     const failures: unknown[] = [];
-    const client = this.tree();
+    const client = this.connect();
     const messengers: Messenger<ControllerMessage>[] = [];
     const controller = new Controller({
       name,
@@ -139,7 +144,7 @@ export class ControllerWorld extends MapWorld {
         return messenger;
       },
       settings: SETTINGS,
-      balance: async () => ({ set: [], remove: [], removeWhole: [] }),
+      balance: async () => ({ set: [], remove: [], removeFull: [] }),
       fail: (error) => failures.push(error),
       ...options,
     });
@@ -147,21 +152,21 @@ export class ControllerWorld extends MapWorld {
     return { controller, client, failures };
   }
 
-  /** One that leads. */
+  /** Starts a controller and waits until it leads. */
   async leader(options: Partial<ControllerOptions> = {}): Promise<RunningController> {
     const running = await this.run(peerName("mon.1"), options);
     await this.untilTrue(() => running.controller.isLeading);
     return running;
   }
 
-  /** A process of an OSD that the map has already. */
-  async osd(id: number, options: Partial<OsdMemberOptions> = {}): Promise<RunningOsd> {
+  /** Starts an OSD that already exists in the map. */
+  async osd(id: number, options: Partial<OsdMembershipOptions> = {}): Promise<RunningOsd> {
     const osd: OsdId = osdId(id);
     const name = peerName(`osd.${id}`);
     const failures: unknown[] = [];
-    const client = this.tree();
+    const client = this.connect();
     const messengers: Messenger<ControllerMessage>[] = [];
-    const member = new OsdMember({
+    const member = new OsdMembership({
       osd,
       uuid: uuidOf(id),
       nonce: 100 + id,
@@ -182,7 +187,7 @@ export class ControllerWorld extends MapWorld {
         return messenger;
       },
       connectivity: lazyConnectivity(() => messengers[0]),
-      sharing: () => new Set(),
+      pgPeers: () => new Set(),
       onMap: () => {},
       fail: (error) => failures.push(error),
       ...options,
@@ -192,10 +197,10 @@ export class ControllerWorld extends MapWorld {
     return { member, client, messenger, failures };
   }
 
-  /** Known to the map, and down. */
-  async enrol(asker: ControllerClient, ...ids: number[]): Promise<void> {
+  /** Creates OSD IDs in the map. */
+  async createOsds(operator: ControllerClient, ...ids: number[]): Promise<void> {
     for (const id of ids) {
-      await this.order(asker, { type: "osdNew", uuid: uuidOf(id), osd: osdId(id) });
+      await this.sendCommand(operator, { type: "osdNew", uuid: uuidOf(id), osd: osdId(id) });
     }
   }
 }

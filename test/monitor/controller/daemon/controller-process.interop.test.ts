@@ -1,22 +1,23 @@
 /**
- * Controllers and OSDs without data as processes, on Kelp's monitors and on Apache ZooKeeper: no word of it may differ. How
- * long things take is measured by bench/cluster/controller.ts.
+ * Runs controller and storeless OSD processes against Kelp's monitors and against Apache ZooKeeper.
+ * Behavior must be identical. bench/cluster/controller.ts measures the timing.
  */
+
 import { randomUUID } from "node:crypto";
 import { afterEach, expect, test } from "vitest";
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
 import type { ControllerMessage } from "../../../../cluster/message/controller.ts";
 import { eachServer } from "../../../interop/zookeeper/each-server.ts";
-import { TestCluster } from "../../cluster/cluster.ts";
+import { TestCluster } from "../../../support/cluster/test-cluster.ts";
 
 const CHANGES = 100;
 const WORKERS = 5;
 const TEST_MS = 120_000;
-/** Longer than a busy machine takes to elect another leader of the coordinator. */
-const LASTING_SESSION_MS = 30_000;
+/** Longer than a coordinator election on a busy machine. */
+const LONG_SESSION_MS = 30_000;
 
 eachServer({ name: "a cluster", size: 3, tools: [] }, (ensemble) => {
   let cluster: TestCluster | undefined;
@@ -27,66 +28,76 @@ eachServer({ name: "a cluster", size: 3, tools: [] }, (ensemble) => {
     osds = 0,
     sessionTimeoutMs = undefined as number | undefined,
   } = {}): Promise<TestCluster> {
-    const lasting = sessionTimeoutMs === undefined ? {} : { sessionTimeoutMs };
-    const started = await TestCluster.start(ensemble().addresses, lasting);
+    const started = await TestCluster.start({
+      coordinator: ensemble().connectString,
+      sessionTimeoutMs,
+    });
     cluster = started;
     for (const name of controllers) await started.addController(name);
-    await Promise.all(Array.from({ length: osds }, (_, host) => started.addOsd(`h${host}`)));
+    await Promise.all(Array.from({ length: osds }, (_, host) => started.addStubOsd(`h${host}`)));
     return started;
   }
 
   const upCount = ({ osds }: OsdMap): number => [...osds.values()].filter(({ up }) => up).length;
 
-  test("boots OSDs, marks one that is killed down and then out, and in again when it comes back", {
+  test("marks a killed OSD down and then out", {
     timeout: TEST_MS,
   }, async () => {
-    const made = await start({ osds: 4 });
-    await made.set("down-out-interval", "2s");
-    await made.until((map) => upCount(map) === 4 && [...map.shares.values()].every(isIn));
-    const victim = present(made.osds[0], "an OSD");
-    await victim.end("SIGKILL");
-    const down = await made.until((map) => upCount(map) === 3);
-    const [gone] = [...down.osds].find(([, { up }]) => !up) ?? [];
-    const osd = present(gone, "the one that is down");
-    const out = await made.until((map) => map.shares.get(osd)?.weight === 0);
+    const testCluster = await start({ osds: 3 });
+    const victim = await testCluster.addStubOsd("h3");
+    await testCluster.set("controller", "down-out-interval", "2s");
+    await testCluster.until(
+      "four OSDs are up and in",
+      (map) => upCount(map) === 4 && [...map.reweights.values()].every(isIn),
+    );
+    await victim.kill("SIGKILL");
+    const down = await testCluster.until("three OSDs are up", (map) => upCount(map) === 3);
+    const [downOsd] = [...down.osds].find(([, { up }]) => !up) ?? [];
+    const osd = assertDefined(downOsd, "the down OSD");
+    const out = await testCluster.until(
+      "the OSD is out",
+      (map) => map.reweights.get(osd)?.weight === 0,
+    );
     expect(out.osds.get(osd)?.weightBeforeOut).toBe(0x10000);
     expect(upCount(out)).toBe(3);
-    const causes = (await made.history()).flatMap((record) => record.causes);
-    const why = present(
-      causes.find(({ what }) => what.startsWith(`mark osd.${osd} down`)),
-      "why it is down",
+    const causes = (await testCluster.history()).flatMap((record) => record.causes);
+    const cause = assertDefined(
+      causes.find(({ what }) => what.startsWith(`osd.${osd} marked down`)),
+      "the cause of the mark-down",
     );
-    expect(why.what).toMatch(/session|refuses|silent/);
+    expect(cause.what).toMatch(/no session|connection refused|no heartbeat/);
   });
 
-  test("does every change once, whichever controller is killed while they are asked for", {
+  test("applies every command exactly once when the controller is killed", {
     timeout: TEST_MS,
   }, async () => {
-    const made = await start({ controllers: ["a", "b"] });
-    await made.until(({ epoch }) => epoch >= 1);
-    await made.give({ type: "osdNew", uuid: randomUUID(), osd: osdId(0) });
-    const answers = new Map<string, ControllerMessage>();
+    const testCluster = await start({ controllers: ["a", "b"] });
+    await testCluster.until("a map exists", ({ epoch }) => epoch >= 1);
+    await testCluster.sendCommand({ type: "osdNew", uuid: randomUUID(), osd: osdId(0) });
+    const responses = new Map<string, ControllerMessage>();
     const half = signal();
     const kill = signal();
-    const ask = async (worker: number): Promise<void> => {
+    const sendCommands = async (worker: number): Promise<void> => {
       for (let index = worker; index < CHANGES; index += WORKERS) {
-        // The second half is asked for while the controller is killed.
+        // The second half is sent while the controller is being killed.
         if (index === worker + CHANGES / 2) await kill.given;
         const request = `${randomUUID()} ${index}`;
-        answers.set(request, await made.give(changeOf(index), request));
-        if (answers.size === CHANGES / 2) half.give();
+        responses.set(request, await testCluster.sendCommand(changeOf(index), request));
+        if (responses.size === CHANGES / 2) half.give();
       }
     };
-    const asking = Promise.all(Array.from({ length: WORKERS }, (_, worker) => ask(worker)));
+    const requesting = Promise.all(
+      Array.from({ length: WORKERS }, (_, worker) => sendCommands(worker)),
+    );
     await half.given;
-    const leader = await made.leader();
+    const leader = await testCluster.activeController();
     kill.give();
-    await leader.end("SIGKILL");
-    expect(answers.size).toBeLessThan(CHANGES);
-    await asking;
-    expect(answers.size).toBe(CHANGES);
+    await leader.kill("SIGKILL");
+    expect(responses.size).toBeLessThan(CHANGES);
+    await requesting;
+    expect(responses.size).toBe(CHANGES);
 
-    const records = await made.history();
+    const records = await testCluster.history();
     expect(records.map(({ epoch }) => epoch)).toEqual(records.map((_, index) => index + 1));
     const epochOf = new Map<string, number>();
     for (const { epoch, requests: ids } of records) {
@@ -95,52 +106,55 @@ eachServer({ name: "a cluster", size: 3, tools: [] }, (ensemble) => {
         epochOf.set(id, epoch);
       }
     }
-    for (const [request, answer] of answers) {
-      expect(answer.type).toBe("commandDone");
-      if (answer.type !== "commandDone") continue;
+    for (const [request, response] of responses) {
+      expect(response.type).toBe("commandDone");
+      if (response.type !== "commandDone") continue;
       const done = epochOf.get(request);
-      // A flag that was set already needs no epoch; a pool that is made does.
-      if (done !== undefined || isPool(request)) expect(done).toBe(answer.epoch);
+      // Setting a flag that is already set needs no epoch; creating a pool always does.
+      if (done !== undefined || isPool(request)) expect(done).toBe(response.epoch);
     }
-    const { poolSettings } = await made.until(({ epoch }) => epoch === records.length);
+    const { poolSettings } = await testCluster.until(
+      "the last epoch arrives",
+      ({ epoch }) => epoch === records.length,
+    );
     expect(poolSettings.size).toBe(CHANGES / 2);
     expect(new Set(records.map(({ controller }) => controller)).size).toBe(2);
   });
 
-  test("goes on publishing while the coordinator's leader is killed", {
+  test("keeps publishing when the coordinator's leader is killed", {
     timeout: TEST_MS,
   }, async () => {
-    const made = await start({ osds: 3, sessionTimeoutMs: LASTING_SESSION_MS });
-    await made.until((map) => upCount(map) === 3);
+    const testCluster = await start({ osds: 3, sessionTimeoutMs: LONG_SESSION_MS });
+    await testCluster.until("three OSDs are up", (map) => upCount(map) === 3);
     let number = 0;
     let isOver = false;
     const publishing = (async () => {
       while (!isOver) {
         number += 1;
-        const answer = await made.give(flagOf(number));
-        expect(answer.type).toBe("commandDone");
+        const response = await testCluster.sendCommand(flagOf(number));
+        expect(response.type).toBe("commandDone");
       }
     })();
-    await made.until(({ epoch }) => epoch > 12);
+    await testCluster.until("epochs are being published", ({ epoch }) => epoch > 12);
     const leader = await ensemble().leader();
     await leader.kill();
-    const { epoch: at } = present(made.map, "a map");
-    await made.until(({ epoch }) => epoch > at + 10);
+    const { epoch: at } = testCluster.map;
+    await testCluster.until("ten more epochs are published", ({ epoch }) => epoch > at + 10);
     isOver = true;
     await publishing;
     leader.start();
     await leader.untilServing();
-    const records = await made.history();
+    const records = await testCluster.history();
     expect(records.map(({ epoch }) => epoch)).toEqual(records.map((_, index) => index + 1));
-    // Nobody went down for it: OSDs answered each other all the time.
-    expect(upCount(present(made.map, "a map"))).toBe(3);
+    // No OSD was marked down, since heartbeats continued.
+    expect(upCount(testCluster.map)).toBe(3);
     expect(
       records.flatMap(({ causes }) => causes).filter(({ what }) => / down/.test(what)),
     ).toEqual([]);
   });
 });
 
-/** By the number at its end. */
+/** Request IDs end with the command's index. */
 function isPool(request: string): boolean {
   return Number(request.split(" ")[1]) % 2 === 0;
 }
@@ -149,7 +163,7 @@ function isIn({ weight }: { readonly weight: number }): boolean {
   return weight > 0;
 }
 
-/** Every second one makes a pool, which nobody can make twice. */
+/** Every other command creates a pool, which would fail if it were applied twice. */
 function changeOf(index: number): Command {
   if (index % 2 === 1) return flagOf(index);
   return {

@@ -1,20 +1,31 @@
 import { describe, expect, test } from "vitest";
-import { osdId } from "../../../../cluster/base/ids.ts";
-import { EMPTY_CRUSH } from "../../../../cluster/map/empty-map.ts";
-import { setDeviceClass, unlinkItem } from "../../../../crush/map/builder.ts";
+import { epoch, osdId } from "../../../../cluster/base/ids.ts";
+import type { OsdInfo } from "../../../../cluster/map/osd-info.ts";
+import { EMPTY_CRUSH, type OsdMap } from "../../../../cluster/map/osd-map.ts";
+import { linkItem, setDeviceClass, unlinkItem } from "../../../../crush/map/builder.ts";
 import { bucketOf, type CrushMap } from "../../../../crush/map/types.ts";
-import { problemOf } from "../../../../crush/map/validate.ts";
-import { parentsOf } from "../../../../monitor/controller/edit/crush-ancestry.ts";
+import { findProblem } from "../../../../crush/map/validate.ts";
 import {
-  type Home,
-  isPlaced,
-  settle,
-  weightOf,
+  hostOf,
+  makeDownSubtreeTest,
+  parentsOf,
+} from "../../../../monitor/controller/edit/crush-ancestry.ts";
+import {
+  crushWeightForSize,
+  hasLocation,
+  type OsdLocation,
+  placeOsd,
 } from "../../../../monitor/controller/edit/crush-location.ts";
-import { osdMapWorld } from "../../../cluster/map/osd-map-world.ts";
+import {
+  changesState,
+  downFields,
+  withOsds,
+  withReweights,
+} from "../../../../monitor/controller/edit/osd-edits.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 
 const TIB = 2 ** 40;
-const HOME: Home = {
+const LOCATION: OsdLocation = {
   osd: osdId(0),
   host: "h1",
   deviceClass: "",
@@ -22,80 +33,80 @@ const HOME: Home = {
   isHostNew: false,
 };
 
-function settled(crush: CrushMap, home: Partial<Home> = {}): CrushMap {
-  const result = settle(crush, { ...HOME, ...home });
+function place(crush: CrushMap, location: Partial<OsdLocation> = {}): CrushMap {
+  const result = placeOsd(crush, { ...LOCATION, ...location });
   if (result.type === "placed") return result.crush;
-  throw new Error(result.why);
+  throw new Error(result.reason);
 }
 
-/** Names from the item up to its root. */
+/** The names from the item up to its root. */
 function pathOf(crush: CrushMap, item: number): string[] {
   const [parent] = parentsOf(crush, item);
   const name = crush.itemNames.get(item) ?? "";
   return parent === undefined ? [name] : [name, ...pathOf(crush, parent)];
 }
 
-const world = osdMapWorld({ racks: 1, hosts: 2, osds: 1 }).crush;
+const CRUSH = buildOsdMap({ racks: 1, hosts: 2, osds: 1 }).crush;
 
-describe("in an empty map", () => {
-  const crush = settled(EMPTY_CRUSH, { deviceClass: "ssd", bytes: TIB / 2 });
+describe("placing an OSD in an empty CRUSH map", () => {
+  const crush = place(EMPTY_CRUSH, { deviceClass: "ssd", bytes: TIB / 2 });
 
-  test("root, host and OSD are made, of Ceph's types", () => {
+  test("creates the root and the host, with Ceph's types", () => {
     expect(pathOf(crush, 0)).toEqual(["osd.0", "h1", "default"]);
     const types = [...crush.typeNames.values()];
     expect([types[0], types[1], types[3], types[11]]).toEqual(["osd", "host", "rack", "root"]);
-    expect(problemOf(crush)).toBe(undefined);
+    expect(findProblem(crush)).toBe(undefined);
   });
 
-  test("class and weight are the OSD's", () => {
+  test("sets its class and weight", () => {
     expect(crush.classNames.get(crush.itemClasses.get(0) ?? -1)).toBe("ssd");
     expect(bucketOf(crush, parentsOf(crush, 0)[0] ?? 0)?.weight).toBe(0x8000);
   });
 
-  test("the next of the host comes beside it", () => {
-    const both = settled(crush, { osd: osdId(1) });
+  test("reuses the host bucket for a second OSD", () => {
+    const both = place(crush, { osd: osdId(1) });
     expect(pathOf(both, 1)).toEqual(["osd.1", "h1", "default"]);
     expect(bucketOf(both, parentsOf(both, 0)[0] ?? 0)?.items).toEqual([0, 1]);
   });
 });
 
-describe("in a map that has it", () => {
-  test("it stays, and the map is the same", () => {
-    expect(settled(world)).toBe(world);
+describe("an OSD that is already in the CRUSH map", () => {
+  test("leaves the map unchanged", () => {
+    expect(place(CRUSH)).toBe(CRUSH);
   });
-  test("it goes to another host that is there, which stays where it is", () => {
-    const moved = settled(world, { host: "host1", isHostNew: true });
+  test("moves to an existing host without moving the host", () => {
+    const moved = place(CRUSH, { host: "host1", isHostNew: true });
     expect(pathOf(moved, 0)).toEqual(["osd.0", "host1", "rack0", "default"]);
   });
-  test("it stays if that is where it is", () => {
-    expect(settled(world, { host: "host0", isHostNew: true })).toBe(world);
+  test("stays if it is already under its new host", () => {
+    expect(place(CRUSH, { host: "host0", isHostNew: true })).toBe(CRUSH);
   });
-  test("it goes to a new host below the root, with its weight", () => {
-    const moved = settled(world, { isHostNew: true, bytes: 5 * TIB });
+  test("moves to a new host under the root and keeps its weight", () => {
+    const moved = place(CRUSH, { isHostNew: true, bytes: 5 * TIB });
     expect(pathOf(moved, 0)).toEqual(["osd.0", "h1", "default"]);
     expect(bucketOf(moved, parentsOf(moved, 0)[0] ?? 0)?.weight).toBe(0x10000);
   });
-  test("it gets a class if it has none, and keeps the one that it has", () => {
-    const ssd = settled(world, { deviceClass: "ssd" });
+  test("gets the reported class only if it has none", () => {
+    const ssd = place(CRUSH, { deviceClass: "ssd" });
     expect(ssd.classNames.get(ssd.itemClasses.get(0) ?? -1)).toBe("ssd");
-    const hdd = setDeviceClass(world, { device: "osd.0", deviceClass: "hdd" });
-    expect(settled(hdd, { deviceClass: "ssd" })).toBe(hdd);
+    const hdd = setDeviceClass(CRUSH, { device: "osd.0", deviceClass: "hdd" });
+    expect(place(hdd, { deviceClass: "ssd" })).toBe(hdd);
   });
-  test("it is placed again if it stands in no bucket", () => {
-    const loose = unlinkItem(world, { item: "osd.0", parent: "host0" });
-    expect(isPlaced(loose, osdId(0))).toBe(false);
-    const placed = settled(loose, { host: "host1", bytes: 2 * TIB });
+  test("is placed again if it was unlinked", () => {
+    const loose = unlinkItem(CRUSH, { item: "osd.0", parent: "host0" });
+    expect(hasLocation(loose, osdId(0))).toBe(false);
+    const placed = place(loose, { host: "host1", bytes: 2 * TIB });
     expect(pathOf(placed, 0)).toEqual(["osd.0", "host1", "rack0", "default"]);
     expect(bucketOf(placed, parentsOf(placed, 0)[0] ?? 0)?.weight).toBe(3 * 0x10000);
   });
 });
 
-describe("it cannot be placed", () => {
-  const cases: readonly (readonly [string, CrushMap, Partial<Home>, RegExp])[] = [
-    ["where the name of the host is that of a rack", world, { host: "rack0" }, /is a rack/],
-    ["where the name of the host is that of an OSD", world, { host: "osd.1" }, /is a osd/],
+describe("placing an OSD fails", () => {
+  const cases: readonly (readonly [string, CrushMap, Partial<OsdLocation>, RegExp])[] = [
+    ["if the host name belongs to a rack", CRUSH, { host: "rack0" }, /has type rack/],
+    ["if the host name belongs to an OSD", CRUSH, { host: "osd.1" }, /has type osd/],
     [
-      "where there is no type of hosts",
+      "if the map has no host type",
       {
         ...EMPTY_CRUSH,
         typeNames: new Map([
@@ -107,18 +118,18 @@ describe("it cannot be placed", () => {
       /"host"/,
     ],
   ];
-  for (const [name, crush, home, why] of cases) {
+  for (const [name, crush, location, reason] of cases) {
     test(name, () => {
-      const given = { ...HOME, osd: osdId(5), ...home };
-      expect(settle(crush, given)).toMatchObject({
-        type: "impossible",
-        why: expect.stringMatching(why),
+      const given = { ...LOCATION, osd: osdId(5), ...location };
+      expect(placeOsd(crush, given)).toMatchObject({
+        type: "failed",
+        reason: expect.stringMatching(reason),
       });
     });
   }
 });
 
-describe("a weight is the size in TiB, with four digits", () => {
+describe("the CRUSH weight is the size in TiB with four decimals", () => {
   const cases: readonly (readonly [number, number])[] = [
     [TIB, 0x10000],
     [TIB / 2, 0x8000],
@@ -129,6 +140,120 @@ describe("a weight is the size in TiB, with four digits", () => {
     [Number.MAX_SAFE_INTEGER, 100 * 0x10000],
   ];
   for (const [bytes, weight] of cases) {
-    test(`${bytes} bytes weigh ${weight}`, () => expect(weightOf(bytes)).toBe(weight));
+    test(`${bytes} bytes give weight ${weight}`, () =>
+      expect(crushWeightForSize(bytes)).toBe(weight));
   }
+});
+
+describe("CRUSH ancestry", () => {
+  const TREE = { racks: 2, hosts: 2, osds: 2 };
+  const WITH_CLASSES = { ...TREE, classOf: () => "ssd" };
+
+  function mapWithDown(...down: number[]): OsdMap {
+    return buildOsdMap(TREE, { osd: (osd) => ({ up: !down.includes(osd) }) });
+  }
+
+  test("an OSD's host is its CRUSH host bucket", () => {
+    const map = buildOsdMap(TREE, { osd: () => ({ host: "liar" }) });
+    expect([0, 1, 2, 7].map((osd) => hostOf(map, osdId(osd)))).toEqual([
+      "host0",
+      "host0",
+      "host1",
+      "host3",
+    ]);
+  });
+
+  test("an OSD without a CRUSH location uses its reported host", () => {
+    const { crush, ...rest } = buildOsdMap(TREE);
+    const map = { ...rest, crush: unlinkItem(crush, { item: "osd.0", parent: "host0" }) };
+    expect(hostOf(map, osdId(0))).toBe("host0");
+    expect(parentsOf(map.crush, 0)).toEqual([]);
+    expect(hostOf(map, osdId(99))).toBe("");
+  });
+
+  test("shadow buckets are not parents", () => {
+    const { crush } = buildOsdMap(WITH_CLASSES);
+    expect(crush.classBuckets.size).toBeGreaterThan(0);
+    expect(parentsOf(crush, 0)).toHaveLength(1);
+  });
+
+  test("an item can have several parents", () => {
+    const crush = linkItem(buildOsdMap(TREE).crush, { item: "osd.0", parent: "host3" });
+    expect(parentsOf(crush, 0)).toHaveLength(2);
+  });
+
+  describe("down subtrees (host0: osd.0, osd.1; host1: osd.2, osd.3; both in rack0)", () => {
+    const cases: readonly (readonly [string, readonly number[], boolean])[] = [
+      ["host", [0, 1], true],
+      ["host", [0], false],
+      ["rack", [0, 1], false],
+      ["rack", [0, 1, 2], false],
+      ["rack", [0, 1, 2, 3], true],
+      ["root", [0, 1, 2, 3], false],
+      ["root", [0, 1, 2, 3, 4, 5, 6, 7], true],
+      ["row", [0, 1, 2, 3], false],
+      ["", [0, 1, 2, 3], false],
+    ];
+    for (const [limit, down, expected] of cases) {
+      test(`${down.join(", ")} down: osd.0 is ${expected ? "" : "not "}in a dead ${limit || "?"}`, () => {
+        const isDown = makeDownSubtreeTest(mapWithDown(...down), limit);
+        expect(isDown(osdId(0))).toBe(expected);
+        expect(isDown(osdId(0))).toBe(expected);
+      });
+    }
+
+    test("a down rack also meets the host limit", () => {
+      expect(makeDownSubtreeTest(mapWithDown(0, 1, 2, 3), "host")(osdId(0))).toBe(true);
+    });
+
+    test("a device that is not in the OSD map counts as down", () => {
+      const map = mapWithDown(0, 1);
+      const osds = new Map(map.osds);
+      osds.delete(osdId(1));
+      expect(makeDownSubtreeTest({ ...map, osds }, "host")(osdId(0))).toBe(true);
+    });
+  });
+});
+
+describe("OSD edits", () => {
+  const map = buildOsdMap({ racks: 1, hosts: 2, osds: 1 });
+
+  test("an empty change returns the same map", () => {
+    expect(withOsds(map, [])).toBe(map);
+    expect(withOsds(map, [[osdId(0), { up: true }]])).toBe(map);
+  });
+
+  test("changes only the given OSDs", () => {
+    const edited = withOsds(map, [[osdId(0), downFields(map)]]);
+    expect(edited.osds.get(osdId(0))).toMatchObject({ up: false, downAt: 2, nonce: 1000 });
+    expect(edited.osds.get(osdId(1))).toBe(map.osds.get(osdId(1)));
+    expect(map.osds.get(osdId(0))?.up).toBe(true);
+  });
+
+  test("setting a reweight keeps the primary affinity", () => {
+    const { reweights } = withReweights(map, [[osdId(0), 7]]);
+    expect(reweights.get(osdId(0))).toEqual({ weight: 7, primaryAffinity: 0x10000 });
+  });
+
+  describe("changesState", () => {
+    const cases: readonly (readonly [string, Partial<OsdInfo>, boolean])[] = [
+      ["is false without a change", {}, false],
+      ["is false for up_thru and fullness", { upThru: epoch(2), fullness: "full" }, false],
+      ["is true if the OSD goes down", { up: false }, true],
+      ["is true if the nonce changes", { nonce: 5 }, true],
+    ];
+    for (const [name, change, expected] of cases) {
+      test(name, () => {
+        const pending = withOsds(map, [[osdId(0), change]]);
+        expect(changesState({ base: map, pending }, osdId(0))).toBe(expected);
+      });
+    }
+
+    test("is true for a new OSD only once it is up", () => {
+      const base = { ...map, osds: new Map() };
+      expect(changesState({ base, pending: map }, osdId(0))).toBe(true);
+      const created = withOsds(map, [[osdId(0), { up: false, nonce: 0 }]]);
+      expect(changesState({ base, pending: created }, osdId(0))).toBe(false);
+    });
+  });
 });

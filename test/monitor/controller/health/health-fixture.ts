@@ -1,4 +1,4 @@
-/** What health is computed from, for clusters in which all is well but for what a test says. */
+/** Builds health input for a cluster that is healthy except for the given overrides. */
 import { epoch } from "../../../../cluster/base/ids.ts";
 import type { PgId } from "../../../../cluster/map/pg-id.ts";
 import type { OsdStat } from "../../../../cluster/message/osd-report.ts";
@@ -7,63 +7,70 @@ import { healthChecks } from "../../../../monitor/controller/health/health.ts";
 import type { HealthCode } from "../../../../monitor/controller/health/health-codes.ts";
 import type { HealthInput } from "../../../../monitor/controller/health/health-input.ts";
 import {
-  createOsdBoard,
-  followOsds,
-  takeOsdStat,
+  createOsdStats,
+  recordOsdStat,
+  syncOsdStats,
 } from "../../../../monitor/controller/stats/osd-stats.ts";
 import {
-  createPgBoard,
-  followPgs,
-  pgSummary,
-  takeStats,
-  tickPgs,
+  createPgStats,
+  recordPgStats,
+  summarizePgs,
+  syncPgStats,
+  tickPgStats,
 } from "../../../../monitor/controller/stats/pg-stats.ts";
 import { fullReports, type GivenStat, osdMap, osdStat, report } from "../stats/stats-fixture.ts";
 
 /** Two racks of two hosts of two OSDs. */
-export const TREE = { racks: 2, hosts: 2, osds: 2 };
+const TREE = { racks: 2, hosts: 2, osds: 2 };
 export const MAP = osdMap({ tree: TREE, pools: { 1: { pgNum: 4 } } });
 
-export interface GivenHealth extends Partial<Omit<HealthInput, "pgs" | "pgBoard" | "osdBoard">> {
-  /** What a primary says of a PG; undefined to say nothing. */
+export interface GivenHealth extends Partial<Omit<HealthInput, "pgs" | "pgStats" | "osdStats">> {
+  /** Overrides a PG's report. Return undefined to leave the PG unreported. */
   readonly pgStat?: (of: PgId) => GivenStat | undefined;
-  /** What OSDs say of themselves. */
-  readonly osdStats?: Readonly<Record<number, Partial<OsdStat>>>;
-  /** OSDs that say nothing at all. */
+  /** Overrides the OSDs' statistics. */
+  readonly osdReports?: Readonly<Record<number, Partial<OsdStat>>>;
+  /** OSDs that send no reports. */
   readonly silent?: readonly number[];
 }
 
-/** All reports come at 0 with the map given; `nowMs` is that unless said otherwise. */
+/** All reports arrive at time 0, which is also the default for `nowMs`. */
 export function healthInput(given: GivenHealth = {}): HealthInput {
-  const { map = MAP, pgStat = () => ({}), osdStats = {}, silent = [], nowMs = 0, ...rest } = given;
-  const [pgBoard, osdBoard] = [createPgBoard(), createOsdBoard()];
-  followPgs(pgBoard, map, 0);
-  followOsds(osdBoard, map, 0);
+  const {
+    map = MAP,
+    pgStat = () => ({}),
+    osdReports = {},
+    silent = [],
+    nowMs = 0,
+    ...rest
+  } = given;
+  const [pgStats, osdStats] = [createPgStats(), createOsdStats()];
+  syncPgStats(pgStats, map, 0);
+  syncOsdStats(osdStats, map, 0);
   const pgs = new Map(fullReports(map, pgStat).map((one) => [one.osd, one.pgs]));
-  const speakers = [...map.osds].flatMap(([osd, { up }]) =>
+  const reporters = [...map.osds].flatMap(([osd, { up }]) =>
     up && !silent.includes(osd) ? [osd] : [],
   );
-  for (const osd of speakers) {
-    const stat = osdStat(osdStats[osd]);
+  for (const osd of reporters) {
+    const stat = osdStat(osdReports[osd]);
     const one = report(map, osd, { pgs: pgs.get(osd) ?? [], stat });
-    takeStats(pgBoard, map, one, 0);
-    takeOsdStat(osdBoard, map, one, 0);
+    recordPgStats(pgStats, map, one, 0);
+    recordOsdStat(osdStats, map, one, 0);
   }
-  for (const osd of speakers) takeStats(pgBoard, map, report(map, osd), nowMs);
-  tickPgs(pgBoard, { lateMs: 0 }, nowMs);
+  for (const osd of reporters) recordPgStats(pgStats, map, report(map, osd), nowMs);
+  tickPgStats(pgStats, { lateMs: 0 }, nowMs);
   return {
     map,
     nowMs,
     wallOffsetMs: 0,
-    pgBoard,
-    pgs: pgSummary(pgBoard, map),
-    osdBoard,
-    membership: { isInTrouble: false, flapping: [], unreachable: [], outBrake: [] },
+    pgStats,
+    pgs: summarizePgs(pgStats, map),
+    osdStats,
+    membership: { isCoordinatorSuspect: false, flapping: [], unreachable: [], blockedMarkOuts: [] },
     monitors: [],
-    advice: new Map(),
+    pgNumRecommendations: new Map(),
     jobAlerts: [],
     epochsKept: 1,
-    floor: epoch(1),
+    minRequiredEpoch: epoch(1),
     poolSizeDefault: 3,
     ...rest,
   };

@@ -1,11 +1,21 @@
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
-import { HEALTH_DETAILS_MAX } from "../../../../cluster/message/query.ts";
+import { NEW_OSD } from "../../../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
+import { MAX_HEALTH_DETAILS } from "../../../../cluster/message/query.ts";
+import {
+  findDownOsds,
+  findDownSubtrees,
+  formatLocation,
+  itemNameOf,
+  typeNameOf,
+} from "../../../../monitor/controller/health/health-osd.ts";
 import { osdMap, withDown, withOsd, withOut } from "../stats/stats-fixture.ts";
 import { checkOf, codesOf, MAP } from "./health-fixture.ts";
 
-describe("OSDs that are down", () => {
-  test("are counted, and shown where they stand", () => {
+describe("down OSDs", () => {
+  test("are counted and listed with their CRUSH locations", () => {
     expect(checkOf({ map: withDown(MAP, 0, 5) }, "OSD_DOWN")).toMatchObject({
       summary: "2 osds down",
       count: 2,
@@ -16,21 +26,21 @@ describe("OSDs that are down", () => {
     });
   });
 
-  test("and out are no trouble any more", () => {
+  test("raise no check once they are out", () => {
     expect(codesOf({ map: withOut(withDown(MAP, 0), 0) })).toEqual([]);
   });
 
-  test("of a cluster of many are not all shown", () => {
+  test("are listed only up to the detail limit", () => {
     const map = osdMap({ tree: { racks: 1, hosts: 10, osds: 10 } });
     const down = Array.from({ length: 70 }, (_, osd) => osd);
     const { details } = checkOf({ map: withDown(map, ...down) }, "OSD_DOWN") ?? { details: [] };
-    expect(details.length).toBe(HEALTH_DETAILS_MAX + 1);
+    expect(details.length).toBe(MAX_HEALTH_DETAILS + 1);
     expect(details.at(-1)).toBe("and 20 more");
   });
 });
 
-describe("what is down as a whole", () => {
-  test("is told by its highest bucket alone", () => {
+describe("down subtrees", () => {
+  test("are reported only at the highest level", () => {
     expect(codesOf({ map: withDown(MAP, 0, 1) })).toContain("OSD_HOST_DOWN");
     const rack = codesOf({ map: withDown(MAP, 0, 1, 2, 3) });
     expect(rack).toContain("OSD_RACK_DOWN");
@@ -73,48 +83,48 @@ describe("full OSDs", () => {
     ["nearfull", "OSD_NEARFULL", "near full", "HEALTH_WARN"],
     ["backfillfull", "OSD_BACKFILLFULL", "backfill full", "HEALTH_WARN"],
     ["full", "OSD_FULL", "full", "HEALTH_ERR"],
-  ] as const)("that are %s", (fullness, code, words, severity) => {
+  ] as const)("that are %s", (fullness, code, label, severity) => {
     const map = withOsd(withOsd(MAP, 0, { fullness }), 3, { fullness });
-    const osdStats = { 0: { totalBytes: 1000, usedBytes: 968 } };
-    expect(checkOf({ map, osdStats, silent: [3] }, code)).toMatchObject({
+    const osdReports = { 0: { totalBytes: 1000, usedBytes: 968 } };
+    expect(checkOf({ map, osdReports, silent: [3] }, code)).toMatchObject({
       severity,
-      summary: `2 ${fullness} osd(s)`,
-      details: [`osd.0 is ${words} at 96%`, `osd.3 is ${words}`],
+      summary: `2 ${fullness} osds`,
+      details: [`osd.0 is ${label} at 96%`, `osd.3 is ${label}`],
     });
   });
 
-  test("are told by their worst alone", () => {
+  test("raise only the most severe fullness check", () => {
     const codes = codesOf({ map: withOsd(MAP, 0, { fullness: "full" }) });
     expect(codes).not.toContain("OSD_NEARFULL");
   });
 
-  test("that are destroyed are not told of", () => {
+  test("are ignored once destroyed", () => {
     const map = withOsd(MAP, 0, { fullness: "full", destroyed: true, up: false });
     expect(codesOf({ map: withOut(map, 0) })).toEqual([]);
   });
 });
 
 describe("slow operations", () => {
-  test("of one OSD", () => {
-    const check = checkOf({ osdStats: { 2: { slowOps: 3, oldestSlowMs: 35_900 } } }, "SLOW_OPS");
+  test("on one OSD", () => {
+    const check = checkOf({ osdReports: { 2: { slowOps: 3, oldestSlowMs: 35_900 } } }, "SLOW_OPS");
     expect(check?.summary).toBe("3 slow ops, oldest one blocked for 35 sec, osd.2 has slow ops");
     expect(check?.details).toEqual(["osd.2: 3 slow ops, oldest 35 sec"]);
   });
 
-  test("of several", () => {
-    const osdStats = {
+  test("on several OSDs", () => {
+    const osdReports = {
       5: { slowOps: 1, oldestSlowMs: 2_000 },
       2: { slowOps: 3, oldestSlowMs: 1_000 },
     };
-    expect(checkOf({ osdStats }, "SLOW_OPS")?.summary).toBe(
+    expect(checkOf({ osdReports }, "SLOW_OPS")?.summary).toBe(
       "4 slow ops, oldest one blocked for 2 sec, daemons [osd.2,osd.5] have slow ops",
     );
   });
 
-  test("of one that has been silent since, or is down, are no news", () => {
-    const osdStats = { 2: { slowOps: 3 } };
-    expect(checkOf({ osdStats, map: withDown(MAP, 2) }, "SLOW_OPS")).toBeUndefined();
-    expect(checkOf({ osdStats, silent: [2], nowMs: 60_000 }, "SLOW_OPS")).toBeUndefined();
+  test("are ignored if the OSD is down or no longer reports", () => {
+    const osdReports = { 2: { slowOps: 3 } };
+    expect(checkOf({ osdReports, map: withDown(MAP, 2) }, "SLOW_OPS")).toBeUndefined();
+    expect(checkOf({ osdReports, silent: [2], nowMs: 60_000 }, "SLOW_OPS")).toBeUndefined();
   });
 });
 
@@ -134,15 +144,15 @@ test.each([
 
 test("flags are listed", () => {
   const map = { ...MAP, flags: new Set(["noout", "norebalance"] as const) };
-  expect(checkOf({ map }, "OSDMAP_FLAGS")?.summary).toBe("noout,norebalance flag(s) set");
+  expect(checkOf({ map }, "OSDMAP_FLAGS")?.summary).toBe("noout,norebalance flags set");
 });
 
-test("what membership knows is told with its reasons", () => {
+test("flapping OSDs and blocked mark-outs are reported", () => {
   const membership = {
-    isInTrouble: false,
+    isCoordinatorSuspect: false,
     flapping: [osdId(1), osdId(2)],
     unreachable: [],
-    outBrake: [{ osd: osdId(4), why: "too few would be left in" }],
+    blockedMarkOuts: [{ osd: osdId(4), reason: "too few would be left in" }],
   };
   expect(checkOf({ membership }, "OSD_FLAPPING")?.summary).toBe("2 osds flapping");
   expect(checkOf({ membership }, "OSD_OUT_BRAKE")?.details).toEqual([
@@ -151,15 +161,103 @@ test("what membership knows is told with its reasons", () => {
 });
 
 test("CLOCK_SKEW names the up OSDs whose clock was over a minute off when they reported", () => {
-  const osdStats = {
+  const osdReports = {
     1: { wallMs: -90_000 },
     2: { wallMs: 90_000 },
     3: { wallMs: 61_000 },
     4: { wallMs: 90_000 },
   };
-  const given = { osdStats, wallOffsetMs: 1_000, nowMs: 5_000, map: withDown(MAP, 4) };
+  const given = { osdReports, wallOffsetMs: 1_000, nowMs: 5_000, map: withDown(MAP, 4) };
   expect(checkOf(given, "CLOCK_SKEW")?.details).toEqual([
     "osd.1 is 91 s behind the controller",
     "osd.2 is 89 s ahead of the controller",
   ]);
+});
+
+describe("down OSDs in the CRUSH hierarchy", () => {
+  const TREE = { racks: 2, hosts: 2, osds: 2, classOf: () => "ssd" };
+  const MAP = osdMap({ tree: TREE });
+
+  function subtrees(map: OsdMap): string[] {
+    return findDownSubtrees(map, findDownOsds(map)).map(
+      ({ bucket, osds }) =>
+        `${typeNameOf(map.crush, bucket)} ${itemNameOf(map.crush, bucket)}: ${osds.join(" ")}`,
+    );
+  }
+
+  describe("down subtrees", () => {
+    test.each<[string, OsdMap, string[]]>([
+      ["nothing", MAP, []],
+      ["nothing while one OSD of a host is up", withDown(MAP, 0), []],
+      ["a host", withDown(MAP, 0, 1), ["host host0: 0 1"]],
+      ["two hosts of two racks", withDown(MAP, 0, 1, 4, 5), ["host host0: 0 1", "host host2: 4 5"]],
+      ["a rack instead of its hosts", withDown(MAP, 0, 1, 2, 3), ["rack rack0: 0 1 2 3"]],
+      [
+        "a rack and a host",
+        withDown(MAP, 0, 1, 2, 3, 6, 7),
+        ["rack rack0: 0 1 2 3", "host host3: 6 7"],
+      ],
+      ["the root", withDown(MAP, 0, 1, 2, 3, 4, 5, 6, 7), ["root default: 0 1 2 3 4 5 6 7"]],
+      [
+        "a host whose other OSD is out and down",
+        withOut(withDown(MAP, 0, 1), 1),
+        ["host host0: 0"],
+      ],
+      ["nothing where the other OSD is out and up", withOut(withDown(MAP, 0), 1), []],
+      ["nothing if all down OSDs are out", withOut(withDown(MAP, 0, 1), 0, 1), []],
+    ])("%s", (_, map, expected) => {
+      expect(subtrees(map)).toEqual(expected);
+    });
+
+    test("are exactly the all-down buckets whose parents have an up OSD", () => {
+      const all = Array.from({ length: 8 }, (_, osd) => osd);
+      fc.assert(
+        fc.property(fc.subarray(all), (down) => {
+          const isDown = (osds: readonly number[]): boolean =>
+            osds.every((osd) => down.includes(osd));
+          const [left, right] = [all.slice(0, 4), all.slice(4)];
+          const racks = [left, right].map((osds, at) => ({ name: `rack rack${at}`, osds }));
+          const hosts = [0, 1, 2, 3].map((at) => ({
+            name: `host host${at}`,
+            osds: all.slice(2 * at, 2 * at + 2),
+          }));
+          const expected = isDown(all)
+            ? ["root default"]
+            : [
+                ...racks.filter(({ osds }) => isDown(osds)),
+                ...hosts.filter(({ osds }, at) => isDown(osds) && !isDown(at < 2 ? left : right)),
+              ].map(({ name }) => name);
+          const found = subtrees(withDown(MAP, ...down)).map((line) => line.replace(/:.*/, ""));
+          expect(found.toSorted()).toEqual(expected.toSorted());
+        }),
+      );
+    });
+  });
+
+  test("destroyed and out OSDs do not count as down", () => {
+    const destroyed = withOsd(withDown(MAP, 3, 1, 2), 2, { destroyed: true });
+    expect(findDownOsds(withOut(destroyed, 3))).toEqual([1]);
+  });
+
+  describe("names", () => {
+    test("give the CRUSH location without shadow trees", () => {
+      expect(formatLocation(MAP.crush, 5)).toBe("root=default,rack=rack1,host=host2");
+      expect(formatLocation(MAP.crush, 99)).toBe("");
+    });
+
+    test("fall back to IDs", () => {
+      expect(itemNameOf(MAP.crush, 99)).toBe("osd.99");
+      expect(itemNameOf(MAP.crush, -99)).toBe("bucket -99");
+      expect(typeNameOf({ ...MAP.crush, typeNames: new Map() }, -1)).toMatch(/^type [123]$/);
+    });
+  });
+
+  test("an OSD without a CRUSH location is in no subtree", () => {
+    const osds = new Map([...MAP.osds, [osdId(50), { ...NEW_OSD, up: false }] as const]);
+    const reweights = new Map([
+      ...MAP.reweights,
+      [osdId(50), { weight: 1, primaryAffinity: 1 }] as const,
+    ]);
+    expect(subtrees({ ...MAP, osds, reweights })).toEqual([]);
+  });
 });

@@ -1,33 +1,50 @@
 import { describe, expect, test } from "vitest";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
-import type { PgStateName } from "../../../../cluster/map/pg-state.ts";
-import { healthOf } from "../../../../monitor/controller/health/health.ts";
+import { type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
+import {
+  type ClusterStatus,
+  MAX_HEALTH_DETAILS,
+  MAX_LISTED_PG_STATES,
+} from "../../../../cluster/message/query.ts";
+import { buildStatus } from "../../../../monitor/controller/core/operator-messages.ts";
+import { computeHealth } from "../../../../monitor/controller/health/health.ts";
 import {
   HEALTH_CODES,
   type HealthCode,
+  healthCheck,
 } from "../../../../monitor/controller/health/health-codes.ts";
 import { withMute } from "../../../../monitor/controller/health/mutes.ts";
-import type { PgAdvice } from "../../../../monitor/controller/stats/pg-advice.ts";
-import { withDown, withOsd, withPool } from "../stats/stats-fixture.ts";
+import type { PgNumRecommendation } from "../../../../monitor/controller/stats/pg-num-recommendation.ts";
+import { withDown, withOsd, withOut, withPool } from "../stats/stats-fixture.ts";
 import { checkOf, codesOf, type GivenHealth, healthInput, MAP } from "./health-fixture.ts";
 
-const said =
+const inState =
   (...states: readonly PgStateName[]): Required<GivenHealth>["pgStat"] =>
   () => ({ states });
-const advised = (given: Partial<PgAdvice>): Required<GivenHealth>["advice"] =>
+const advised = (
+  given: Partial<PgNumRecommendation>,
+): Required<GivenHealth>["pgNumRecommendations"] =>
   new Map([
-    [poolId(1), { pgNum: 64, target: 64, ratio: 0, isFarOff: true, isRootCrowded: true, ...given }],
+    [
+      poolId(1),
+      { pgNum: 64, target: 64, ratio: 0, exceedsThreshold: true, isRootOverTarget: true, ...given },
+    ],
   ]);
-const facts = { isInTrouble: false, flapping: [], unreachable: [], outBrake: [] };
+const MEMBERSHIP = {
+  isCoordinatorSuspect: false,
+  flapping: [],
+  unreachable: [],
+  blockedMarkOuts: [],
+};
 const monitors = [
   { name: "a", isInQuorum: true, isLeader: true },
   { name: "b", isInQuorum: false, isLeader: false },
 ];
 
-/** For each code, a cluster in which it is raised. */
+/** For each code, an input that raises it. */
 const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
   MON_DOWN: { monitors },
-  COORDINATOR_TROUBLE: { membership: { ...facts, isInTrouble: true } },
+  COORDINATOR_TROUBLE: { membership: { ...MEMBERSHIP, isCoordinatorSuspect: true } },
   OSD_DOWN: { map: withDown(MAP, 0) },
   OSD_HOST_DOWN: { map: withDown(MAP, 0, 1) },
   OSD_RACK_DOWN: { map: withDown(MAP, 0, 1, 2, 3) },
@@ -35,23 +52,25 @@ const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
   OSD_NEARFULL: { map: withOsd(MAP, 0, { fullness: "nearfull" }) },
   OSD_BACKFILLFULL: { map: withOsd(MAP, 0, { fullness: "backfillfull" }) },
   OSD_FULL: { map: withOsd(MAP, 0, { fullness: "full" }) },
-  OSD_FLAPPING: { membership: { ...facts, flapping: [osdId(1)] } },
+  OSD_FLAPPING: { membership: { ...MEMBERSHIP, flapping: [osdId(1)] } },
   OSD_UNREACHABLE: {
-    membership: { ...facts, unreachable: [{ osd: osdId(1), reason: "cannot reach osd.2" }] },
+    membership: { ...MEMBERSHIP, unreachable: [{ osd: osdId(1), reason: "cannot reach osd.2" }] },
   },
-  OSD_OUT_BRAKE: { membership: { ...facts, outBrake: [{ osd: osdId(1), why: "noout is set" }] } },
+  OSD_OUT_BRAKE: {
+    membership: { ...MEMBERSHIP, blockedMarkOuts: [{ osd: osdId(1), reason: "noout is set" }] },
+  },
   OSD_NO_STATS: { silent: [3], nowMs: 60_000 },
   OSD_SCRUB_ERRORS: { pgStat: () => ({ scrubErrors: 1 }) },
   OSDMAP_FLAGS: { map: { ...MAP, flags: new Set(["noout"]) } },
-  CLOCK_SKEW: { osdStats: { 2: { wallMs: 61_000 } } },
-  SLOW_OPS: { osdStats: { 2: { slowOps: 1 } } },
+  CLOCK_SKEW: { osdReports: { 2: { wallMs: 61_000 } } },
+  SLOW_OPS: { osdReports: { 2: { slowOps: 1 } } },
   TOO_FEW_OSDS: { poolSizeDefault: 9 },
   TOO_MANY_PGS: {
     map: withPool(MAP, 1, { pgNum: 2048, pgpNum: 2048, size: 1 }),
     pgStat: () => undefined,
   },
-  POOL_TOO_FEW_PGS: { advice: advised({ target: 256 }) },
-  POOL_TOO_MANY_PGS: { advice: advised({ target: 16 }) },
+  POOL_TOO_FEW_PGS: { pgNumRecommendations: advised({ target: 256 }) },
+  POOL_TOO_MANY_PGS: { pgNumRecommendations: advised({ target: 16 }) },
   POOL_FULL: { map: withPool(MAP, 1, { isQuotaFull: true }) },
   POOL_NEARFULL: { map: withPool(MAP, 1, { quotaObjects: 10 }), pgStat: () => ({ objects: 1 }) },
   POOL_NO_REDUNDANCY: { map: withPool(MAP, 1, { size: 1 }) },
@@ -59,12 +78,12 @@ const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
     map: withPool(MAP, 1, { application: "" }),
     pgStat: () => ({ objects: 1 }),
   },
-  PG_AVAILABILITY: { pgStat: said("down") },
-  PG_DEGRADED: { pgStat: said("active", "degraded") },
-  PG_UNDERSIZED: { pgStat: said("active", "undersized") },
-  PG_DAMAGED: { pgStat: said("active", "inconsistent") },
-  PG_RECOVERY_FULL: { pgStat: said("active", "recovery_toofull") },
-  PG_BACKFILL_FULL: { pgStat: said("active", "backfill_toofull") },
+  PG_AVAILABILITY: { pgStat: inState("down") },
+  PG_DEGRADED: { pgStat: inState("active", "degraded") },
+  PG_UNDERSIZED: { pgStat: inState("active", "undersized") },
+  PG_DAMAGED: { pgStat: inState("active", "inconsistent") },
+  PG_RECOVERY_FULL: { pgStat: inState("active", "recovery_toofull") },
+  PG_BACKFILL_FULL: { pgStat: inState("active", "backfill_toofull") },
   OBJECT_UNFOUND: { pgStat: () => ({ objects: 2, unfound: 1 }) },
   OBJECT_MISPLACED: { pgStat: () => ({ objects: 2, misplaced: 1 }) },
   GC_FAILED: { jobAlerts: [{ code: "GC_FAILED", count: 1, details: ["timeout"] }] },
@@ -73,9 +92,9 @@ const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
   EPOCH_HISTORY_LONG: { epochsKept: 10_001 },
 };
 
-test("nothing is wrong with a cluster in which all is well", () => {
+test("a healthy cluster raises no checks", () => {
   const input = healthInput();
-  expect(healthOf(input, [])).toEqual({ status: "HEALTH_OK", checks: [] });
+  expect(computeHealth(input, [])).toEqual({ status: "HEALTH_OK", checks: [] });
 });
 
 describe.each(Object.entries(RAISED) as [HealthCode, GivenHealth][])("%s", (code, given) => {
@@ -89,17 +108,17 @@ describe.each(Object.entries(RAISED) as [HealthCode, GivenHealth][])("%s", (code
   });
 
   test("can be muted", () => {
-    const { status, checks } = healthOf(healthInput(given), []);
+    const { status, checks } = computeHealth(healthInput(given), []);
     expect(status).not.toBe("HEALTH_OK");
     const mutes = checks.flatMap(
       (check) =>
         withMute([], { code: check.code, untilWallMs: undefined, isSticky: false }, checks) ?? [],
     );
-    expect(healthOf(healthInput(given), mutes).status).toBe("HEALTH_OK");
+    expect(computeHealth(healthInput(given), mutes).status).toBe("HEALTH_OK");
   });
 });
 
-test("checks come worst first, and then in the order of the table", () => {
+test("checks are ordered by severity, then by table order", () => {
   const map = withOsd(withDown({ ...MAP, flags: new Set(["noout"]) }, 1), 0, { fullness: "full" });
   expect(codesOf({ map, monitors })).toEqual([
     "OSD_FULL",
@@ -111,7 +130,7 @@ test("checks come worst first, and then in the order of the table", () => {
 });
 
 describe("monitors", () => {
-  test("that are down are named, beside those in the quorum", () => {
+  test("that are down are listed along with the quorum", () => {
     const check = checkOf(
       { monitors: [...monitors, { name: "c", isInQuorum: true, isLeader: false }] },
       "MON_DOWN",
@@ -120,29 +139,137 @@ describe("monitors", () => {
     expect(check?.details).toEqual(["mon.b is down (out of quorum)"]);
   });
 
-  test("of an ensemble that is whole, or is another's, raise nothing", () => {
+  test("raise nothing if all are in quorum or the coordinator is external", () => {
     expect(checkOf({ monitors: monitors.slice(0, 1) }, "MON_DOWN")).toBeUndefined();
     expect(checkOf({ monitors: [] }, "MON_DOWN")).toBeUndefined();
   });
 });
 
-describe("a long history", () => {
-  test("is one of more than 10,000 epochs", () => {
+describe("EPOCH_HISTORY_LONG", () => {
+  test("is raised above 10,000 epochs", () => {
     expect(codesOf({ epochsKept: 10_000 })).toEqual([]);
     expect(codesOf({ epochsKept: 10_001 })).toEqual(["EPOCH_HISTORY_LONG"]);
   });
 
   test.each([
-    [epoch(77), "a PG was clean last, or created, in epoch 77"],
-    [undefined, "nobody has told of 4 PGs since the controller was elected"],
-  ])("with the floor %s says why", (floor, why) => {
-    const pgStatOf = floor === undefined ? () => undefined : () => ({});
-    const given = { epochsKept: 20_000, floor, pgStat: pgStatOf };
-    expect(checkOf(given, "EPOCH_HISTORY_LONG")?.details).toEqual([why]);
+    [epoch(77), "a PG still needs epoch 77"],
+    [undefined, "4 PGs not reported since the controller was elected"],
+  ])("gives the reason when the oldest needed epoch is %s", (minRequiredEpoch, reason) => {
+    const pgStatOf = minRequiredEpoch === undefined ? () => undefined : () => ({});
+    const given = { epochsKept: 20_000, minRequiredEpoch, pgStat: pgStatOf };
+    expect(checkOf(given, "EPOCH_HISTORY_LONG")?.details).toEqual([reason]);
   });
 });
 
 test("the same input gives the same checks", () => {
   const input = healthInput({ map: withDown(MAP, 0, 1) });
-  expect(healthOf(input, [])).toEqual(healthOf(input, []));
+  expect(computeHealth(input, [])).toEqual(computeHealth(input, []));
+});
+
+const lines = (count: number): string[] => Array.from({ length: count }, (_, at) => `osd.${at}`);
+
+test.each([
+  [MAX_HEALTH_DETAILS, MAX_HEALTH_DETAILS, undefined],
+  [MAX_HEALTH_DETAILS + 1, MAX_HEALTH_DETAILS + 1, "and 1 more"],
+  [MAX_HEALTH_DETAILS + 30, MAX_HEALTH_DETAILS + 1, "and 30 more"],
+])("%i details are shown as %i lines", (count, shown, last) => {
+  const { details } = healthCheck("OSD_DOWN", { summary: "", count, details: lines(count) });
+  expect(details.length).toBe(shown);
+  expect(details.at(-1)).toBe(last ?? `osd.${count - 1}`);
+});
+
+test("omitted details are counted", () => {
+  const finding = { summary: "", count: 9, details: lines(3), detailCount: 9 };
+  expect(healthCheck("PG_DEGRADED", finding).details.at(-1)).toBe("and 6 more");
+});
+
+test("every explanation is a complete sentence", () => {
+  for (const { explanation } of Object.values(HEALTH_CODES))
+    expect(explanation).toMatch(/^[A-Z].*\.$/);
+});
+
+describe("the cluster status", () => {
+  function status(given: GivenHealth = {}): ClusterStatus {
+    const input = healthInput(given);
+    const health = computeHealth(input, []);
+    const controller = { name: "mon.a", electedMs: -5_000 };
+    return buildStatus({ ...input, clusterId: "c1", controller, health, progress: [] });
+  }
+
+  test("the status summarizes the cluster", () => {
+    const monitors = [{ name: "a", isInQuorum: true, isLeader: true }];
+    const pgStat = ({ seed }: { seed: number }) => ({
+      states: seed === 0 ? (["active", "degraded"] as const) : (["active", "clean"] as const),
+      objects: 10,
+      bytes: 100,
+      degraded: seed === 0 ? 4 : 0,
+      misplaced: 1,
+    });
+    const osdReports = { 0: { usedBytes: 7 }, 1: { usedBytes: 5 } };
+    const map = withOut(withDown(MAP, 7), 6);
+    const rates = {
+      readOps: 0,
+      writeOps: 0,
+      readBytes: 0,
+      writtenBytes: 0,
+      recoveredObjects: 0,
+      recoveredBytes: 0,
+    };
+    expect(status({ map, monitors, pgStat, osdReports })).toEqual({
+      clusterId: "c1",
+      epoch: 10,
+      health: expect.objectContaining({ status: "HEALTH_WARN" }),
+      monitors,
+      controller: { name: "mon.a", electedAgoMs: 5_000 },
+      osds: { count: 8, up: 7, in: 7, upChangedAgoMs: undefined, inChangedAgoMs: undefined },
+      poolCount: 1,
+      pgCount: 4,
+      pgStates: [
+        { state: pgState("active", "clean"), count: 3 },
+        { state: pgState("active", "degraded"), count: 1 },
+      ],
+      objects: 40,
+      copies: 120,
+      degraded: 4,
+      misplaced: 4,
+      unfound: 0,
+      storedBytes: 400,
+      usedBytes: 12,
+      totalBytes: 7_000,
+      rates,
+      progress: [],
+    });
+  });
+
+  describe("times in the status", () => {
+    test("are relative to now", () => {
+      const input = healthInput({ nowMs: 900 });
+      Object.assign(input.osdStats, { upChangedMs: 400, inChangedMs: 899.5 });
+      const { osds } = buildStatus({
+        ...input,
+        clusterId: "",
+        controller: { name: "", electedMs: 0 },
+        health: { status: "HEALTH_OK", checks: [] },
+        progress: [],
+      });
+      expect([osds.upChangedAgoMs, osds.inChangedAgoMs]).toEqual([500, 0]);
+    });
+  });
+
+  test("the status drops the rarest PG states if there are too many", () => {
+    const input = healthInput();
+    const states = new Map(
+      Array.from({ length: MAX_LISTED_PG_STATES + 9 }, (_, state) => [state, 1 + state]),
+    );
+    const { pgStates } = buildStatus({
+      ...input,
+      pgs: { ...input.pgs, states },
+      clusterId: "",
+      controller: { name: "", electedMs: 0 },
+      health: { status: "HEALTH_OK", checks: [] },
+      progress: [],
+    });
+    expect(pgStates.length).toBe(MAX_LISTED_PG_STATES);
+    expect(pgStates[0]?.count).toBe(MAX_LISTED_PG_STATES + 9);
+  });
 });

@@ -1,12 +1,17 @@
 /** osd.0 and osd.1 are on host0, osd.2 and osd.3 on host1, and so on. */
+import fc from "fast-check";
 import { expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
+import {
+  type CoverOptions,
+  coverLinks,
+} from "../../../../monitor/controller/membership/broken-links.ts";
 import { lengthenGrace } from "../../../../monitor/controller/membership/grace.ts";
-import { DEFAULTS, MembershipRun } from "./membership-run.ts";
+import { DEFAULTS, MembershipHarness } from "./membership-harness.ts";
 
 /** osd.0 has a grace period of 20 s. */
-function withLongGrace(): MembershipRun {
-  const run = new MembershipRun();
+function withLongGrace(): MembershipHarness {
+  const run = new MembershipHarness();
   for (const _ of [1, 2]) lengthenGrace(run.state.graces, osdId(0), DEFAULTS, run.nowMs);
   return run;
 }
@@ -17,44 +22,44 @@ test.each([
   ["reverse", "cannot reach osd.2, osd.4"],
 ] as const)("%s reports mark a running OSD down despite a lengthened grace", (kind, reason) => {
   const run = withLongGrace();
-  expect(run.breakLinks(kind, [2, 0], [4, 0])).toEqual([`mark osd.0 down: ${reason}`]);
-  expect(run.facts.unreachable).toEqual([{ osd: 0, reason }]);
+  expect(run.breakLinks(kind, [2, 0], [4, 0])).toEqual([`osd.0 marked down: ${reason}`]);
+  expect(run.health.unreachable).toEqual([{ osd: 0, reason }]);
 });
 
 test("an OSD that reports all its peers is marked down instead of them", () => {
-  expect(new MembershipRun().breakLinks("data", [0, 2], [0, 4], [0, 6])).toEqual([
-    "mark osd.0 down: cannot reach the data port of osd.2, osd.4, osd.6",
+  expect(new MembershipHarness().breakLinks("data", [0, 2], [0, 4], [0, 6])).toEqual([
+    "osd.0 marked down: cannot reach the data port of osd.2, osd.4, osd.6",
   ]);
 });
 
 test("only one side of a partition between OSDs is marked down", () => {
-  const run = new MembershipRun();
+  const run = new MembershipHarness();
   const links = [0, 2].flatMap((left) => [4, 6, 8].map((right) => [left, right] as const));
   run.breakLinks("silent", ...links, ...links.map(([left, right]) => [right, left] as const));
   expect(run.down).toEqual([0, 2]);
 });
 
 test("a report that is not repeated marks no OSD down", () => {
-  const run = new MembershipRun();
+  const run = new MembershipHarness();
   run.report(2, 0, { kind: "data", silentMs: 60_000 });
-  expect(run.passRunning(20, () => {})).toEqual([]);
+  expect(run.advanceWithStats(20, () => {})).toEqual([]);
 });
 
 test("a stalled OSD keeps its lengthened grace and gets time to reconnect", () => {
   const run = withLongGrace();
-  run.probe = () => "silent";
+  run.probe = () => "timeout";
   const sinceMs = run.nowMs - 5_000;
   const reportBy = (reporters: number[]) => () => {
     for (const reporter of reporters) run.report(reporter, 0, { silentMs: run.nowMs - sinceMs });
   };
-  run.passRunning(10, reportBy([2, 4]), [0]);
+  run.advanceWithStats(10, reportBy([2, 4]), [0]);
   run.alive(4, 0);
-  run.passRunning(3, reportBy([2]));
+  run.advanceWithStats(3, reportBy([2]));
   expect(run.down).toEqual([]);
 });
 
 test("nodown keeps an unreachable OSD up", () => {
-  const run = new MembershipRun();
+  const run = new MembershipHarness();
   run.setFlags("nodown");
   expect(run.breakLinks("data", [2, 0], [4, 0])).toEqual([]);
 });
@@ -62,9 +67,50 @@ test("nodown keeps an unreachable OSD up", () => {
 test.each([
   [0, 2],
   [2, 0],
-])("with a gateway beside osd.%i, a broken link costs osd.%i", (near, far) => {
-  const run = new MembershipRun();
+])("with a gateway on the host of osd.%i, a broken link marks osd.%i down", (near, far) => {
+  const run = new MembershipHarness();
   run.state.gateways = [{ host: run.info(near).host, address: "0.0.0.0:80" }];
   run.breakLinks("silent", [0, 2], [2, 0]);
   expect(run.down).toEqual([far]);
+});
+
+/** Links are written `from>to`. The tens digit of an OSD is its host. */
+function cover(text: string, options: Partial<CoverOptions> = {}): number[] {
+  const links = [...text.matchAll(/(\d+)>(\d+)/g)].map(([, from, to]) => ({
+    from: osdId(Number(from)),
+    to: osdId(Number(to)),
+  }));
+  return coverLinks(links, {
+    hostOf: (osd) => `h${Math.floor(osd / 10)}`,
+    affectedHosts: new Set(),
+    isResponsive: () => true,
+    isOnGatewayHost: () => false,
+    ...options,
+  }).sort((left, right) => left - right);
+}
+
+test.each([
+  ["the unreachable end of a single link", "10>20", [20]],
+  ["an OSD that all peers report", "20>10 30>10 11>10", [10]],
+  ["an OSD that reports all peers", "10>20 10>30 10>11", [10]],
+  ["the smaller of two hosts", "10>20 10>21 20>10 21>10", [10]],
+  ["one host rather than fewer OSDs on two", "10>20 10>21 11>22 12>22", [20, 21, 22]],
+  ["two broken OSDs", "10>30 10>40 10>50 20>30 20>40 20>50", [10, 20]],
+])("chooses %s", (_, links, expected) => {
+  expect(cover(links)).toEqual(expected);
+});
+
+test("prefers an OSD that the controller does not hear, and a host that is already affected", () => {
+  expect(cover("10>20", { isResponsive: (osd) => osd !== 10 })).toEqual([10]);
+  expect(cover("10>20", { affectedHosts: new Set(["h1"]) })).toEqual([10]);
+});
+
+test("covers every link", () => {
+  const link = fc.uniqueArray(fc.nat(35), { minLength: 2, maxLength: 2 });
+  fc.assert(
+    fc.property(fc.array(link), (links) => {
+      const chosen = cover(links.map((ends) => ends.join(">")).join(" "));
+      return links.every((ends) => ends.some((osd) => chosen.includes(osd)));
+    }),
+  );
 });

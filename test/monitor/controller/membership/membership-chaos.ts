@@ -1,9 +1,9 @@
 /**
- * Random runs of a whole cluster's OSDs in front of one controller: processes that die and start, networks that are cut,
- * sessions that go with them or with the coordinator, reports that are true or false, boots of the wrong store, a
- * controller that is stopped. What is so stands here and is compared with what the controller makes of what it is told.
+ * Random fault injection against the controller's failure detection: crashes, partitions, lost
+ * sessions, false reports, foreign stores and controller stalls. This model tracks the ground truth
+ * and checks the controller's decisions against it.
  */
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { epoch, type OsdId, osdId } from "../../../../cluster/base/ids.ts";
 import {
   createPrng,
@@ -13,27 +13,27 @@ import {
   randomPick,
 } from "../../../../cluster/base/prng.ts";
 import type { MapFlag, OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { bootRequested } from "../../../../monitor/controller/membership/boot.ts";
-import { REPORT_LASTS_MS } from "../../../../monitor/controller/membership/failure-reports.ts";
+import { handleBootRequest } from "../../../../monitor/controller/membership/boot.ts";
+import { REPORT_EXPIRY_MS } from "../../../../monitor/controller/membership/failure-reports.ts";
 import {
-  aliveReported,
-  dueEdits,
-  failureReported,
-  probed,
-  probesDue,
-  registrationsListed,
-  sessionSeen,
-  timeMissed,
+  decideDownsAndOuts,
+  handleAlive,
+  handleFailure,
+  handleProbeResult,
+  recordStall,
+  setRegistrations,
+  startProbes,
+  updateSession,
 } from "../../../../monitor/controller/membership/membership.ts";
 import {
   createMembership,
   type Membership,
 } from "../../../../monitor/controller/membership/membership-state.ts";
-import { stoppingAnnounced } from "../../../../monitor/controller/membership/osd-facts.ts";
+import { handleStopping } from "../../../../monitor/controller/membership/osd-requests.ts";
 import type { ProbeResult } from "../../../../monitor/controller/membership/probes.ts";
-import { osdMapWorld, published } from "../../../cluster/map/osd-map-world.ts";
-import { hostOf } from "../../../cluster/map/world.ts";
-import { DEFAULTS } from "./membership-run.ts";
+import { buildOsdMap, published } from "../../../cluster/map/osd-map-fixture.ts";
+import { hostOf } from "../../../cluster/map/placement-fixture.ts";
+import { DEFAULTS } from "./membership-harness.ts";
 
 const STEP_MS = 500;
 const SESSION_MS = 4_000;
@@ -41,43 +41,43 @@ const GRACE_MS = 5_000;
 /** A link counts as broken once one OSD has reported it for this long without retracting. */
 const BROKEN_LINK_MS = 2_000;
 
-/** An OSD as it is. */
+/** The true state of an OSD process. */
 interface Process {
   readonly id: OsdId;
   isRunning: boolean;
   isCut: boolean;
   nonce: number;
-  /** Since when its session, and its peers, hear nothing of it. */
+  /** When the OSD became unreachable. */
   quietSinceMs: number | undefined;
   registered: number | undefined;
-  /** It has been up under its nonce. */
+  /** Whether the map has shown the OSD up with its current nonce. */
   wasUp: boolean;
 }
 
-interface Word {
+interface ModelReport {
   readonly targetUpFrom: number;
   readonly reporterUpFrom: number;
   readonly isFalse: boolean;
-  readonly firstSaidMs: number;
-  readonly saidMs: number;
+  readonly firstReportedMs: number;
+  readonly lastReportedMs: number;
 }
 
 export class MembershipChaos {
-  /** What went wrong, each a sentence. */
+  /** The invariant violations found so far. */
   readonly problems: string[] = [];
   map: OsdMap;
   readonly processes: Process[];
   readonly #tree: { racks: number; hosts: number; osds: number };
   readonly #prng: Prng;
   readonly #state: Membership;
-  readonly #words = new Map<OsdId, Map<OsdId, Word>>();
+  readonly #reports = new Map<OsdId, Map<OsdId, ModelReport>>();
   readonly #lastProbe = new Map<OsdId, ProbeResult>();
   readonly #lostMs = new Map<OsdId, number>();
-  /** Whose session went with the coordinator's, and those of many others. */
+  /** OSDs that lost their sessions in a coordinator failure. */
   readonly #burst = new Set<OsdId>();
-  #draft: OsdMap;
+  #pending: OsdMap;
   #nowMs = 1_000_000;
-  #missedMs = 0;
+  #stalledMs = 0;
   #coordinatorBackMs = 0;
   #nextNonce = 5_000;
 
@@ -85,62 +85,63 @@ export class MembershipChaos {
     this.#prng = createPrng(seed);
     const hosts = randomBetween(this.#prng, 1, 3);
     this.#tree = { racks: randomBetween(this.#prng, 1, 2), hosts, osds: 2 };
-    this.map = osdMapWorld(this.#tree);
-    this.#draft = this.map;
+    this.map = buildOsdMap(this.#tree);
+    this.#pending = this.map;
     this.#state = createMembership(DEFAULTS);
     this.processes = [...this.map.osds].map(([id, { nonce }]) => {
       const running = { isRunning: true, isCut: false, wasUp: true, quietSinceMs: undefined };
       return { id, nonce, registered: nonce, ...running };
     });
     const all = this.processes.map(({ id, nonce }) => [id, { nonce }] as const);
-    registrationsListed(this.#state, new Map(all));
+    setRegistrations(this.#state, new Map(all));
   }
 
-  /** Faults for so many steps. */
-  storm(steps: number): void {
+  /** Runs `steps` steps with random faults. */
+  injectFaults(steps: number): void {
     for (let step = 0; step < steps; step += 1) {
-      this.#fault();
+      this.#injectFault();
       this.#step(randomChance(this.#prng, 0.8));
     }
   }
 
-  /** Faults end: the coordinator is back, networks heal, flags go, lies are taken back; who is dead stays dead. */
-  calm(): void {
+  /** Ends all faults. Dead OSDs stay dead. */
+  heal(): void {
     this.#setFlags();
     this.#coordinatorBackMs = this.#nowMs;
     for (const process of this.processes) process.isCut = false;
-    for (const [osd, words] of this.#words) {
-      for (const [reporter, word] of words) words.set(reporter, { ...word, isFalse: false });
-      this.#words.set(osd, words);
+    for (const [osd, peerReports] of this.#reports) {
+      for (const [reporter, peerReport] of peerReports)
+        peerReports.set(reporter, { ...peerReport, isFalse: false });
+      this.#reports.set(osd, peerReports);
     }
   }
 
-  /** What is not yet as it should be. */
-  get unsettled(): string[] {
+  /** The OSDs whose state in the map does not match the truth. */
+  get mismatchedOsds(): string[] {
     return this.processes.flatMap(({ id, isRunning, nonce }) => {
-      const info = present(this.map.osds.get(id), `osd.${id}`);
+      const info = assertDefined(this.map.osds.get(id), `osd.${id}`);
       const isRight = isRunning ? info.up && info.nonce === nonce : !info.up;
       return isRight ? [] : [`osd.${id} is ${isRunning ? "running" : "dead"}, up: ${info.up}`];
     });
   }
 
-  /** Steps until all is settled, for so long at most. */
-  settle(ms: number): void {
+  /** Runs until the map has converged, for at most `ms`. */
+  runUntilConverged(ms: number): void {
     for (const endMs = this.#nowMs + ms; this.#nowMs < endMs; ) {
       this.#step(true);
-      if (this.unsettled.length === 0) return;
+      if (this.mismatchedOsds.length === 0) return;
     }
   }
 
-  /** Steps after which all must still be settled. */
-  rest(ms: number): void {
+  /** Runs for `ms` and checks that the map is still converged. */
+  checkStaysConverged(ms: number): void {
     const before = this.map.epoch;
     for (const endMs = this.#nowMs + ms; this.#nowMs < endMs; ) this.#step(true);
-    if (this.unsettled.length === 0) return;
-    this.problems.push(`after epoch ${before} it came apart: ${this.unsettled.join(", ")}`);
+    if (this.mismatchedOsds.length === 0) return;
+    this.problems.push(`the map diverged after epoch ${before}: ${this.mismatchedOsds.join(", ")}`);
   }
 
-  #fault(): void {
+  #injectFault(): void {
     const prng = this.#prng;
     const process = randomPick(prng, this.processes);
     if (randomChance(prng, 0.04)) this.#stop(process);
@@ -151,8 +152,8 @@ export class MembershipChaos {
     if (randomChance(prng, 0.01)) {
       const lateMs = randomBetween(prng, 200, 30_000);
       this.#nowMs += lateMs;
-      this.#missedMs += lateMs;
-      timeMissed(this.#state, lateMs);
+      this.#stalledMs += lateMs;
+      recordStall(this.#state, lateMs);
     }
     if (randomChance(prng, 0.01)) {
       this.#setFlags(randomPick(prng, ["noup", "nodown", "noout", "noin"] as const));
@@ -163,24 +164,24 @@ export class MembershipChaos {
 
   #step(isPublishing: boolean): void {
     this.#nowMs += STEP_MS;
-    for (const process of this.processes) this.#live(process);
-    for (const osd of probesDue(this.#state, this.map, this.#nowMs)) this.#probe(osd);
-    if (randomChance(this.#prng, 0.5)) this.#boots();
+    for (const process of this.processes) this.#updateProcess(process);
+    for (const osd of startProbes(this.#state, this.map, this.#nowMs)) this.#probe(osd);
+    if (randomChance(this.#prng, 0.5)) this.#sendBootRequests();
     this.#decide();
-    if (randomChance(this.#prng, 0.5)) this.#boots();
+    if (randomChance(this.#prng, 0.5)) this.#sendBootRequests();
     if (isPublishing) this.#publish();
   }
 
-  /** Sessions and reports, as they follow from what is so. */
-  #live(process: Process): void {
+  /** Updates an OSD's session and failure reports from the ground truth. */
+  #updateProcess(process: Process): void {
     const { id, isRunning, isCut, nonce } = process;
     const isQuiet = !isRunning || isCut;
     process.quietSinceMs = isQuiet ? (process.quietSinceMs ?? this.#nowMs) : undefined;
     const quietMs = this.#nowMs - (process.quietSinceMs ?? this.#nowMs);
     if (quietMs >= SESSION_MS && process.registered !== undefined)
       this.#register(process, undefined);
-    const isCoordinatorThere = this.#nowMs >= this.#coordinatorBackMs;
-    if (!isQuiet && isCoordinatorThere && process.registered !== nonce) {
+    const isCoordinatorUp = this.#nowMs >= this.#coordinatorBackMs;
+    if (!isQuiet && isCoordinatorUp && process.registered !== nonce) {
       this.#register(process, nonce);
     }
     if (isQuiet) return;
@@ -188,29 +189,30 @@ export class MembershipChaos {
       if (peer.id === id) continue;
       const peerQuietMs = this.#nowMs - (peer.quietSinceMs ?? this.#nowMs);
       const isRefused = !peer.isRunning && !peer.isCut;
-      const word = this.#words.get(peer.id)?.get(id);
+      const peerReport = this.#reports.get(peer.id)?.get(id);
       if (isRefused || peerQuietMs >= GRACE_MS) this.#report(id, peer.id, false);
-      else if (word !== undefined && !word.isFalse) this.#takeBack(id, peer.id);
-      else if (word !== undefined && randomChance(this.#prng, 0.1)) this.#takeBack(id, peer.id);
+      else if (peerReport !== undefined && !peerReport.isFalse) this.#cancelReport(id, peer.id);
+      else if (peerReport !== undefined && randomChance(this.#prng, 0.1))
+        this.#cancelReport(id, peer.id);
     }
   }
 
   #register(process: Process, nonce: number | undefined): void {
     process.registered = nonce;
-    sessionSeen(this.#state, process.id, nonce === undefined ? undefined : { nonce });
+    updateSession(this.#state, process.id, nonce === undefined ? undefined : { nonce });
     const info = this.map.osds.get(process.id);
     if (nonce !== undefined) this.#burst.delete(process.id);
     if (info?.up === true && info.nonce === nonce) this.#lostMs.delete(process.id);
-    else if (!this.#lostMs.has(process.id)) this.#lostMs.set(process.id, this.#ownMs);
+    else if (!this.#lostMs.has(process.id)) this.#lostMs.set(process.id, this.#adjustedMs);
   }
 
-  /** All sessions end; they are made anew when it is back. */
+  /** Expires all sessions. OSDs register again when the coordinator is back. */
   #loseCoordinator(): void {
     this.#coordinatorBackMs = this.#nowMs + randomBetween(this.#prng, 1_000, 200_000);
     const up = [...this.map.osds].filter(([, info]) => info.up);
-    const losers = up.filter(([id, { nonce }]) => this.processes[id]?.registered === nonce);
-    if (losers.length >= 3 && losers.length > up.length / 4) {
-      for (const [id] of losers) this.#burst.add(id);
+    const registeredOsds = up.filter(([id, { nonce }]) => this.processes[id]?.registered === nonce);
+    if (registeredOsds.length >= 3 && registeredOsds.length > up.length / 4) {
+      for (const [id] of registeredOsds) this.#burst.add(id);
     }
     for (const process of this.processes) {
       if (process.registered !== undefined) this.#register(process, undefined);
@@ -222,9 +224,9 @@ export class MembershipChaos {
     process.isRunning = false;
     if (process.isCut || randomChance(this.#prng, 0.5)) return;
     const message = { osd: process.id, nonce: process.nonce };
-    const drafting = { base: this.map, draft: this.#draft };
-    const result = stoppingAnnounced(this.#state, drafting, message);
-    if (result.type === "edit") this.#draft = result.map;
+    const view = { base: this.map, pending: this.#pending };
+    const result = handleStopping(this.#state, view, message);
+    if (result.type === "edit") this.#pending = result.map;
   }
 
   #start(process: Process): void {
@@ -235,46 +237,46 @@ export class MembershipChaos {
   }
 
   #report(reporter: OsdId, osd: OsdId, isFalse: boolean): void {
-    const target = present(this.map.osds.get(osd), `osd.${osd}`);
-    const process = present(this.processes[osd], `osd.${osd}`);
+    const target = assertDefined(this.map.osds.get(osd), `osd.${osd}`);
+    const process = assertDefined(this.processes[osd], `osd.${osd}`);
     const isRefused = !process.isRunning && !process.isCut;
     const quietMs = this.#nowMs - (process.quietSinceMs ?? this.#nowMs);
-    const said = isFalse
+    const symptom = isFalse
       ? { kind: "silent" as const, silentMs: randomBetween(this.#prng, 0, 30_000) }
       : { kind: isRefused ? ("refused" as const) : ("silent" as const), silentMs: quietMs };
-    const message = { reporter, osd, upFrom: target.upFrom, ...said };
-    if (failureReported(this.#state, this.map, message, this.#nowMs) !== undefined) return;
-    const reporterUpFrom = present(this.map.osds.get(reporter), `osd.${reporter}`).upFrom;
-    const words = this.#words.get(osd) ?? new Map<OsdId, Word>();
-    const previous = words.get(reporter);
+    const message = { reporter, osd, upFrom: target.upFrom, ...symptom };
+    if (handleFailure(this.#state, this.map, message, this.#nowMs) !== undefined) return;
+    const reporterUpFrom = assertDefined(this.map.osds.get(reporter), `osd.${reporter}`).upFrom;
+    const peerReports = this.#reports.get(osd) ?? new Map<OsdId, ModelReport>();
+    const previous = peerReports.get(reporter);
     const isRepeated =
       previous?.targetUpFrom === target.upFrom && previous.reporterUpFrom === reporterUpFrom;
-    words.set(reporter, {
-      firstSaidMs: isRepeated ? previous.firstSaidMs : this.#ownMs,
+    peerReports.set(reporter, {
+      firstReportedMs: isRepeated ? previous.firstReportedMs : this.#adjustedMs,
       targetUpFrom: target.upFrom,
       reporterUpFrom,
       isFalse,
-      saidMs: this.#ownMs,
+      lastReportedMs: this.#adjustedMs,
     });
-    this.#words.set(osd, words);
+    this.#reports.set(osd, peerReports);
   }
 
-  #takeBack(reporter: OsdId, osd: OsdId): void {
-    const { upFrom } = present(this.map.osds.get(osd), `osd.${osd}`);
-    aliveReported(this.#state, this.map, { reporter, osd, upFrom }, this.#nowMs);
-    this.#words.get(osd)?.delete(reporter);
+  #cancelReport(reporter: OsdId, osd: OsdId): void {
+    const { upFrom } = assertDefined(this.map.osds.get(osd), `osd.${osd}`);
+    handleAlive(this.#state, this.map, { reporter, osd, upFrom }, this.#nowMs);
+    this.#reports.get(osd)?.delete(reporter);
   }
 
   #probe(osd: OsdId): void {
-    const { isRunning, isCut } = present(this.processes[osd], `osd.${osd}`);
-    const result = isCut ? "silent" : isRunning ? "answered" : "refused";
+    const { isRunning, isCut } = assertDefined(this.processes[osd], `osd.${osd}`);
+    const result = isCut ? "timeout" : isRunning ? "ok" : "refused";
     this.#lastProbe.set(osd, result);
-    probed(this.#state, osd, result, this.#nowMs);
+    handleProbeResult(this.#state, osd, result, this.#nowMs);
   }
 
-  #boots(): void {
+  #sendBootRequests(): void {
     for (const process of this.processes) {
-      const info = present(this.map.osds.get(process.id), `osd.${process.id}`);
+      const info = assertDefined(this.map.osds.get(process.id), `osd.${process.id}`);
       const isUp = info.up && info.nonce === process.nonce;
       process.wasUp ||= isUp;
       if (process.isRunning && !process.isCut && !isUp) this.#boot(process, info.uuid);
@@ -298,10 +300,11 @@ export class MembershipChaos {
       failedChecks: [],
       wasWronglyDown: wasUp,
     };
-    const drafting = { base: this.map, draft: this.#draft };
-    const result = bootRequested(this.#state, drafting, message, this.#nowMs);
-    if (result.type === "edit") this.#draft = result.map;
-    if (result.type === "later" && result.first !== undefined) this.#draft = result.first.map;
+    const view = { base: this.map, pending: this.#pending };
+    const result = handleBootRequest(this.#state, view, message, this.#nowMs);
+    if (result.type === "edit") this.#pending = result.map;
+    if (result.type === "deferred" && result.prerequisite !== undefined)
+      this.#pending = result.prerequisite.map;
     const isOwn = uuid === this.map.osds.get(id)?.uuid;
     // LATER asks the OSD to retry, for example during the readmission delay.
     const isRejected = result.type === "refused" && result.code !== "LATER";
@@ -310,7 +313,7 @@ export class MembershipChaos {
   }
 
   #bootForeign(process: Process): void {
-    const other = present(this.processes[this.#other(process.id)], "another OSD");
+    const other = assertDefined(this.processes[this.#other(process.id)], "another OSD");
     this.#boot(
       process,
       randomPick(this.#prng, ["stranger", `${this.map.osds.get(other.id)?.uuid}`]),
@@ -318,43 +321,44 @@ export class MembershipChaos {
   }
 
   #decide(): void {
-    const before = this.#draft;
-    const edits = dueEdits(this.#state, { base: this.map, draft: before }, this.#nowMs);
+    const before = this.#pending;
+    const edits = decideDownsAndOuts(this.#state, { base: this.map, pending: before }, this.#nowMs);
     const after = edits.at(-1)?.map ?? before;
     for (const { id } of this.processes) {
       if (before.osds.get(id)?.up !== true || after.osds.get(id)?.up !== false) continue;
-      const problem = this.#injustice(id);
+      const problem = this.#checkMarkDown(id);
       if (problem !== undefined) this.problems.push(`osd.${id} down at ${this.#nowMs}: ${problem}`);
     }
-    this.#draft = after;
+    this.#pending = after;
   }
 
-  /** C4 once more, from what was told and not from what the controller made of it. */
-  #injustice(osd: OsdId): string | undefined {
-    const { registered } = present(this.processes[osd], `osd.${osd}`);
-    const info = present(this.map.osds.get(osd), `osd.${osd}`);
-    if (this.#draft.flags.has("nodown")) return "nodown is set";
+  /** Checks a mark-down against invariant C4, independently of the controller's state. */
+  #checkMarkDown(osd: OsdId): string | undefined {
+    const { registered } = assertDefined(this.processes[osd], `osd.${osd}`);
+    const info = assertDefined(this.map.osds.get(osd), `osd.${osd}`);
+    if (this.#pending.flags.has("nodown")) return "nodown is set";
     if (this.#isOnBrokenLink(osd)) return undefined;
-    const words = this.#validReports(osd);
+    const peerReports = this.#validReports(osd);
     const isAbsent = registered !== info.nonce;
-    const hosts = new Set(words.map(([reporter]) => hostOf(this.#tree, reporter)));
+    const hosts = new Set(peerReports.map(([reporter]) => hostOf(this.#tree, reporter)));
     const others = [...this.map.osds].filter(([id, { up }]) => up && id !== osd);
     const otherHosts = new Set(others.map(([id]) => hostOf(this.#tree, id)));
-    const isToldByTwo = words.length >= 2 && hosts.size >= Math.min(2, otherHosts.size);
-    const isProbeBad = (this.#lastProbe.get(osd) ?? "answered") !== "answered";
-    if (isToldByTwo || (isAbsent && (words.length > 0 || isProbeBad))) return undefined;
-    if (!isAbsent) return `${words.length} peers alone`;
-    if (this.#burst.size > 0) return "absent amid many others, and nobody else says so";
-    const absentMs = this.#ownMs - (this.#lostMs.get(osd) ?? this.#ownMs);
-    return absentMs >= 60_000 ? undefined : `absent for ${absentMs} ms and nobody else says so`;
+    const hasTwoReporters = peerReports.length >= 2 && hosts.size >= Math.min(2, otherHosts.size);
+    const isProbeBad = (this.#lastProbe.get(osd) ?? "ok") !== "ok";
+    if (hasTwoReporters || (isAbsent && (peerReports.length > 0 || isProbeBad))) return undefined;
+    if (!isAbsent) return `only ${peerReports.length} peer reports`;
+    if (this.#burst.size > 0) return "only a lost session, during a burst";
+    const absentMs = this.#adjustedMs - (this.#lostMs.get(osd) ?? this.#adjustedMs);
+    return absentMs >= 60_000 ? undefined : `only a session lost for ${absentMs} ms`;
   }
 
-  #validReports(osd: OsdId): [reporter: OsdId, report: Word][] {
-    const { upFrom } = present(this.map.osds.get(osd), `osd.${osd}`);
-    return [...(this.#words.get(osd) ?? [])].filter(([reporter, word]) => {
+  #validReports(osd: OsdId): [reporter: OsdId, report: ModelReport][] {
+    const { upFrom } = assertDefined(this.map.osds.get(osd), `osd.${osd}`);
+    return [...(this.#reports.get(osd) ?? [])].filter(([reporter, peerReport]) => {
       const from = this.map.osds.get(reporter);
-      const isSame = from?.upFrom === word.reporterUpFrom && upFrom === word.targetUpFrom;
-      return isSame && from.up && this.#ownMs - word.saidMs <= REPORT_LASTS_MS;
+      const isSame =
+        from?.upFrom === peerReport.reporterUpFrom && upFrom === peerReport.targetUpFrom;
+      return isSame && from.up && this.#adjustedMs - peerReport.lastReportedMs <= REPORT_EXPIRY_MS;
     });
   }
 
@@ -364,16 +368,17 @@ export class MembershipChaos {
       ([target, { up }]) =>
         up &&
         this.#validReports(target).some(
-          ([reporter, { firstSaidMs, saidMs }]) =>
-            (osd === target || osd === reporter) && saidMs - firstSaidMs >= BROKEN_LINK_MS,
+          ([reporter, { firstReportedMs, lastReportedMs }]) =>
+            (osd === target || osd === reporter) &&
+            lastReportedMs - firstReportedMs >= BROKEN_LINK_MS,
         ),
     );
   }
 
   #publish(): void {
     const before = this.map;
-    this.map = published(before, this.#draft);
-    this.#draft = this.map;
+    this.map = published(before, this.#pending);
+    this.#pending = this.map;
     for (const { id } of this.processes) {
       const [old, now] = [before.osds.get(id), this.map.osds.get(id)];
       const wasUp = old?.up === true;
@@ -384,12 +389,12 @@ export class MembershipChaos {
       if (wasUp === now?.up) continue;
       this.#lastProbe.delete(id);
       this.#burst.delete(id);
-      if (this.processes[id]?.registered !== now?.nonce) this.#lostMs.set(id, this.#ownMs);
+      if (this.processes[id]?.registered !== now?.nonce) this.#lostMs.set(id, this.#adjustedMs);
     }
   }
 
   #setFlags(...flags: MapFlag[]): void {
-    this.#draft = { ...this.#draft, flags: new Set(flags) };
+    this.#pending = { ...this.#pending, flags: new Set(flags) };
   }
 
   #other(osd: OsdId): OsdId {
@@ -397,7 +402,7 @@ export class MembershipChaos {
     return others.length === 0 ? osdId(0) : randomPick(this.#prng, others).id;
   }
 
-  get #ownMs(): number {
-    return this.#nowMs - this.#missedMs;
+  get #adjustedMs(): number {
+    return this.#nowMs - this.#stalledMs;
   }
 }

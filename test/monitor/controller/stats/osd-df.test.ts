@@ -1,16 +1,39 @@
 import { describe, expect, test } from "vitest";
-import { osdId } from "../../../../cluster/base/ids.ts";
+import { osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
+import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
+import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import type { OsdDf } from "../../../../cluster/message/query.ts";
 import { WEIGHT_ONE } from "../../../../crush/map/weight.ts";
-import { deviceWeights, osdDfOf, ratio } from "../../../../monitor/controller/stats/osd-df.ts";
+import {
+  computeOsdDf,
+  computeOsdLoads,
+  deviceWeights,
+  ratio,
+} from "../../../../monitor/controller/stats/osd-df.ts";
 import {
   clusterCapacity,
-  createOsdBoard,
+  createOsdStats,
   noRates,
-  takeOsdStat,
+  recordOsdStat,
 } from "../../../../monitor/controller/stats/osd-stats.ts";
-import { osdMap, osdStat, report, withDown, withOut, withShare } from "./stats-fixture.ts";
+import {
+  createPgStats,
+  recordPgStats,
+  syncPgStats,
+  tickPgStats,
+} from "../../../../monitor/controller/stats/pg-stats.ts";
+import {
+  fullReports,
+  next,
+  osdMap,
+  osdStat,
+  pg,
+  report,
+  withDown,
+  withOut,
+  withReweight,
+} from "./stats-fixture.ts";
 
 const MAP = osdMap({
   tree: {
@@ -22,20 +45,20 @@ const MAP = osdMap({
   },
 });
 
-/** By OSD; undefined of one that says nothing. Each has 1000 bytes. */
+/** `used` is indexed by OSD; undefined means no report. Each OSD has 1000 bytes. */
 function df(used: readonly (number | undefined)[], map: OsdMap = MAP): OsdDf {
-  const board = createOsdBoard();
+  const stats = createOsdStats();
   for (const [osd, usedBytes] of used.entries()) {
     if (usedBytes === undefined) continue;
-    takeOsdStat(board, MAP, report(MAP, osd, { stat: osdStat({ usedBytes }) }), 0);
+    recordOsdStat(stats, MAP, report(MAP, osd, { stat: osdStat({ usedBytes }) }), 0);
   }
   const loadOf = (osd: number) => ({ pgCount: 10 * osd, dataBytes: 100 * osd });
-  return osdDfOf(board, map, loadOf, 0);
+  return computeOsdDf(stats, map, loadOf, 0);
 }
 
 describe("a row of osd df", () => {
   test("shows weights, class, use and PGs", () => {
-    const { rows } = df([100, 200, 300, 200], withShare(MAP, 1, { weight: WEIGHT_ONE / 2 }));
+    const { rows } = df([100, 200, 300, 200], withReweight(MAP, 1, { weight: WEIGHT_ONE / 2 }));
     expect(rows[1]).toEqual({
       osd: osdId(1),
       host: MAP.osds.get(osdId(1))?.host,
@@ -55,13 +78,13 @@ describe("a row of osd df", () => {
     expect(rows[0]?.deviceClass).toBe("ssd");
   });
 
-  test("of an OSD that has said nothing has no figures, and counts in none", () => {
+  test("is empty and excluded from totals if the OSD has not reported", () => {
     const { rows, totalBytes, minVariance } = df([undefined, 100, 100, 100]);
     expect(rows[0]).toMatchObject({ isHeard: false, totalBytes: 0, utilization: 0 });
     expect([totalBytes, minVariance]).toEqual([3000, 1]);
   });
 
-  test("of one that is down shows what it had", () => {
+  test("keeps the last statistics of a down OSD", () => {
     const { rows } = df([100, 100, 100, 100], withDown(MAP, 2));
     expect(rows[2]).toMatchObject({ isUp: false, usedBytes: 100 });
   });
@@ -81,29 +104,61 @@ describe("the totals of osd df", () => {
     expect(rows[3]?.variance).toBeCloseTo(9);
   });
 
-  test("are 0 where nobody has said anything", () => {
+  test("are 0 if no OSD has reported", () => {
     const { utilization, minVariance, maxVariance, deviation } = df([]);
     expect([utilization, minVariance, maxVariance, deviation]).toEqual([0, 0, 0, 0]);
   });
 });
 
-test("the weight of a device is that of where it stands, not of shadow trees by its class", () => {
+test("a device's CRUSH weight is not affected by shadow trees", () => {
   expect(deviceWeights(MAP.crush).get(osdId(3))).toBe(4 * WEIGHT_ONE);
   expect(deviceWeights(MAP.crush)).toBe(deviceWeights(MAP.crush));
 });
 
-test("a ratio to nothing is 0", () => {
+test("ratio returns 0 for a zero divisor", () => {
   expect([ratio(1, 0), ratio(1, 4)]).toEqual([0, 0.25]);
 });
 
 test("counts a shared disk once and compares its OSDs by their own data", () => {
-  const board = createOsdBoard();
+  const stats = createOsdStats();
   for (const [osd, storeBytes] of [50, 150, 100, 100].entries()) {
     const stat = osdStat({ usedBytes: 500 + osd, diskId: osd < 2 ? "a" : "b", storeBytes });
-    takeOsdStat(board, MAP, report(MAP, osd, { stat }), osd);
+    recordOsdStat(stats, MAP, report(MAP, osd, { stat }), osd);
   }
   const capacity = { totalBytes: 2_000, usedBytes: 501 + 503 };
-  expect(clusterCapacity(board)).toEqual(capacity);
-  const shown = osdDfOf(board, MAP, () => ({ pgCount: 0, dataBytes: 0 }), 3);
+  expect(clusterCapacity(stats)).toEqual(capacity);
+  const shown = computeOsdDf(stats, MAP, () => ({ pgCount: 0, dataBytes: 0 }), 3);
   expect(shown).toMatchObject({ ...capacity, minVariance: 0.5, maxVariance: expect.closeTo(1.5) });
+});
+
+const ONE_PG_MAP = osdMap({ pools: { 1: { pgNum: 1 } } });
+const PG = pg("1.0");
+const HAS = "1 PG, 7 B";
+const NONE = "0 PG, 0 B";
+
+test("a PG counts toward its acting set, not toward a backfill target", () => {
+  const [first, second, third] = placementOf(ONE_PG_MAP).pgToUp(PG).osds;
+  const idle =
+    [...ONE_PG_MAP.osds.keys()].find((osd) => ![first, second, third].includes(osd)) ?? -1;
+  const stats = createPgStats();
+  syncPgStats(stats, ONE_PG_MAP, 0);
+  for (const report of fullReports(ONE_PG_MAP, () => ({ bytes: 7 })))
+    recordPgStats(stats, ONE_PG_MAP, report, 0);
+  const loadsIn = (map: typeof ONE_PG_MAP): string[] => {
+    syncPgStats(stats, map, 0);
+    tickPgStats(stats, { lateMs: 0 }, 0);
+    const loadOf = computeOsdLoads(stats, map);
+    return [first, second, third, idle].map((osd) => {
+      const { pgCount, dataBytes } = loadOf(osdId(osd ?? -1));
+      return `${pgCount} PG, ${dataBytes} B`;
+    });
+  };
+  expect(loadsIn(ONE_PG_MAP)).toEqual([HAS, HAS, HAS, NONE]);
+  const acting = [first, second, idle].map((osd) => osdId(osd ?? -1));
+  const filling = {
+    ...next(ONE_PG_MAP),
+    pgTemp: pgTable([[{ pool: poolId(1), seed: 0 }, acting]]),
+  };
+  expect(loadsIn(filling)).toEqual([HAS, HAS, NONE, HAS]);
+  expect(loadsIn(next(withDown(filling, first ?? -1)))).toEqual([NONE, HAS, NONE, HAS]);
 });

@@ -5,13 +5,13 @@ import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../../../cluster/map/pg-id.ts";
 import { type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
-import { PG_PAGE_MAX, type PgFilter } from "../../../../cluster/message/query.ts";
-import { findPgs, pgPage } from "../../../../monitor/controller/stats/pg-query.ts";
+import { MAX_PG_PAGE_SIZE, type PgFilter } from "../../../../cluster/message/query.ts";
+import { findPgs, listPgPage } from "../../../../monitor/controller/stats/pg-query.ts";
 import {
-  createPgBoard,
-  followPgs,
-  type PgBoard,
-  takeStats,
+  createPgStats,
+  type PgStatsTable,
+  recordPgStats,
+  syncPgStats,
 } from "../../../../monitor/controller/stats/pg-stats.ts";
 import { fullReports, next, osdMap, pg, withDown } from "./stats-fixture.ts";
 
@@ -27,94 +27,99 @@ const STATES: Readonly<Record<string, readonly PgStateName[]>> = {
   "2.2": ["active", "clean"],
 };
 
-/** At 0; nobody tells of 2.3. */
-function board(map: OsdMap = MAP): PgBoard {
-  const made = createPgBoard();
-  followPgs(made, map, 0);
+/** All PGs except 2.3 report at time 0. */
+function createStats(map: OsdMap = MAP): PgStatsTable {
+  const stats = createPgStats();
+  syncPgStats(stats, map, 0);
   const statOf = (of: PgId) => ({ states: STATES[formatPgId(of)] ?? [], objects: of.seed });
   for (const one of fullReports(map, statOf)) {
     const pgs = one.pgs.filter(({ pg: of }) => formatPgId(of) in STATES);
-    takeStats(made, map, { ...one, pgs }, 0);
+    recordPgStats(stats, map, { ...one, pgs }, 0);
   }
-  return made;
+  return stats;
 }
 
-function ask(filter: Partial<PgFilter>, nowMs = 0, map = MAP, made = board(map)): string[] {
-  const { rows } = pgPage(made, map, { filter: { ...ALL, ...filter }, limit: 100 }, nowMs);
+function list(filter: Partial<PgFilter>, nowMs = 0, map = MAP, stats = createStats(map)): string[] {
+  const { rows } = listPgPage(stats, map, { filter: { ...ALL, ...filter }, limit: 100 }, nowMs);
   return rows.map(({ pg: of }) => formatPgId(of));
 }
 
-describe("a listing of PGs", () => {
-  test("is in the order of pools and seeds", () => {
-    expect(ask({})).toEqual(["1.0", "1.1", "1.2", "2.0", "2.1", "2.2", "2.3"]);
+describe("a PG listing", () => {
+  test("is ordered by pool and seed", () => {
+    expect(list({})).toEqual(["1.0", "1.1", "1.2", "2.0", "2.1", "2.2", "2.3"]);
   });
 
   test.each<[string, Partial<PgFilter>, string[]]>([
     ["a pool", { pool: poolId(1) }, ["1.0", "1.1", "1.2"]],
-    ["a pool that is not there", { pool: poolId(3) }, []],
+    ["a nonexistent pool", { pool: poolId(3) }, []],
     ["a state", { states: pgState("degraded") }, ["1.1", "2.1"]],
     ["two states at once", { states: pgState("degraded", "undersized") }, ["1.1"]],
-    ["what nobody has told of", { unknown: true }, ["2.3"]],
+    ["unknown state", { unknown: true }, ["2.3"]],
     ["a pool and a state", { pool: poolId(2), states: pgState("clean") }, ["2.2"]],
-  ])("by %s", (_, filter, expected) => {
-    expect(ask(filter)).toEqual(expected);
+  ])("filters by %s", (_, filter, expected) => {
+    expect(list(filter)).toEqual(expected);
   });
 
   test.each([
     [59_999, []],
     [60_000, ["2.0", "2.3"]],
-  ])("of those that have been inactive for a minute, after %i ms: %j", (nowMs, expected) => {
-    expect(ask({ stuck: { trouble: "inactive", sinceMs: 60_000 } }, nowMs)).toEqual(expected);
+  ])("of PGs inactive for a minute, after %i ms: %j", (nowMs, expected) => {
+    expect(list({ stuck: { trouble: "inactive", sinceMs: 60_000 } }, nowMs)).toEqual(expected);
   });
 
-  test("by an OSD has those of its up and acting sets", () => {
-    const guest = osdId(1);
-    const lonely = pg("1.0");
-    const map = { ...MAP, pgTemp: pgTable([[lonely, [guest]]]) };
-    const expected = ask({}, 0, map).filter((text) => {
+  test("by OSD matches the up and acting sets", () => {
+    const tempOsd = osdId(1);
+    const remapped = pg("1.0");
+    const map = { ...MAP, pgTemp: pgTable([[remapped, [tempOsd]]]) };
+    const expected = list({}, 0, map).filter((text) => {
       const placement = placementOf(map);
       return [placement.pgToUp(pg(text)), placement.pgToActing(pg(text))].some(({ osds }) =>
-        osds.includes(guest),
+        osds.includes(tempOsd),
       );
     });
     expect(expected).toContain("1.0");
     expect(expected.length).toBeLessThan(7);
-    expect(ask({ osd: guest }, 0, map)).toEqual(expected);
+    expect(list({ osd: tempOsd }, 0, map)).toEqual(expected);
   });
 
-  test("by an OSD that is down is empty", () => {
-    expect(ask({ osd: osdId(1) }, 0, next(withDown(MAP, 1)))).toEqual([]);
+  test("by a down OSD is empty", () => {
+    expect(list({ osd: osdId(1) }, 0, next(withDown(MAP, 1)))).toEqual([]);
   });
 
-  test("comes in pages, whose last says that it is", () => {
-    const made = board();
+  test("is paged", () => {
+    const stats = createStats();
     const pages: string[][] = [];
     let after: PgId | undefined;
     do {
-      const page = pgPage(made, MAP, { filter: ALL, after, limit: 3 }, 0);
+      const page = listPgPage(stats, MAP, { filter: ALL, after, limit: 3 }, 0);
       pages.push(page.rows.map(({ pg: of }) => formatPgId(of)));
       after = page.next;
     } while (after !== undefined);
     expect(pages).toEqual([["1.0", "1.1", "1.2"], ["2.0", "2.1", "2.2"], ["2.3"]]);
   });
 
-  test("that ends with a full page has no further one", () => {
-    const page = pgPage(board(), MAP, { filter: ALL, after: pg("1.2"), limit: 4 }, 0);
+  test("has no next page after a full last page", () => {
+    const page = listPgPage(createStats(), MAP, { filter: ALL, after: pg("1.2"), limit: 4 }, 0);
     expect([page.rows.length, page.next]).toEqual([4, undefined]);
   });
 
   test.each([
     [0, 1],
-    [PG_PAGE_MAX + 1, PG_PAGE_MAX],
-  ])("asked for with a limit of %i has %i rows", (limit, count) => {
-    const map = osdMap({ pools: { 1: { pgNum: PG_PAGE_MAX + 5 } } });
-    const made = createPgBoard();
-    followPgs(made, map, 0);
-    expect(pgPage(made, map, { filter: ALL, limit }, 0).rows.length).toBe(count);
+    [MAX_PG_PAGE_SIZE + 1, MAX_PG_PAGE_SIZE],
+  ])("with a limit of %i has %i rows", (limit, count) => {
+    const map = osdMap({ pools: { 1: { pgNum: MAX_PG_PAGE_SIZE + 5 } } });
+    const stats = createPgStats();
+    syncPgStats(stats, map, 0);
+    expect(listPgPage(stats, map, { filter: ALL, limit }, 0).rows.length).toBe(count);
   });
 
-  test("shows where a PG stands by the present map, and what was reported of it", () => {
-    const { rows } = pgPage(board(), MAP, { filter: { ...ALL, pool: poolId(1) }, limit: 9 }, 5);
+  test("combines the current mapping with the reported statistics", () => {
+    const { rows } = listPgPage(
+      createStats(),
+      MAP,
+      { filter: { ...ALL, pool: poolId(1) }, limit: 9 },
+      5,
+    );
     const placed = placementOf(MAP).pgToActing(pg("1.1"));
     expect(rows[1]).toEqual({
       pg: pg("1.1"),
@@ -137,24 +142,24 @@ describe("a listing of PGs", () => {
   });
 });
 
-describe("a search", () => {
-  test("counts a PG once, and under each name that finds it", () => {
+describe("a search for stuck PGs", () => {
+  test("counts a PG once overall and once per matching search", () => {
     const searches = {
       degraded: { anyOf: pgState("degraded") },
       undersized: { anyOf: pgState("undersized", "peering") },
       unknown: { isUnknown: true },
-      old: { trouble: "inactive", sinceMs: 10 },
+      old: { stuckState: "inactive", sinceMs: 10 },
     } as const;
-    const found = findPgs(board(), MAP, searches, { exampleCount: 2 }, 9);
+    const found = findPgs(createStats(), MAP, searches, { exampleCount: 2 }, 9);
     expect(found.count).toBe(4);
     expect(found.counts).toEqual({ degraded: 2, undersized: 2, unknown: 1, old: 0 });
     expect(found.examples.map(({ pg: of }) => formatPgId(of))).toEqual(["1.1", "2.0"]);
   });
 
-  test("finds what is in that trouble for long enough, to the millisecond", () => {
-    const search = { any: { trouble: "inactive", sinceMs: 10 } } as const;
+  test("applies the minimum duration exactly", () => {
+    const search = { any: { stuckState: "inactive", sinceMs: 10 } } as const;
     const count = (nowMs: number): number =>
-      findPgs(board(), MAP, search, { exampleCount: 0 }, nowMs).count;
+      findPgs(createStats(), MAP, search, { exampleCount: 0 }, nowMs).count;
     expect([count(9), count(10)]).toEqual([0, 2]);
   });
 });

@@ -1,19 +1,30 @@
 import { describe, expect, test } from "vitest";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { formatPgState } from "../../../../cluster/map/pg-state.ts";
+import { formatPgState, type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
+import { STUCK_STATES, type StuckState } from "../../../../cluster/message/query.ts";
 import {
-  createPgBoard,
-  followPgs,
-  type PgBoard,
-  pgFloor,
-  pgSummary,
-  SILENCE_MS,
-  silentOsds,
-  takeStats,
-  tickPgs,
+  createPgStats,
+  findMinRequiredEpoch,
+  findSilentOsds,
+  type PgStatsTable,
+  REPORT_TIMEOUT_MS,
+  recordPgStats,
+  summarizePgs,
+  syncPgStats,
+  tickPgStats,
 } from "../../../../monitor/controller/stats/pg-stats.ts";
+import {
+  createPoolPgStats,
+  isInStuckState,
+  markPgsStale,
+  NO_REPORTER,
+  type PoolPgStats,
+  setCreating,
+  setStaleByReporter,
+  updatePg,
+} from "../../../../monitor/controller/stats/pool-pg-stats.ts";
 import {
   creatingAt,
   fullReports,
@@ -31,53 +42,49 @@ import {
 
 const PG = pg("1.0");
 const MAP = osdMap({ pools: { 1: { pgNum: 4 } } });
-const LEADER = primary(MAP, PG);
-const PUNCTUAL = { lateMs: 0 };
+const PRIMARY = primary(MAP, PG);
+const ON_TIME_TICK = { lateMs: 0 };
 
-/** By name, from the summary. */
-function states(board: PgBoard, map: OsdMap): Record<string, number> {
-  const { states: counts } = pgSummary(board, map);
+/** PG counts by state name. */
+function states(createStats: PgStatsTable, map: OsdMap): Record<string, number> {
+  const { states: counts } = summarizePgs(createStats, map);
   return Object.fromEntries([...counts].map(([state, count]) => [formatPgState(state), count]));
 }
 
-function board(map: OsdMap = MAP): PgBoard {
-  const made = createPgBoard();
-  followPgs(made, map, 0);
-  return made;
+function createStats(map: OsdMap = MAP): PgStatsTable {
+  const stats = createPgStats();
+  syncPgStats(stats, map, 0);
+  return stats;
 }
 
-test("it is known when PGs may have moved last", () => {
-  const followed = board();
-  expect(followed.movedAt).toBe(MAP.epoch);
+test("tracks the last epoch that may have remapped PGs", () => {
+  const followed = createStats();
+  expect(followed.remappedAt).toBe(MAP.epoch);
   const settled = next(MAP);
-  followPgs(followed, settled, 0);
-  expect(followed.movedAt).toBe(MAP.epoch);
-  const down = next(withDown(settled, LEADER));
-  followPgs(followed, down, 0);
-  expect(followed.movedAt).toBe(down.epoch);
+  syncPgStats(followed, settled, 0);
+  expect(followed.remappedAt).toBe(MAP.epoch);
+  const down = next(withDown(settled, PRIMARY));
+  syncPgStats(followed, down, 0);
+  expect(followed.remappedAt).toBe(down.epoch);
 });
 
-describe("a report of a PG", () => {
+describe("a PG report", () => {
   const stats = [pgStat(PG, { objects: 7 })];
-  const other = [...MAP.osds.keys()].find((id) => id !== LEADER) ?? osdId(0);
+  const other = [...MAP.osds.keys()].find((id) => id !== PRIMARY) ?? osdId(0);
   test.each([
-    ["of its acting primary counts", report(MAP, LEADER, { pgs: stats }), 1],
-    ["of another OSD does not", report(MAP, other, { pgs: stats }), 0],
-    ["of an earlier incarnation does not", report(MAP, LEADER, { pgs: stats, nonce: 1 }), 0],
-    ["of an OSD that nobody knows does not", report(MAP, 77, { pgs: stats }), 0],
-    ["made with an older map counts", report(MAP, LEADER, { pgs: stats, epoch: epoch(3) }), 1],
-    [
-      "made with a map of the future does not",
-      report(MAP, LEADER, { pgs: stats, epoch: epoch(11) }),
-      0,
-    ],
-    ["of a PG beyond the pool does not", report(MAP, LEADER, { pgs: [pgStat(pg("1.4"))] }), 0],
-    ["of a pool that is not there does not", report(MAP, LEADER, { pgs: [pgStat(pg("2.0"))] }), 0],
-  ])("%s", (_, given, heard) => {
-    const made = board();
-    const taken = takeStats(made, MAP, given, 5);
-    expect(pgSummary(made, MAP).unheardCount).toBe(4 - heard);
-    expect(taken.type === "taken" ? taken.work.length : 0).toBe(heard);
+    ["from the acting primary is accepted", report(MAP, PRIMARY, { pgs: stats }), 1],
+    ["from another OSD is ignored", report(MAP, other, { pgs: stats }), 0],
+    ["from an earlier incarnation is ignored", report(MAP, PRIMARY, { pgs: stats, nonce: 1 }), 0],
+    ["from a nonexistent OSD is ignored", report(MAP, 77, { pgs: stats }), 0],
+    ["with an older epoch is accepted", report(MAP, PRIMARY, { pgs: stats, epoch: epoch(3) }), 1],
+    ["with a future epoch is ignored", report(MAP, PRIMARY, { pgs: stats, epoch: epoch(11) }), 0],
+    ["for a nonexistent PG is ignored", report(MAP, PRIMARY, { pgs: [pgStat(pg("1.4"))] }), 0],
+    ["for a nonexistent pool is ignored", report(MAP, PRIMARY, { pgs: [pgStat(pg("2.0"))] }), 0],
+  ])("%s", (_, given, accepted) => {
+    const stats = createStats();
+    const outcome = recordPgStats(stats, MAP, given, 5);
+    expect(summarizePgs(stats, MAP).unreportedCount).toBe(4 - accepted);
+    expect(outcome.type === "recorded" ? outcome.work.length : 0).toBe(accepted);
   });
 
   test.each([
@@ -86,146 +93,148 @@ describe("a report of a PG", () => {
     ["the same epoch and sequence", { epoch: 8, sequence: 5 }, false],
     ["the same epoch and a smaller sequence", { epoch: 8, sequence: 4 }, false],
     ["an earlier epoch and a larger sequence", { epoch: 7, sequence: 99 }, false],
-  ])("after one of epoch 8 and sequence 5: %s", (_, given, counts) => {
-    const made = board();
+  ])("is ordered against epoch 8, sequence 5: %s", (_, given, counts) => {
+    const stats = createStats();
     const send = (at: number, sequence: number, objects: number): void => {
       const pgs = [pgStat(PG, { sequence, objects })];
-      takeStats(made, MAP, report(MAP, LEADER, { epoch: epoch(at), pgs }), 0);
+      recordPgStats(stats, MAP, report(MAP, PRIMARY, { epoch: epoch(at), pgs }), 0);
     };
     send(8, 5, 1);
     send(given.epoch, given.sequence, 2);
-    expect(pgSummary(made, MAP).sums.objects).toBe(counts ? 2 : 1);
+    expect(summarizePgs(stats, MAP).sums.objects).toBe(counts ? 2 : 1);
   });
 
-  test("that is taken tells how much work there is", () => {
-    const made = board();
+  test("yields the outstanding work if it is accepted", () => {
+    const stats = createStats();
     const send = (sequence: number, degraded: number, misplaced: number): unknown => {
       const pgs = [pgStat(PG, { sequence, degraded, misplaced })];
-      return takeStats(made, MAP, report(MAP, LEADER, { pgs }), 0);
+      return recordPgStats(stats, MAP, report(MAP, PRIMARY, { pgs }), 0);
     };
     const work = { pg: PG, epoch: MAP.epoch };
-    expect(send(1, 3, 4)).toEqual({ type: "taken", work: [{ ...work, amount: 7 }] });
-    expect(send(1, 9, 9)).toEqual({ type: "taken", work: [] });
-    expect(send(2, 0, 4)).toEqual({ type: "taken", work: [{ ...work, amount: 4 }] });
+    expect(send(1, 3, 4)).toEqual({ type: "recorded", work: [{ ...work, replicaCount: 7 }] });
+    expect(send(1, 9, 9)).toEqual({ type: "recorded", work: [] });
+    expect(send(2, 0, 4)).toEqual({ type: "recorded", work: [{ ...work, replicaCount: 4 }] });
   });
 
-  test("of one that is down or of the future is refused, so that the sender repeats it", () => {
-    const down = next(withDown(MAP, LEADER));
-    expect(takeStats(board(), down, report(MAP, LEADER), 0)).toEqual({ type: "mismatch" });
-    const early = report(MAP, LEADER, { epoch: epoch(11) });
-    expect(takeStats(board(), MAP, early, 0)).toEqual({ type: "ahead" });
+  test("from a down OSD or a future epoch is rejected, so the sender retries", () => {
+    const down = next(withDown(MAP, PRIMARY));
+    expect(recordPgStats(createStats(), down, report(MAP, PRIMARY), 0)).toEqual({
+      type: "mismatch",
+    });
+    const early = report(MAP, PRIMARY, { epoch: epoch(11) });
+    expect(recordPgStats(createStats(), MAP, early, 0)).toEqual({ type: "ahead" });
   });
 });
 
 describe("a PG", () => {
-  test("of which nobody has told is unknown, or creating if the map lists it", () => {
+  test("is unknown until reported, or creating if the map lists it", () => {
     const map = { ...MAP, creating: creatingAt({ "1.0": 10, "1.1": 10 }) };
-    const made = board(map);
-    expect(states(made, map)).toEqual({ creating: 2, unknown: 2 });
+    const stats = createStats(map);
+    expect(states(stats, map)).toEqual({ creating: 2, unknown: 2 });
     const later = next({ ...map, creating: creatingAt({ "1.1": 10 }) });
-    followPgs(made, later, 1);
-    expect(states(made, later)).toEqual({ creating: 1, unknown: 3 });
+    syncPgStats(stats, later, 1);
+    expect(states(stats, later)).toEqual({ creating: 1, unknown: 3 });
   });
 
-  test("that is reported is what its primary says, whether the map lists it as creating or not", () => {
+  test("has its reported state even if the map lists it as creating", () => {
     const map = { ...MAP, creating: creatingAt({ "1.0": 10 }) };
-    const made = board(map);
-    takeStats(made, map, report(map, LEADER, { pgs: [pgStat(PG)] }), 0);
-    expect(states(made, map)).toEqual({ "active+clean": 1, unknown: 3 });
+    const stats = createStats(map);
+    recordPgStats(stats, map, report(map, PRIMARY, { pgs: [pgStat(PG)] }), 0);
+    expect(states(stats, map)).toEqual({ "active+clean": 1, unknown: 3 });
   });
 
-  test("is stale once its primary is down, until another one tells of it", () => {
-    const made = board();
-    for (const one of fullReports(MAP)) takeStats(made, MAP, one, 0);
-    expect(states(made, MAP)).toEqual({ "active+clean": 4 });
-    const down = next(withDown(MAP, LEADER));
-    followPgs(made, down, 1);
-    const count = fullReports(MAP).find(({ osd }) => osd === LEADER)?.pgs.length ?? 0;
-    expect(states(made, down)).toEqual({
+  test("is stale from when its primary goes down until a new primary reports", () => {
+    const stats = createStats();
+    for (const one of fullReports(MAP)) recordPgStats(stats, MAP, one, 0);
+    expect(states(stats, MAP)).toEqual({ "active+clean": 4 });
+    const down = next(withDown(MAP, PRIMARY));
+    syncPgStats(stats, down, 1);
+    const count = fullReports(MAP).find(({ osd }) => osd === PRIMARY)?.pgs.length ?? 0;
+    expect(states(stats, down)).toEqual({
       "active+clean+stale": count,
       ...(count < 4 && { "active+clean": 4 - count }),
     });
-    for (const one of fullReports(down)) takeStats(made, down, one, 2);
-    expect(states(made, down)).toEqual({ "active+clean": 4 });
+    for (const one of fullReports(down)) recordPgStats(stats, down, one, 2);
+    expect(states(stats, down)).toEqual({ "active+clean": 4 });
   });
 
-  test("is stale once its primary has another incarnation, even if it never went down", () => {
-    const made = board();
-    for (const one of fullReports(MAP)) takeStats(made, MAP, one, 0);
-    const restarted = next(withOsd(MAP, LEADER, { nonce: 999 }));
-    followPgs(made, restarted, 1);
-    expect(states(made, restarted)["active+clean+stale"]).toBeGreaterThan(0);
+  test("is stale when its primary restarts", () => {
+    const stats = createStats();
+    for (const one of fullReports(MAP)) recordPgStats(stats, MAP, one, 0);
+    const restarted = next(withOsd(MAP, PRIMARY, { nonce: 999 }));
+    syncPgStats(stats, restarted, 1);
+    expect(states(stats, restarted)["active+clean+stale"]).toBeGreaterThan(0);
   });
 
-  test("stays stale when its primary comes back, until that tells of it anew", () => {
-    const made = board();
-    takeStats(made, MAP, report(MAP, LEADER, { pgs: [pgStat(PG)] }), 0);
-    followPgs(made, next(withDown(MAP, LEADER)), 1);
+  test("stays stale after its primary returns, until it is reported again", () => {
+    const stats = createStats();
+    recordPgStats(stats, MAP, report(MAP, PRIMARY, { pgs: [pgStat(PG)] }), 0);
+    syncPgStats(stats, next(withDown(MAP, PRIMARY)), 1);
     const back = next(next(MAP));
-    followPgs(made, back, 2);
-    expect(states(made, back)["active+clean+stale"]).toBe(1);
-    const again = report(back, LEADER, { pgs: [pgStat(PG, { sequence: 2 })] });
-    takeStats(made, back, again, 3);
-    expect(states(made, back)["active+clean"]).toBe(1);
+    syncPgStats(stats, back, 2);
+    expect(states(stats, back)["active+clean+stale"]).toBe(1);
+    const again = report(back, PRIMARY, { pgs: [pgStat(PG, { sequence: 2 })] });
+    recordPgStats(stats, back, again, 3);
+    expect(states(stats, back)["active+clean"]).toBe(1);
   });
 });
 
-describe("silence", () => {
-  function reported(): PgBoard {
-    const made = board();
-    takeStats(made, MAP, report(MAP, LEADER, { pgs: [pgStat(PG)] }), 0);
-    return made;
+describe("a reporting gap", () => {
+  function reported(): PgStatsTable {
+    const stats = createStats();
+    recordPgStats(stats, MAP, report(MAP, PRIMARY, { pgs: [pgStat(PG)] }), 0);
+    return stats;
   }
 
   test.each([
-    [SILENCE_MS - 1, 0],
-    [SILENCE_MS, 1],
+    [REPORT_TIMEOUT_MS - 1, 0],
+    [REPORT_TIMEOUT_MS, 1],
   ])("of %i ms makes %i PG stale", (afterMs, stale) => {
-    const made = reported();
-    tickPgs(made, PUNCTUAL, afterMs);
-    expect(states(made, MAP)["active+clean+stale"] ?? 0).toBe(stale);
-    expect(silentOsds(made).includes(LEADER)).toBe(stale === 1);
+    const stats = reported();
+    tickPgStats(stats, ON_TIME_TICK, afterMs);
+    expect(states(stats, MAP)["active+clean+stale"] ?? 0).toBe(stale);
+    expect(findSilentOsds(stats).includes(PRIMARY)).toBe(stale === 1);
   });
 
-  test("ends with any report, and what was said before counts again", () => {
-    const made = reported();
-    tickPgs(made, PUNCTUAL, SILENCE_MS);
-    takeStats(made, MAP, report(MAP, LEADER), SILENCE_MS + 1);
-    expect(states(made, MAP)).toEqual({ "active+clean": 1, unknown: 3 });
-    expect(silentOsds(made)).not.toContain(LEADER);
+  test("ends with any report, which restores the previous states", () => {
+    const stats = reported();
+    tickPgStats(stats, ON_TIME_TICK, REPORT_TIMEOUT_MS);
+    recordPgStats(stats, MAP, report(MAP, PRIMARY), REPORT_TIMEOUT_MS + 1);
+    expect(states(stats, MAP)).toEqual({ "active+clean": 1, unknown: 3 });
+    expect(findSilentOsds(stats)).not.toContain(PRIMARY);
   });
 
-  test("of OSDs is not held against them for the time in which the controller was stopped", () => {
-    const made = reported();
-    tickPgs(made, { lateMs: SILENCE_MS }, SILENCE_MS + 10);
-    expect(silentOsds(made)).toEqual([]);
+  test("excludes the time that the controller was stalled", () => {
+    const stats = reported();
+    tickPgStats(stats, { lateMs: REPORT_TIMEOUT_MS }, REPORT_TIMEOUT_MS + 10);
+    expect(findSilentOsds(stats)).toEqual([]);
   });
 
-  test("of a new primary makes stale what its predecessor said", () => {
-    const made = reported();
-    const successor = [...MAP.osds.keys()].find((id) => id !== LEADER) ?? osdId(0);
+  test("of a new primary marks the PG stale, although the old primary reported it", () => {
+    const stats = reported();
+    const successor = [...MAP.osds.keys()].find((id) => id !== PRIMARY) ?? osdId(0);
     const moved = next({ ...MAP, primaryTemp: pgTable([[PG, successor]]) });
-    followPgs(made, moved, 1);
+    syncPgStats(stats, moved, 1);
     for (const osd of MAP.osds.keys()) {
-      if (osd !== successor) takeStats(made, moved, report(moved, osd), 1);
+      if (osd !== successor) recordPgStats(stats, moved, report(moved, osd), 1);
     }
-    tickPgs(made, PUNCTUAL, 1);
-    expect(states(made, moved)["active+clean"]).toBe(1);
-    tickPgs(made, PUNCTUAL, SILENCE_MS);
-    expect(silentOsds(made)).toEqual([successor]);
-    expect(states(made, moved)["active+clean+stale"]).toBe(1);
+    tickPgStats(stats, ON_TIME_TICK, 1);
+    expect(states(stats, moved)["active+clean"]).toBe(1);
+    tickPgStats(stats, ON_TIME_TICK, REPORT_TIMEOUT_MS);
+    expect(findSilentOsds(stats)).toEqual([successor]);
+    expect(states(stats, moved)["active+clean+stale"]).toBe(1);
   });
 });
 
 describe("pools", () => {
-  test("that are deleted take their PGs and sums along", () => {
+  test("that are deleted are removed from counts and sums", () => {
     const map = withPool(MAP, 2, { pgNum: 2 });
-    const made = board(map);
-    for (const one of fullReports(map, () => ({ objects: 3 }))) takeStats(made, map, one, 0);
-    expect(pgSummary(made, map).sums.objects).toBe(18);
+    const stats = createStats(map);
+    for (const one of fullReports(map, () => ({ objects: 3 }))) recordPgStats(stats, map, one, 0);
+    expect(summarizePgs(stats, map).sums.objects).toBe(18);
     const later = next(withoutPool(map, 1));
-    followPgs(made, later, 1);
-    const { pgCount, sums, copies, pools } = pgSummary(made, later);
+    syncPgStats(stats, later, 1);
+    const { pgCount, sums, copies, pools } = summarizePgs(stats, later);
     expect({ pgCount, objects: sums.objects, copies }).toEqual({
       pgCount: 2,
       objects: 6,
@@ -234,69 +243,155 @@ describe("pools", () => {
     expect([...pools.keys()]).toEqual([2]);
   });
 
-  test("that are split start over: every PG has new figures", () => {
-    const made = board();
-    for (const one of fullReports(MAP)) takeStats(made, MAP, one, 0);
+  test("lose their statistics when pg_num changes", () => {
+    const stats = createStats();
+    for (const one of fullReports(MAP)) recordPgStats(stats, MAP, one, 0);
     const split = next(withPool(MAP, 1, { pgNum: 8 }));
-    followPgs(made, split, 1);
-    expect(states(made, split)).toEqual({ unknown: 8 });
+    syncPgStats(stats, split, 1);
+    expect(states(stats, split)).toEqual({ unknown: 8 });
   });
 
-  test("have sums of their own, and copies by their size", () => {
+  test("have their own sums and replica counts", () => {
     const map = withPool(MAP, 2, { pgNum: 1, size: 2 });
-    const made = board(map);
+    const stats = createStats(map);
     const bytesOf = ({ pool }: { pool: number }) => ({
       objects: pool,
       bytes: 10 * pool,
       degraded: 1,
     });
-    for (const one of fullReports(map, bytesOf)) takeStats(made, map, one, 0);
-    const { pools } = pgSummary(made, map);
+    for (const one of fullReports(map, bytesOf)) recordPgStats(stats, map, one, 0);
+    const { pools } = summarizePgs(stats, map);
     expect(pools.get(poolId(1))).toMatchObject({ copies: 12, sums: { objects: 4, bytes: 40 } });
     expect(pools.get(poolId(2))).toMatchObject({ copies: 4, sums: { objects: 2, degraded: 1 } });
   });
 });
 
-describe("pgFloor", () => {
-  test("is not known while there is a PG that nobody has told of", () => {
-    const made = board();
+describe("the oldest needed epoch", () => {
+  test("is unknown until every PG has reported", () => {
+    const stats = createStats();
     const [first, ...others] = fullReports(MAP);
-    for (const one of others) takeStats(made, MAP, one, 0);
-    expect(pgFloor(made, MAP)).toBeUndefined();
-    if (first !== undefined) takeStats(made, MAP, first, 0);
-    expect(pgFloor(made, MAP)).toBe(5);
+    for (const one of others) recordPgStats(stats, MAP, one, 0);
+    expect(findMinRequiredEpoch(stats, MAP)).toBeUndefined();
+    if (first !== undefined) recordPgStats(stats, MAP, first, 0);
+    expect(findMinRequiredEpoch(stats, MAP)).toBe(5);
   });
 
-  test("is the least epoch in which a PG was clean last", () => {
-    const made = board();
+  test("is the minimum last clean epoch", () => {
+    const stats = createStats();
     const lastClean = { 0: 9, 1: 4, 2: 7, 3: 8 } as Record<number, number>;
     for (const one of fullReports(MAP, ({ seed }) => ({
       lastClean: epoch(lastClean[seed] ?? 0),
     }))) {
-      takeStats(made, MAP, one, 0);
+      recordPgStats(stats, MAP, one, 0);
     }
-    expect(pgFloor(made, MAP)).toBe(4);
+    expect(findMinRequiredEpoch(stats, MAP)).toBe(4);
   });
 
-  test("is at most the creation of a PG that is still being created, and needs no report of it", () => {
+  test("is bounded by the creation epoch of a creating PG, which need not report", () => {
     const map = { ...MAP, creating: creatingAt({ "1.0": 3 }) };
-    const made = board(map);
+    const stats = createStats(map);
     for (const one of fullReports(map)) {
-      takeStats(made, map, { ...one, pgs: one.pgs.filter(({ pg: of }) => of.seed !== 0) }, 0);
+      recordPgStats(stats, map, { ...one, pgs: one.pgs.filter(({ pg: of }) => of.seed !== 0) }, 0);
     }
-    expect(pgFloor(made, map)).toBe(3);
+    expect(findMinRequiredEpoch(stats, map)).toBe(3);
   });
 
-  test("is the present epoch where there are no pools", () => {
+  test("is the current epoch if there are no pools", () => {
     const map = withoutPool(MAP, 1);
-    expect(pgFloor(board(map), map)).toBe(map.epoch);
+    expect(findMinRequiredEpoch(createStats(map), map)).toBe(map.epoch);
   });
 
-  test("is what a PG said that is stale by now: it can only have been clean later", () => {
-    const made = board();
-    for (const one of fullReports(MAP)) takeStats(made, MAP, one, 0);
+  test("uses the last report of a stale PG", () => {
+    const stats = createStats();
+    for (const one of fullReports(MAP)) recordPgStats(stats, MAP, one, 0);
     const down = next(withDown(MAP, 0, 1, 2, 3));
-    followPgs(made, down, 1);
-    expect(pgFloor(made, down)).toBe(5);
+    syncPgStats(stats, down, 1);
+    expect(findMinRequiredEpoch(stats, down)).toBe(5);
   });
+});
+
+function rowsWith(...pgStates: readonly (readonly PgStateName[])[]): PoolPgStats {
+  const rows = createPoolPgStats(poolId(1), pgStates.length, 0);
+  for (const [seed, states] of pgStates.entries()) sendReport(rows, seed, states, 0);
+  return rows;
+}
+
+function sendReport(
+  rows: PoolPgStats,
+  seed: number,
+  states: readonly PgStateName[],
+  nowMs: number,
+): void {
+  const stat = pgStat(pg(`1.${seed.toString(16)}`), { states });
+  updatePg(rows, { reporter: osdId(seed), epoch: nowMs, stat }, nowMs);
+}
+
+test.each<[readonly PgStateName[], readonly StuckState[]]>([
+  [[], ["inactive", "unclean"]],
+  [["creating"], ["inactive", "unclean"]],
+  [["active", "clean"], []],
+  [["active", "degraded"], ["unclean"]],
+  [
+    ["active", "undersized"],
+    ["unclean", "undersized"],
+  ],
+  [["peering"], ["inactive", "unclean"]],
+  [["active", "clean", "stale"], ["stale"]],
+])("a PG that is %j is %j", (states, stuckStates) => {
+  const state = pgState(...states);
+  expect(STUCK_STATES.filter((stuckState) => isInStuckState(state, stuckState))).toEqual(
+    stuckStates,
+  );
+});
+
+describe("the stuck-since time", () => {
+  const since = (rows: PoolPgStats, stuckState: StuckState) => rows.stuckSinceMs[stuckState][0];
+
+  test("starts when the PG is first known", () => {
+    const rows = createPoolPgStats(poolId(1), 1, 7);
+    setCreating(rows, 0, true, 8);
+    sendReport(rows, 0, ["peering"], 9);
+    expect(since(rows, "inactive")).toBe(7);
+  });
+
+  test("is cleared on recovery and restarts on the next problem", () => {
+    const rows = rowsWith(["peering"]);
+    sendReport(rows, 0, ["active"], 5);
+    expect(since(rows, "inactive")).toBeNaN();
+    expect(since(rows, "unclean")).toBe(0);
+    sendReport(rows, 0, ["peering"], 9);
+    expect(since(rows, "inactive")).toBe(9);
+  });
+});
+
+test("states with no PGs are removed from the counts", () => {
+  const rows = rowsWith(["active"], ["active"]);
+  sendReport(rows, 0, ["clean"], 1);
+  sendReport(rows, 1, ["clean"], 1);
+  expect(rows.counts).toEqual(new Map([[pgState("clean"), 2]]));
+  expect(createPoolPgStats(poolId(1), 0, 0).counts.size).toBe(0);
+});
+
+test("the highest state bit is counted correctly", () => {
+  const rows = createPoolPgStats(poolId(1), 1, 0);
+  const stat = { ...pgStat(pg("1.0")), state: 0x8000_0001 };
+  updatePg(rows, { reporter: osdId(0), epoch: 1, stat }, 0);
+  updatePg(rows, { reporter: osdId(0), epoch: 2, stat: { ...stat, state: 1 } }, 0);
+  expect(rows.counts).toEqual(new Map([[1, 1]]));
+});
+
+test("a PG that is stale from a reporting gap can recover, but stays stale if its reporter is lost", () => {
+  const rows = rowsWith(["active"], ["active"]);
+  setStaleByReporter(rows, () => true, true, 1);
+  markPgsStale(rows, (_, reporter) => reporter === 0, 2);
+  setStaleByReporter(rows, () => true, false, 3);
+  expect([...rows.states]).toEqual([pgState("active", "stale"), pgState("active")]);
+  expect([...rows.reporters]).toEqual([NO_REPORTER, 1]);
+  expect(rows.stuckSinceMs.stale[0]).toBe(1);
+});
+
+test("a reported PG never goes back to creating", () => {
+  const rows = rowsWith(["active"]);
+  setCreating(rows, 0, true, 1);
+  expect(rows.states[0]).toBe(pgState("active"));
 });

@@ -2,21 +2,26 @@ import { describe, expect, test } from "vitest";
 import { osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import type { PoolDfRow } from "../../../../cluster/message/query.ts";
-import { createOsdBoard, takeOsdStat } from "../../../../monitor/controller/stats/osd-stats.ts";
+import { createOsdStats, recordOsdStat } from "../../../../monitor/controller/stats/osd-stats.ts";
 import {
-  createPgBoard,
-  followPgs,
+  nearestPowerOfTwo,
+  type PgNumRecommendation,
+  recommendPgNum,
+} from "../../../../monitor/controller/stats/pg-num-recommendation.ts";
+import {
+  createPgStats,
   type PgSummary,
-  pgSummary,
-  takeStats,
+  recordPgStats,
+  summarizePgs,
+  syncPgStats,
 } from "../../../../monitor/controller/stats/pg-stats.ts";
 import {
-  osdShares,
-  poolDfOf,
-  quotaFullDue,
+  computePoolDf,
+  findQuotaFlagChanges,
+  osdFractions,
   rawFactor,
 } from "../../../../monitor/controller/stats/pool-df.ts";
-import { RULES } from "../../../cluster/map/world.ts";
+import { RULES } from "../../../cluster/map/placement-fixture.ts";
 import {
   fullReports,
   type GivenPool,
@@ -27,7 +32,7 @@ import {
   withOut,
 } from "./stats-fixture.ts";
 
-/** Of hosts with one OSD each, whose weights these are. */
+/** One host with one OSD per weight. */
 function mapOf(weights: readonly number[], pool: GivenPool): OsdMap {
   const tree = {
     racks: 1,
@@ -39,33 +44,33 @@ function mapOf(weights: readonly number[], pool: GivenPool): OsdMap {
 }
 
 function summaryOf(map: OsdMap, stat: GivenStat): PgSummary {
-  const board = createPgBoard();
-  followPgs(board, map, 0);
-  for (const one of fullReports(map, () => stat)) takeStats(board, map, one, 0);
-  return pgSummary(board, map);
+  const stats = createPgStats();
+  syncPgStats(stats, map, 0);
+  for (const one of fullReports(map, () => stat)) recordPgStats(stats, map, one, 0);
+  return summarizePgs(stats, map);
 }
 
-interface Figures {
+interface Usage {
   readonly used: readonly number[];
   readonly stat?: GivenStat;
 }
 
-/** Each OSD has 1000 bytes, and each of four PGs `stat`. */
-function df(map: OsdMap, { used, stat = {} }: Figures): PoolDfRow | undefined {
-  const osds = createOsdBoard();
+/** Each OSD has 1000 bytes, and each of the four PGs reports `stat`. */
+function df(map: OsdMap, { used, stat = {} }: Usage): PoolDfRow | undefined {
+  const osds = createOsdStats();
   for (const [osd, usedBytes] of used.entries()) {
-    takeOsdStat(osds, map, report(map, osd, { stat: osdStat({ usedBytes }) }), 0);
+    recordOsdStat(osds, map, report(map, osd, { stat: osdStat({ usedBytes }) }), 0);
   }
-  return poolDfOf(osds, map, summaryOf(map, stat))[0];
+  return computePoolDf(osds, map, summaryOf(map, stat))[0];
 }
 
-describe("what still fits into a pool", () => {
+describe("a pool's available space", () => {
   test.each<[string, readonly number[], readonly number[], number, number]>([
-    // 0.95 of 1000 bytes on each of three, by two replicas.
-    ["empty and equal OSDs: all of them until they are full", [1, 1, 1], [0, 0, 0], 2, 1425],
-    ["one that is fuller: until that one is full", [1, 1, 1], [0, 650, 0], 2, 450],
-    ["one that is full: nothing", [1, 1, 1], [0, 980, 0], 2, 0],
-    ["one of twice the weight, of the same size", [1, 1, 2], [0, 0, 0], 2, 950],
+    // Three OSDs with 950 usable bytes each, divided by two replicas.
+    ["uses all of the capacity of equal, empty OSDs", [1, 1, 1], [0, 0, 0], 2, 1425],
+    ["is limited by the fullest OSD", [1, 1, 1], [0, 650, 0], 2, 450],
+    ["is 0 if an OSD is full", [1, 1, 1], [0, 980, 0], 2, 0],
+    ["is limited by an OSD that is overweighted for its size", [1, 1, 2], [0, 0, 0], 2, 950],
   ])("%s", (_, weights, used, size, expected) => {
     expect(df(mapOf(weights, { size }), { used })?.maxAvailBytes).toBeCloseTo(expected);
   });
@@ -75,13 +80,13 @@ describe("what still fits into a pool", () => {
     expect(df(map, { used: [0, 900, 0] })?.maxAvailBytes).toBeCloseTo(950);
   });
 
-  test("is not known before an OSD has told of itself", () => {
+  test("is unknown until an OSD has reported", () => {
     const row = df(mapOf([1, 1, 1], {}), { used: [] });
     expect([row?.maxAvailBytes, row?.usedRatio]).toEqual([undefined, 0]);
   });
 });
 
-test("a row shows what is stored, and what that takes on disks", () => {
+test("a row shows stored and raw bytes", () => {
   const map = mapOf([1, 1, 1], { size: 3, name: "photos" });
   expect(df(map, { used: [0, 0, 0], stat: { objects: 2, bytes: 25, misplaced: 1 } })).toEqual({
     pool: poolId(1),
@@ -102,7 +107,7 @@ test("a row shows what is stored, and what that takes on disks", () => {
   });
 });
 
-test("copies that are missing take no room", () => {
+test("degraded replicas do not count as raw usage", () => {
   const map = mapOf([1, 1, 1], { size: 3 });
   const row = df(map, { used: [0], stat: { objects: 1, bytes: 30, degraded: 1 } });
   expect(row?.usedBytes).toBeCloseTo(240);
@@ -113,11 +118,11 @@ test.each([
   ["erasure", 6, 5, 1.5],
   ["erasure", 3, 1, 3],
 ] as const)(
-  "of a %s pool of size %i and min_size %i a byte takes %d",
+  "a %s pool with size %i and min_size %i has raw factor %d",
   (type, size, minSize, raw) => {
     const map = osdMap({ pools: { 1: { type, size, minSize } } });
-    const [facts, settings] = [map.pools.get(poolId(1)), map.poolSettings.get(poolId(1))];
-    expect(facts && settings && rawFactor(facts, settings)).toBe(raw);
+    const [info, settings] = [map.pools.get(poolId(1)), map.poolSettings.get(poolId(1))];
+    expect(info && settings && rawFactor(info, settings)).toBe(raw);
   },
 );
 
@@ -126,43 +131,121 @@ describe("a quota", () => {
     ["none", {}, undefined],
     ["bytes", { quotaBytes: 400 }, 0.25],
     ["objects", { quotaObjects: 16 }, 0.5],
-    ["the fuller of both", { quotaBytes: 400, quotaObjects: 16 }, 0.5],
-    ["used beyond it", { quotaObjects: 4 }, 2],
-  ])("of %s", (_, quota, expected) => {
+    ["both kinds", { quotaBytes: 400, quotaObjects: 16 }, 0.5],
+    ["too few objects", { quotaObjects: 4 }, 2],
+  ])("of %s gives the right usage ratio", (_, quota, expected) => {
     const row = df(mapOf([1, 1, 1], quota), { used: [], stat: { objects: 2, bytes: 25 } });
     expect(row?.quotaRatio).toBe(expected);
   });
 
   test.each<[string, GivenPool, [number, boolean][]]>([
-    ["is used up and the map does not say so", { quotaObjects: 8 }, [[1, true]]],
-    ["is not used up", { quotaObjects: 9 }, []],
-    ["was raised and the map does not know", { quotaObjects: 9, isQuotaFull: true }, [[1, false]]],
-    ["was taken away", { isQuotaFull: true }, [[1, false]]],
-    ["is used up and the map says so", { quotaObjects: 8, isQuotaFull: true }, []],
-  ])("that %s is due as such", (_, pool, due) => {
+    ["has just been reached", { quotaObjects: 8 }, [[1, true]]],
+    ["is not reached", { quotaObjects: 9 }, []],
+    ["has just been raised", { quotaObjects: 9, isQuotaFull: true }, [[1, false]]],
+    ["has just been removed", { isQuotaFull: true }, [[1, false]]],
+    ["is already flagged as reached", { quotaObjects: 8, isQuotaFull: true }, []],
+  ])("that %s updates the flag only if needed", (_, pool, due) => {
     const map = mapOf([1, 1, 1], pool);
-    expect(quotaFullDue(map, summaryOf(map, { objects: 2 }))).toEqual(due);
+    expect(findQuotaFlagChanges(map, summaryOf(map, { objects: 2 }))).toEqual(due);
   });
 });
 
-describe("shares of a pool's OSDs", () => {
-  test("are by weight and reweight, and sum up to 1", () => {
-    const shares = osdShares(withOut(mapOf([1, 1, 2], {}), 1), poolId(1));
-    expect([...shares]).toEqual([
+describe("the data fractions of a pool's OSDs", () => {
+  test("follow weight and reweight, and sum to 1", () => {
+    const fractions = osdFractions(withOut(mapOf([1, 1, 2], {}), 1), poolId(1));
+    expect([...fractions]).toEqual([
       [osdId(0), expect.closeTo(1 / 3)],
       [osdId(2), expect.closeTo(2 / 3)],
     ]);
   });
 
-  test("are computed once while neither CRUSH nor weights change", () => {
+  test("are cached until CRUSH or the reweights change", () => {
     const map = mapOf([1, 1, 1], {});
-    expect(osdShares({ ...map }, poolId(1))).toBe(osdShares(map, poolId(1)));
-    expect(osdShares(withOut(map, 0), poolId(1)).size).toBe(2);
-    expect(osdShares(map, poolId(1)).size).toBe(3);
+    expect(osdFractions({ ...map }, poolId(1))).toBe(osdFractions(map, poolId(1)));
+    expect(osdFractions(withOut(map, 0), poolId(1)).size).toBe(2);
+    expect(osdFractions(map, poolId(1)).size).toBe(3);
   });
 
-  test("of a pool without a rule, or of none, are empty", () => {
-    expect(osdShares(mapOf([1], { rule: 9 }), poolId(1)).size).toBe(0);
-    expect(osdShares(mapOf([1], {}), poolId(9)).size).toBe(0);
+  test("are empty for a nonexistent pool or one without a rule", () => {
+    expect(osdFractions(mapOf([1], { rule: 9 }), poolId(1)).size).toBe(0);
+    expect(osdFractions(mapOf([1], {}), poolId(9)).size).toBe(0);
+  });
+});
+
+/** 10 OSDs of 1000 bytes; `bytes` is what each PG of a pool stores. */
+function recommend(
+  pools: Record<number, GivenPool & { bytes?: number }>,
+): Map<number, PgNumRecommendation> {
+  const map = osdMap({ tree: { racks: 1, hosts: 10, osds: 1 }, pools });
+  const [osds, pgs] = [createOsdStats(), createPgStats()];
+  for (const osd of map.osds.keys()) {
+    recordOsdStat(osds, map, report(map, osd, { stat: osdStat({ totalBytes: 1000 }) }), 0);
+  }
+  syncPgStats(pgs, map, 0);
+  for (const one of fullReports(map, ({ pool }) => ({ bytes: pools[pool]?.bytes ?? 0 }))) {
+    recordPgStats(pgs, map, one, 0);
+  }
+  return recommendPgNum(osds, map, summarizePgs(pgs, map));
+}
+
+test.each([
+  [0, 1],
+  [1, 1],
+  [1.4, 1],
+  [2, 2],
+  [2.9, 2],
+  [3, 4],
+  [5, 4],
+  [6, 8],
+  [95, 64],
+  [96, 128],
+  [333, 256],
+  [385, 512],
+])("the power of two nearest to %d is %i", (value, power) => {
+  expect(nearestPowerOfTwo(value)).toBe(power);
+});
+
+describe("a pool", () => {
+  test.each<[string, number, number, number, boolean]>([
+    // The 1000 PG replicas are divided by usage, then by the pool size of 3.
+    ["that fills the cluster gets about a third of 1000 PGs", 64, 52, 256, true],
+    ["that fills half of the cluster gets half as many PGs", 64, 26, 128, false],
+    ["that is empty gets the minimum", 64, 0, 32, false],
+  ])("%s", (_, pgNum, bytes, target, exceedsThreshold) => {
+    expect(recommend({ 1: { pgNum, bytes } }).get(1)).toMatchObject({
+      pgNum,
+      target,
+      exceedsThreshold,
+    });
+  });
+
+  test.each([
+    [96, false],
+    [97, true],
+    [11, false],
+    [10, true],
+  ])("with %i PGs and a target of 32 exceeds the threshold: %s", (pgNum, exceedsThreshold) => {
+    const { target, exceedsThreshold: is } = recommend({ 1: { pgNum } }).get(1) ?? {};
+    expect([target, is]).toEqual([32, exceedsThreshold]);
+  });
+
+  test("shares the PG budget with the other pools under its root", () => {
+    const both = recommend({ 1: { pgNum: 32, bytes: 52 }, 2: { pgNum: 32, bytes: 26, size: 2 } });
+    expect(both.get(1)?.ratio).toBeCloseTo(0.4992);
+    expect(both.get(2)?.ratio).toBeCloseTo(0.1664);
+    expect(both.get(1)?.target).toBe(128);
+    expect(both.get(2)?.target).toBe(64);
+  });
+
+  test.each([
+    [333, false],
+    [334, true],
+  ])("with %i PGs and size 3 overloads ten OSDs: %s", (pgNum, isRootOverTarget) => {
+    expect(recommend({ 1: { pgNum } }).get(1)?.isRootOverTarget).toBe(isRootOverTarget);
+  });
+
+  test("without a matching rule gets no recommendation", () => {
+    const all = recommend({ 1: { rule: 7 } });
+    expect(all.get(poolId(1))).toBeUndefined();
   });
 });

@@ -1,10 +1,10 @@
-/** Random changes of a small cluster map, one epoch each. */
+/** Generators of random single-epoch changes to a small OSD map. */
 import fc from "fast-check";
 import { osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../../cluster/map/pg-id.ts";
-import { changedPgTable } from "../../../../cluster/map/pg-table.ts";
-import { next, osdMap, withOsd, withoutPool, withPool, withShare } from "./stats-fixture.ts";
+import { updatePgTable } from "../../../../cluster/map/pg-table.ts";
+import { next, osdMap, withOsd, withoutPool, withPool, withReweight } from "./stats-fixture.ts";
 
 export const OSD_COUNT = 6;
 const POOLS = 3;
@@ -44,9 +44,9 @@ export function changed(map: OsdMap, change: MapChange): OsdMap {
       );
     }
     case "weigh":
-      return next(withShare(map, change.osd, { weight: change.weight }));
+      return next(withReweight(map, change.osd, { weight: change.weight }));
     case "affinity":
-      return next(withShare(map, change.osd, { primaryAffinity: change.affinity }));
+      return next(withReweight(map, change.osd, { primaryAffinity: change.affinity }));
     case "pool": {
       const { pool: id, pgNum } = change;
       if (pgNum === 0) return next(withoutPool(map, id));
@@ -54,20 +54,20 @@ export function changed(map: OsdMap, change: MapChange): OsdMap {
     }
     case "creating": {
       const entry = [change.pg, change.is ? map.epoch : undefined] as const;
-      return next({ ...map, creating: changedPgTable(map.creating, [entry]) });
+      return next({ ...map, creating: updatePgTable(map.creating, [entry]) });
     }
     case "pgTemp": {
       const osds = change.osds.length === 0 ? undefined : change.osds.map(osdId);
-      return next({ ...map, pgTemp: changedPgTable(map.pgTemp, [[change.pg, osds]]) });
+      return next({ ...map, pgTemp: updatePgTable(map.pgTemp, [[change.pg, osds]]) });
     }
     case "primaryTemp": {
       const id = change.osd === null ? undefined : osdId(change.osd);
-      return next({ ...map, primaryTemp: changedPgTable(map.primaryTemp, [[change.pg, id]]) });
+      return next({ ...map, primaryTemp: updatePgTable(map.primaryTemp, [[change.pg, id]]) });
     }
     case "upmap": {
       const pairs = [{ from: osdId(change.from), to: osdId(change.to) }];
       const entry = [change.pg, change.is ? pairs : undefined] as const;
-      return next({ ...map, pgUpmapItems: changedPgTable(map.pgUpmapItems, [entry]) });
+      return next({ ...map, pgUpmapItems: updatePgTable(map.pgUpmapItems, [entry]) });
     }
   }
 }

@@ -1,6 +1,6 @@
-/** Small cluster maps and reports for tests of what the controller knows of PGs and OSDs. */
+/** Small OSD maps and reports for tests of PG and OSD statistics. */
 
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import {
   type Epoch,
   epoch,
@@ -9,38 +9,37 @@ import {
   type PoolId,
   poolId,
 } from "../../../../cluster/base/ids.ts";
+import { EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
 import {
-  FULL_SHARE,
+  DEFAULT_REWEIGHT,
   NEW_OSD,
   type OsdInfo,
-  type OsdShare,
+  type OsdReweight,
 } from "../../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { EMPTY_MAP } from "../../../../cluster/map/osd-map-delta.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { type PgId, parsePgId } from "../../../../cluster/map/pg-id.ts";
 import { type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
-import type { PoolFacts, PoolSettings } from "../../../../cluster/map/pool-info.ts";
+import type { PoolInfo, PoolSettings } from "../../../../cluster/map/pool-info.ts";
 import type { OsdStat, PgStat } from "../../../../cluster/message/osd-report.ts";
 import { compileText } from "../../../../crush/format/text.ts";
 import type { CrushMap } from "../../../../crush/map/types.ts";
 import { STRING_HASH } from "../../../../crush/mapper/hash.ts";
 import type { StatsReport } from "../../../../monitor/controller/stats/pg-stats.ts";
-import { crushText, osdCountOf, RULES, type Tree } from "../../../cluster/map/world.ts";
+import { crushText, osdCountOf, RULES, type Tree } from "../../../cluster/map/placement-fixture.ts";
 
-/** One rack. */
-export const FOUR_HOSTS: Tree = { racks: 1, hosts: 4, osds: 1 };
+const FOUR_HOSTS: Tree = { racks: 1, hosts: 4, osds: 1 };
 
-export interface GivenPool extends Partial<PoolFacts>, Partial<PoolSettings> {}
+export interface GivenPool extends Partial<PoolInfo>, Partial<PoolSettings> {}
 
 export interface GivenMap {
   readonly tree?: Tree;
   readonly steps?: readonly string[];
-  /** By id. */
+  /** Pool overrides, by pool ID. */
   readonly pools?: Readonly<Record<number, GivenPool>>;
 }
 
-const FACTS: PoolFacts = {
+const INFO: PoolInfo = {
   created: epoch(1),
   type: "replicated",
   pgNum: 8,
@@ -63,7 +62,7 @@ const SETTINGS: PoolSettings = {
 
 const crushes = new Map<string, CrushMap>();
 
-/** Epoch 10; all OSDs are up and in, each with a nonce of 100 more than its id. */
+/** A map of epoch 10 with all OSDs up and in. An OSD's nonce is its ID plus 100. */
 export function osdMap({
   tree = FOUR_HOSTS,
   steps = RULES.host,
@@ -78,19 +77,22 @@ export function osdMap({
     epoch: epoch(10),
     crush,
     osds: new Map(ids.map((id) => [id, { ...NEW_OSD, up: true, nonce: 100 + id, isNew: false }])),
-    shares: new Map(ids.map((id) => [id, FULL_SHARE])),
+    reweights: new Map(ids.map((id) => [id, DEFAULT_REWEIGHT])),
   };
-  return Object.entries(pools).reduce((so, [id, given]) => withPool(so, Number(id), given), map);
+  return Object.entries(pools).reduce(
+    (result, [id, given]) => withPool(result, Number(id), given),
+    map,
+  );
 }
 
-/** With these settings and else those of a new pool, also if it was there. */
+/** Adds or replaces a pool. Omitted fields get default values. */
 export function withPool(map: OsdMap, id: number, given: GivenPool = {}): OsdMap {
   const pool = poolId(id);
-  const facts = { ...FACTS, pgpNum: given.pgNum ?? FACTS.pgpNum };
+  const info = { ...INFO, pgpNum: given.pgNum ?? INFO.pgpNum };
   const settings = { ...SETTINGS, name: `pool${id}` };
   return {
     ...map,
-    pools: new Map([...map.pools, [pool, picked(facts, given)]]),
+    pools: new Map([...map.pools, [pool, picked(info, given)]]),
     poolSettings: new Map([...map.poolSettings, [pool, picked(settings, given)]]),
   };
 }
@@ -106,7 +108,7 @@ export function withoutPool(map: OsdMap, id: number): OsdMap {
   return { ...map, pools: others(map.pools), poolSettings: others(map.poolSettings) };
 }
 
-/** As the next epoch. */
+/** Increments the epoch. */
 export function next(map: OsdMap): OsdMap {
   return { ...map, epoch: epoch(map.epoch + 1) };
 }
@@ -116,28 +118,31 @@ export function withOsd(map: OsdMap, id: number, change: Partial<OsdInfo>): OsdM
   return { ...map, osds: new Map([...map.osds, [osdId(id), { ...info, ...change }]]) };
 }
 
-export function withShare(map: OsdMap, id: number, change: Partial<OsdShare>): OsdMap {
-  const share = map.shares.get(osdId(id)) ?? FULL_SHARE;
-  return { ...map, shares: new Map([...map.shares, [osdId(id), { ...share, ...change }]]) };
+export function withReweight(map: OsdMap, id: number, change: Partial<OsdReweight>): OsdMap {
+  const reweight = map.reweights.get(osdId(id)) ?? DEFAULT_REWEIGHT;
+  return {
+    ...map,
+    reweights: new Map([...map.reweights, [osdId(id), { ...reweight, ...change }]]),
+  };
 }
 
 export function withDown(map: OsdMap, ...ids: readonly number[]): OsdMap {
-  return ids.reduce((so, id) => withOsd(so, id, { up: false }), map);
+  return ids.reduce((result, id) => withOsd(result, id, { up: false }), map);
 }
 
 export function withOut(map: OsdMap, ...ids: readonly number[]): OsdMap {
-  return ids.reduce((so, id) => withShare(so, id, { weight: 0 }), map);
+  return ids.reduce((result, id) => withReweight(result, id, { weight: 0 }), map);
 }
 
 export function pg(text: string): PgId {
-  return present(parsePgId(text), `the PG ${text}`);
+  return assertDefined(parsePgId(text), `the PG ${text}`);
 }
 
 export function primary(map: OsdMap, of: PgId): OsdId {
-  return present(placementOf(map).pgToActing(of).primary, "a primary");
+  return assertDefined(placementOf(map).pgToActing(of).primary, "a primary");
 }
 
-export const CLEAN: readonly PgStateName[] = ["active", "clean"];
+const CLEAN: readonly PgStateName[] = ["active", "clean"];
 
 export interface GivenStat extends Partial<Omit<PgStat, "pg" | "state">> {
   readonly states?: readonly PgStateName[];
@@ -179,7 +184,7 @@ export function osdStat(given: Partial<OsdStat> = {}): OsdStat {
   };
 }
 
-/** By the incarnation that the map shows, with its map of now. */
+/** A report from the OSD's current incarnation, at the map's epoch. */
 export function report(map: OsdMap, osd: number, given: Partial<StatsReport> = {}): StatsReport {
   return {
     osd: osdId(osd),
@@ -191,7 +196,7 @@ export function report(map: OsdMap, osd: number, given: Partial<StatsReport> = {
   };
 }
 
-/** What primaries say of their PGs, nothing where it is undefined, in one report for each OSD that says something. */
+/** One report per primary. PGs for which `statOf` returns undefined are omitted. */
 export function fullReports(
   map: OsdMap,
   statOf: (of: PgId) => GivenStat | undefined = () => ({}),
@@ -199,11 +204,11 @@ export function fullReports(
   const byOsd = new Map<OsdId, PgStat[]>();
   for (const [pool, { pgNum }] of map.pools) {
     for (let seed = 0; seed < pgNum; seed++) {
-      const leader = placementOf(map).pgToActing({ pool, seed }).primary;
+      const acting = placementOf(map).pgToActing({ pool, seed }).primary;
       const stat = statOf({ pool, seed });
-      if (leader === undefined || stat === undefined) continue;
-      const stats = byOsd.get(leader) ?? [];
-      byOsd.set(leader, stats);
+      if (acting === undefined || stat === undefined) continue;
+      const stats = byOsd.get(acting) ?? [];
+      byOsd.set(acting, stats);
       stats.push(pgStat({ pool, seed }, stat));
     }
   }

@@ -3,7 +3,7 @@ import {
   indexClass,
   type VersionRole,
 } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import { AUTHORIZED, BUCKET, IndexWorld } from "./index-world.ts";
+import { AUTHORIZED, BUCKET, IndexFixture } from "./index-fixture.ts";
 
 test.each<[number, VersionRole, unknown]>([
   [1, { type: "noncurrent", successor: 2, newerCount: 1 }, {}],
@@ -13,12 +13,15 @@ test.each<[number, VersionRole, unknown]>([
   [2, { type: "current" }, "PRECONDITION"],
   [3, { type: "loneMarker" }, "PRECONDITION"],
   [4, { type: "current" }, "NO_VERSION"],
-])("of two versions and a marker, expiring %i as %j returns %j", async (sequence, role, result) => {
-  const world = await IndexWorld.start({ versioning: "enabled" });
-  await world.put("a", "one");
-  await world.put("a", "two");
-  await world.remove("a");
-  const target = { ...AUTHORIZED, bucket: BUCKET, key: "a", gatewayMs: world.wallMs };
-  const input = { ...target, sequence, role, owner: "alice" };
-  expect(await world.call(indexClass.expireVersion, input)).toEqual(result);
-});
+])(
+  "with two versions and a delete marker, expiring %i as %j returns %j",
+  async (sequence, role, result) => {
+    const fixture = await IndexFixture.start({ versioning: "enabled" });
+    await fixture.put("a", "one");
+    await fixture.put("a", "two");
+    await fixture.remove("a");
+    const target = { ...AUTHORIZED, bucket: BUCKET, key: "a", gatewayMs: fixture.wallMs };
+    const input = { ...target, sequence, role, owner: "alice" };
+    expect(await fixture.call(indexClass.expireVersion, input)).toEqual(result);
+  },
+);

@@ -1,29 +1,38 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { EMPTY_BYTES, utf8 } from "../../../../cluster/base/bytes.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { EMPTY_BYTES, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
 import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import type { TypeOf } from "../../../../cluster/wire/codec.ts";
-import { AUTHORIZED, BUCKET, IndexWorld, listObjects, NO_DETAILS } from "./index-world.ts";
+import {
+  noncurrentSuffix,
+  positionOfKey,
+  rowKey,
+} from "../../../../cluster/client/class/bucket-index/index-keys.ts";
+import { versionSummary } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
+import { encode, record, type TypeOf, u53 } from "../../../../cluster/wire/codec.ts";
+import { entryRow } from "../../../../osd/class/bucket-index/key-versions.ts";
+import { isDeleteMarker, sliceListedFields } from "../../../../osd/class/bucket-index/listings.ts";
+import { AUTHORIZED, BUCKET, IndexFixture, listObjects, NO_DETAILS } from "./index-fixture.ts";
 
-/** "a/" is a group, "a@2" the second version of a key, "a+u" an upload. */
+/** "a/" is a common prefix, "a@2" a version ("!" if current), and "a+u" an upload. */
 type Listed = readonly string[];
-type Method = keyof typeof ASK;
-const ASK = {
-  list: (world: IndexWorld, page: Page) => listObjects(world, page),
-  listVersions: (world: IndexWorld, page: Page) => world.call(indexClass.listVersions, page),
-  listUploads: (world: IndexWorld, page: Page) => world.call(indexClass.listUploads, page),
+type Method = keyof typeof LISTERS;
+const LISTERS = {
+  list: (fixture: IndexFixture, page: Page) => listObjects(fixture, page),
+  listVersions: (fixture: IndexFixture, page: Page) => fixture.call(indexClass.listVersions, page),
+  listUploads: (fixture: IndexFixture, page: Page) => fixture.call(indexClass.listUploads, page),
 };
 type Page = TypeOf<typeof indexClass.list.input>;
 
 async function listAll(
-  world: IndexWorld,
+  fixture: IndexFixture,
   method: Method,
   { prefix = "", delimiter = "", limit = 1000 } = {},
 ): Promise<Listed> {
   const listed: string[] = [];
   let from = EMPTY_BYTES;
   for (let pages = 0; pages < 200; pages++) {
-    const page = await ASK[method](world, { bucket: BUCKET, from, prefix, delimiter, limit });
+    const page = await LISTERS[method](fixture, { bucket: BUCKET, from, prefix, delimiter, limit });
     if (typeof page === "string") throw new Error(page);
     for (const item of page.items) {
       if (item.type === "group") listed.push(item.prefix);
@@ -35,10 +44,10 @@ async function listAll(
     expect(page.items.length).toBeLessThanOrEqual(limit);
     from = page.end;
   }
-  throw new Error("it does not end");
+  throw new Error("the listing did not end");
 }
 
-test("whatever the pages, a listing has every key once, and groups in its place", async () => {
+test("a listing has each key or common prefix once, for any page size", async () => {
   const unit = fc.constantFrom("a", "b", "/", "-");
   await fc.assert(
     fc.asyncProperty(
@@ -49,8 +58,8 @@ test("whatever the pages, a listing has every key once, and groups in its place"
         limit: fc.integer({ min: 1, max: 7 }),
       }),
       async (keys, query) => {
-        const world = await IndexWorld.start();
-        for (const key of keys) await world.put(key, "x");
+        const fixture = await IndexFixture.start();
+        for (const key of keys) await fixture.put(key, "x");
         const { prefix, delimiter } = query;
         const groups = keys
           .filter((key) => key.startsWith(prefix))
@@ -59,51 +68,51 @@ test("whatever the pages, a listing has every key once, and groups in its place"
             return at < 0 ? key : key.slice(0, at + delimiter.length);
           });
         const expected = [...new Set(groups)].sort();
-        expect(await listAll(world, "list", query)).toEqual(expected);
+        expect(await listAll(fixture, "list", query)).toEqual(expected);
       },
     ),
     { numRuns: 60 },
   );
 });
 
-test("versions come from new to old, and delete markers hide objects", async () => {
-  const world = await IndexWorld.start({ versioning: "enabled" });
-  for (const key of ["a", "b", "a", "a/c", "a"]) await world.put(key, "x");
-  await world.remove("b");
+test("versions are listed newest first, and delete markers hide objects", async () => {
+  const fixture = await IndexFixture.start({ versioning: "enabled" });
+  for (const key of ["a", "b", "a", "a/c", "a"]) await fixture.put(key, "x");
+  await fixture.remove("b");
   const expected = ["a@5!", "a@3", "a@1", "a/c@4!", "b@6!", "b@2"];
   for (const limit of [1, 2, 3, 4, 100]) {
-    expect(await listAll(world, "listVersions", { limit })).toEqual(expected);
-    expect(await listAll(world, "list", { limit })).toEqual(["a", "a/c"]);
+    expect(await listAll(fixture, "listVersions", { limit })).toEqual(expected);
+    expect(await listAll(fixture, "list", { limit })).toEqual(["a", "a/c"]);
   }
-  expect(await listAll(world, "listVersions", { delimiter: "/", limit: 2 })).toEqual([
+  expect(await listAll(fixture, "listVersions", { delimiter: "/", limit: 2 })).toEqual([
     ...["a@5!", "a@3", "a@1", "a/", "b@6!", "b@2"],
   ]);
 });
 
-test("whoever removes each page before the next one is asked for removes all versions", async () => {
+test("deleting each page before requesting the next deletes all versions", async () => {
   for (const limit of [1, 2, 3, 4]) {
-    const world = await IndexWorld.start({ versioning: "enabled" });
-    for (const key of ["a", "a", "a", "b", "b", "b", "b", "c"]) await world.put(key, "x");
+    const fixture = await IndexFixture.start({ versioning: "enabled" });
+    for (const key of ["a", "a", "a", "b", "b", "b", "b", "c"]) await fixture.put(key, "x");
     for (let from: Uint8Array | undefined = EMPTY_BYTES; from !== undefined; ) {
-      const asked: Page = { bucket: BUCKET, from, prefix: "", delimiter: "", limit };
-      const page: Awaited<ReturnType<typeof ASK.listVersions>> = await ASK.listVersions(
-        world,
-        asked,
+      const query: Page = { bucket: BUCKET, from, prefix: "", delimiter: "", limit };
+      const page: Awaited<ReturnType<typeof LISTERS.listVersions>> = await LISTERS.listVersions(
+        fixture,
+        query,
       );
       if (typeof page === "string") throw new Error(page);
       for (const item of page.items) {
         if (item.type === "group") throw new Error("a group");
         const { sequence } = item.version;
-        await world.remove(item.key, { type: "sequence", sequence });
+        await fixture.remove(item.key, { type: "sequence", sequence });
       }
       from = page.end;
     }
-    expect(await listAll(world, "listVersions")).toEqual([]);
+    expect(await listAll(fixture, "listVersions")).toEqual([]);
   }
 });
 
-test("uploads of a key come by their ids", async () => {
-  const world = await IndexWorld.start();
+test("the uploads of a key are listed in ID order", async () => {
+  const fixture = await IndexFixture.start();
   for (const [key, upload] of [
     ["b", "1"],
     ["a", "2"],
@@ -111,7 +120,7 @@ test("uploads of a key come by their ids", async () => {
     ["c/d", "3"],
   ] as const) {
     const input = { owner: "alice", storageClass: "", details: NO_DETAILS };
-    await world.call(indexClass.beginUpload, {
+    await fixture.call(indexClass.beginUpload, {
       ...AUTHORIZED,
       bucket: BUCKET,
       key,
@@ -120,16 +129,106 @@ test("uploads of a key come by their ids", async () => {
     });
   }
   for (const limit of [1, 2, 10]) {
-    const listed = await listAll(world, "listUploads", { delimiter: "/", limit });
+    const listed = await listAll(fixture, "listUploads", { delimiter: "/", limit });
     expect(listed).toEqual(["a+1", "a+2", "b+1", "c/"]);
   }
 });
 
-test("a page ends where a shard does, and says who goes on", async () => {
-  const world = await IndexWorld.start({ to: utf8("c"), next: "second" });
-  for (const key of ["a", "b/1", "b/2"]) await world.put(key, "x");
-  const asked = { bucket: BUCKET, from: EMPTY_BYTES, prefix: "", limit: 9 };
-  const page = await listObjects(world, { ...asked, delimiter: "/" });
+test("a page stops at the shard's end and names the next shard", async () => {
+  const fixture = await IndexFixture.start({ to: utf8("c"), next: "second" });
+  for (const key of ["a", "b/1", "b/2"]) await fixture.put(key, "x");
+  const query = { bucket: BUCKET, from: EMPTY_BYTES, prefix: "", limit: 9 };
+  const page = await listObjects(fixture, { ...query, delimiter: "/" });
   expect(page).toMatchObject({ end: undefined, to: utf8("c"), next: "second" });
   expect(page).toMatchObject({ items: [{ key: "a" }, { prefix: "b/" }] });
+});
+
+const text = fc.string({ unit: "binary", maxLength: 300 });
+const number = fc.maxSafeNat();
+const anyVersion = fc.record({
+  summary: fc.record({ size: number, etag: text, owner: text, storageClass: text, checksum: text }),
+  sequence: number,
+  modifiedMs: number,
+  isNull: fc.boolean(),
+  isDeleteMarker: fc.boolean(),
+  isStriped: fc.boolean(),
+  detailsSize: fc.nat(),
+});
+const listed = record({ summary: versionSummary, sequence: u53, modifiedMs: u53 });
+
+test("the fields needed for a listing can be sliced from an index entry without decoding it", () => {
+  fc.assert(
+    fc.property(anyVersion, number, (version, noncurrentCount) => {
+      const entry = encode(entryRow, { version, noncurrentCount, nullSequence: undefined });
+      expect(Buffer.compare(sliceListedFields(entry), encode(listed, version))).toBe(0);
+      expect(isDeleteMarker(entry)).toBe(version.isDeleteMarker);
+    }),
+  );
+});
+
+type Range = TypeOf<typeof indexClass.listVersions.input>;
+type PageOfVersions = TypeOf<typeof indexClass.listVersions.output>;
+
+test("a listing rolls up a large common prefix and skips many delete markers", async () => {
+  const fixture = await IndexFixture.start({ versioning: "enabled" });
+  for (let index = 0; index < 1_500; index++) await fixture.remove(`hidden/${index}`);
+  await fixture.put("z", "x");
+  const query = { bucket: BUCKET, from: EMPTY_BYTES, prefix: "", limit: 10 };
+  const grouped = await fixture.call(indexClass.listVersions, { ...query, delimiter: "/" });
+  expect(grouped).toMatchObject({ items: [{ prefix: "hidden/" }, { key: "z" }] });
+  const listed = await listObjects(fixture, { ...query, delimiter: "" });
+  expect(listed).toMatchObject({ items: [{ key: "z" }], end: undefined });
+});
+
+test("each common prefix is listed once, whatever its size and the page size", async () => {
+  const fixture = await IndexFixture.start();
+  const sizes = [1, 40, 2, 1, 9, 33, 1, 1, 70, 8, 3, 1];
+  const groups = sizes.map((_, group) => `${String.fromCharCode(97 + group)}/`);
+  for (const [group, size] of sizes.entries()) {
+    for (let index = 0; index < size; index++) await fixture.put(`${groups[group]}${index}`, "x");
+    await fixture.put(`${groups[group]?.[0]}0`, "x");
+  }
+  const expected = groups.flatMap((group) => [group, `${group[0]}0`]);
+  for (const limit of [1, 5, 100]) {
+    const found: string[] = [];
+    let from: Uint8Array | undefined = EMPTY_BYTES;
+    while (from !== undefined) {
+      const query = { bucket: BUCKET, from, prefix: "", delimiter: "/", limit };
+      const page: Awaited<ReturnType<typeof listObjects>> = await listObjects(fixture, query);
+      if (typeof page === "string") throw new Error(page);
+      found.push(...page.items.map((item) => (item.type === "group" ? item.prefix : item.key)));
+      from = page.end;
+    }
+    expect(found).toEqual(expected);
+  }
+});
+
+test("a version listing that hits the scan limit resumes without duplicates", async () => {
+  const fixture = await IndexFixture.start({ versioning: "enabled" });
+  for (const etag of ["old", "new"]) await fixture.put("a", etag);
+  const object = assertDefined(fixture.object, "the shard");
+  const entryOf = (key: string) => toHex(rowKey("e", positionOfKey(key)));
+  const olderOf = (key: string) => toHex(rowKey("v", positionOfKey(key), noncurrentSuffix(1)));
+  const entry = assertDefined(object.rows.get(entryOf("a")), "its entry");
+  const older = assertDefined(object.rows.get(olderOf("a")), "its older version");
+  const rows = new Map<string, Uint8Array>();
+  for (let index = 10_000; index < 20_200; index++) {
+    rows.set(entryOf(`${Math.floor(index / 30)}/${index}`), entry);
+  }
+  for (let index = 0; index < 400; index++) {
+    rows.set(entryOf(`key${index}`), entry).set(olderOf(`key${index}`), older);
+  }
+  fixture.object = { ...object, rows };
+  const found: string[] = [];
+  for (let from: Uint8Array | undefined = EMPTY_BYTES; from !== undefined; ) {
+    const query: Range = { bucket: BUCKET, from, prefix: "", delimiter: "/", limit: 1_000 };
+    const page: PageOfVersions | string = await fixture.call(indexClass.listVersions, query);
+    if (typeof page === "string") throw new Error(page);
+    for (const item of page.items) {
+      found.push(item.type === "group" ? item.prefix : `${item.key}@${item.version.sequence}`);
+    }
+    from = page.end;
+  }
+  const count = 341 + 2 * 400;
+  expect([found.length, new Set(found).size]).toEqual([count, count]);
 });

@@ -1,33 +1,39 @@
-import { beforeEach, expect, test } from "vitest";
+import fc from "fast-check";
+import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import { epoch, type OsdId, osdId } from "../../../../cluster/base/ids.ts";
-import { Interval, IntervalOver } from "../../../../osd/pg/backend/interval.ts";
+import { Interval, IntervalEnded } from "../../../../osd/pg/backend/interval.ts";
 import type { PgHost } from "../../../../osd/pg/backend/pg-host.ts";
-import { PgMember } from "../../../../osd/pg/backend/pg-peer.ts";
-import { Replication } from "../../../../osd/pg/backend/replication.ts";
-import { PgCopy } from "../../../../osd/pg/state/local-pg.ts";
+import { PgPeer } from "../../../../osd/pg/backend/pg-peer.ts";
+import {
+  type ReplicaAck,
+  ReplicaStream,
+  type ReplicatedWrite,
+  Replication,
+} from "../../../../osd/pg/backend/replication.ts";
+import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
 import type { OpenObject } from "../../../../osd/store/object-store.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
+import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../../support/virtual-clock.ts";
 import { entry } from "../entries.ts";
 import { changeOf, POOL } from "../stored-objects.ts";
 
-const ended = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-const NOWHERE = { osds: [], primary: undefined };
-const SITUATION = { up: NOWHERE, acting: NOWHERE, size: 3, minSize: 2, pgNum: 1, upFrom: [] };
+const flushMicrotasks = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const NO_OSDS = { osds: [], primary: undefined };
+const MAPPING = { up: NO_OSDS, acting: NO_OSDS, size: 3, minSize: 2, pgNum: 1, upFrom: [] };
 const [REPLICA, TARGET] = [osdId(1), osdId(2)];
 
 let replication: Replication;
 let interval: Interval;
-let copy: PgCopy;
-/** Of this OSD's own disk, in the order of the writes. */
+let local: LocalPg;
+/** Callbacks that complete the primary's own commits, in write order. */
 let syncs: (() => void)[];
-/** Whether the data went along with the entry, by member. */
+/** For each message, its recipient and whether it carried data as well as the entry. */
 let sent: [osd: number, isWithData: boolean][];
 let committed: string[];
-/** Of what this OSD is writing: its object turns out to be damaged. */
-let findDamage: () => void;
+/** Reports the object of the latest write as corrupt on the primary. */
+let reportCorruption: () => void;
 let repair: () => void;
 
 beforeEach(() => {
@@ -35,12 +41,12 @@ beforeEach(() => {
   [syncs, sent, committed] = [[], [], []];
   const host: Partial<PgHost> = {
     clock,
-    committed: () => {},
+    recordCommit: () => {},
     settings: { pgLogEntries: 50 } as PgHost["settings"],
     sender: { nonce: 1, epoch: epoch(1) },
     store: {
-      commit: ({ ifDamaged = () => {} }) => {
-        findDamage = ifDamaged;
+      commit: ({ onCorrupt: ifDamaged = () => {} }) => {
+        reportCorruption = ifDamaged;
         return new Promise<void>((resolve) => syncs.push(resolve));
       },
     } as Partial<PgHost["store"]> as PgHost["store"],
@@ -49,14 +55,14 @@ beforeEach(() => {
       return true;
     },
   };
-  interval = new Interval(epoch(1), SITUATION, clock);
-  const members = [new PgMember(REPLICA, undefined), new PgMember(TARGET, NOTHING_BACKFILLED)];
-  copy = new PgCopy({ pool: POOL, seed: 0 });
+  interval = new Interval(epoch(1), MAPPING, clock);
+  const peers = [new PgPeer(REPLICA, undefined), new PgPeer(TARGET, NOTHING_BACKFILLED)];
+  local = new LocalPg({ pool: POOL, seed: 0 });
   replication = new Replication(
     host as PgHost,
-    copy,
+    local,
     interval,
-    members,
+    peers,
     () =>
       new Promise((resolve) => {
         repair = resolve;
@@ -64,8 +70,8 @@ beforeEach(() => {
   );
 });
 
-function acked(osd: OsdId, number: number): void {
-  replication.acked(osd, { number, logged: number, isBehind: false });
+function ackFrom(osd: OsdId, number: number): void {
+  replication.handleAck(osd, { number, logged: number, isBehind: false });
 }
 
 function write(number: number, name = "o"): void {
@@ -78,11 +84,11 @@ function write(number: number, name = "o"): void {
   replication.submit(planned).then(
     () => committed.push(`${number}`),
     (error: unknown) =>
-      committed.push(error instanceof IntervalOver ? `${number} unknown` : "wrong"),
+      committed.push(error instanceof IntervalEnded ? `${number} unknown` : "wrong"),
   );
 }
 
-test("a write is committed when every member has it on its disk, a target that is being filled, too", async () => {
+test("a write commits once it is durable on every replica and backfill target", async () => {
   for (const number of [1, 2]) write(number);
   expect(sent).toEqual([
     [REPLICA, true],
@@ -91,81 +97,81 @@ test("a write is committed when every member has it on its disk, a target that i
     [TARGET, false],
   ]);
   for (const sync of syncs) sync();
-  acked(REPLICA, 2);
-  await ended();
+  ackFrom(REPLICA, 2);
+  await flushMicrotasks();
   expect(committed).toEqual([]);
-  acked(TARGET, 1);
-  await ended();
+  ackFrom(TARGET, 1);
+  await flushMicrotasks();
   expect(committed).toEqual(["1"]);
-  acked(TARGET, 2);
-  await ended();
+  ackFrom(TARGET, 2);
+  await flushMicrotasks();
   expect(committed).toEqual(["1", "2"]);
 });
 
-test("a write is committed though its sync is heard of before that of an earlier one", async () => {
+test("a write commits even if its local sync completes before an earlier one", async () => {
   for (const number of [1, 2]) write(number);
   syncs[1]?.();
-  await ended();
+  await flushMicrotasks();
   syncs[0]?.();
-  await ended();
-  for (const osd of [REPLICA, TARGET]) acked(osd, 2);
-  await ended();
+  await flushMicrotasks();
+  for (const osd of [REPLICA, TARGET]) ackFrom(osd, 2);
+  await flushMicrotasks();
   expect(committed).toEqual(["1", "2"]);
 });
 
-test("a write whose object turns out to be damaged here is committed when that is repaired", async () => {
+test("a write to an object that is corrupt on the primary commits after the repair", async () => {
   write(1);
-  findDamage();
+  reportCorruption();
   write(2, "another");
   for (const sync of syncs) sync();
-  for (const osd of [REPLICA, TARGET]) acked(osd, 2);
-  await ended();
+  for (const osd of [REPLICA, TARGET]) ackFrom(osd, 2);
+  await flushMicrotasks();
   expect(committed).toEqual([]);
   repair();
-  await ended();
+  await flushMicrotasks();
   expect(committed).toEqual(["1", "2"]);
 });
 
-test("who reads an object waits for what is under way on it, and for nothing else (O3)", async () => {
+test("a read waits only for in-flight writes to its own object (O3)", async () => {
   write(1, "a");
   write(2, "b");
-  const seen = replication.untilSettled("a")?.then(() => committed.push("read"));
-  expect(replication.untilSettled("c")).toBeUndefined();
+  const seen = replication.untilObjectCommitted("a")?.then(() => committed.push("read"));
+  expect(replication.untilObjectCommitted("c")).toBeUndefined();
   for (const sync of syncs) sync();
-  for (const osd of [REPLICA, TARGET]) acked(osd, 1);
+  for (const osd of [REPLICA, TARGET]) ackFrom(osd, 1);
   await seen;
   expect(committed).toEqual(["1", "read"]);
-  expect(replication.untilSettled("a")).toBeUndefined();
-  expect(replication.untilSettled("b")).toBeDefined();
+  expect(replication.untilObjectCommitted("a")).toBeUndefined();
+  expect(replication.untilObjectCommitted("b")).toBeDefined();
 });
 
-test("at the end of an interval nobody knows what becomes of the writes under way", async () => {
+test("in-flight writes have an unknown outcome when the interval ends", async () => {
   write(1);
   interval.end();
   for (const sync of syncs) sync();
-  for (const osd of [REPLICA, TARGET]) acked(osd, 1);
-  await ended();
+  for (const osd of [REPLICA, TARGET]) ackFrom(osd, 1);
+  await flushMicrotasks();
   expect(committed).toEqual(["1 unknown"]);
-  await expect(replication.untilAllCommitted()).rejects.toBeInstanceOf(IntervalOver);
+  await expect(replication.untilAllCommitted()).rejects.toBeInstanceOf(IntervalEnded);
 });
 
 test("a write is not committed until the primary's own disk has it", async () => {
   write(1);
-  for (const osd of [REPLICA, TARGET]) acked(osd, 1);
-  await ended();
+  for (const osd of [REPLICA, TARGET]) ackFrom(osd, 1);
+  await flushMicrotasks();
   expect(committed).toEqual([]);
   syncs[0]?.();
-  await ended();
+  await flushMicrotasks();
   expect(committed).toEqual(["1"]);
 });
 
 test("a read waits for the second write to an object after the first has committed", async () => {
   for (const number of [1, 2]) write(number);
   for (const sync of syncs) sync();
-  for (const osd of [REPLICA, TARGET]) acked(osd, 1);
-  await ended();
-  const read = replication.untilSettled("o")?.then(() => committed.push("read"));
-  for (const osd of [REPLICA, TARGET]) acked(osd, 2);
+  for (const osd of [REPLICA, TARGET]) ackFrom(osd, 1);
+  await flushMicrotasks();
+  const read = replication.untilObjectCommitted("o")?.then(() => committed.push("read"));
+  for (const osd of [REPLICA, TARGET]) ackFrom(osd, 2);
   await read;
   expect(committed).toEqual(["1", "2", "read"]);
 });
@@ -173,5 +179,130 @@ test("a read waits for the second write to an object after the first has committ
 test("the PG log keeps uncommitted entries beyond its configured length", () => {
   for (let number = 1; number <= 200; number++) write(number);
   // Peering needs these entries to roll back the writes if they turn out to be divergent.
-  expect(copy.log.at(1)).toBeDefined();
+  expect(local.log.at(1)).toBeDefined();
+});
+
+const MIB = 1 << 20;
+
+function replicatedWrite(number: number, size = 0): ReplicatedWrite {
+  return {
+    entry: entry(`1'${number}`),
+    change: undefined,
+    payload: new Uint8Array(size),
+    trimTo: 0,
+  };
+}
+
+function ack(number: number, isBehind = false, logged = number): ReplicaAck {
+  return { number, logged, isBehind };
+}
+
+describe("ReplicaStream", () => {
+  test("sends immediately until the window is full", () => {
+    const sent: number[] = [];
+    const stream = new ReplicaStream(0, ({ entry: { version } }) => sent.push(version.number) > 0);
+    for (const number of [1, 2, 3]) stream.push(replicatedWrite(number, 10 * MIB), 0);
+    expect(sent).toEqual([1]);
+    stream.handleAck(ack(1), 5);
+    expect(sent).toEqual([1, 2]);
+    stream.handleAck(ack(3), 6);
+    expect(stream.ackedNumber).toBe(3);
+  });
+
+  test("keeps sending while logged writes wait for a repair", () => {
+    const sent: number[] = [];
+    const stream = new ReplicaStream(0, ({ entry: { version } }) => sent.push(version.number) > 0);
+    for (const number of [1, 2, 3]) stream.push(replicatedWrite(number, 10 * MIB), 0);
+    stream.handleAck(ack(0, false, 1), 5);
+    stream.handleAck(ack(0, false, 2), 6);
+    expect([sent, stream.ackedNumber]).toEqual([[1, 2, 3], 0]);
+  });
+
+  test("resends from the last ack after a gap or a timeout", () => {
+    const sent: number[] = [];
+    const stream = new ReplicaStream(0, ({ entry: { version } }) => sent.push(version.number) > 0);
+    for (const number of [1, 2, 3]) stream.push(replicatedWrite(number), 0);
+    stream.handleAck(ack(1, true), 10);
+    expect(sent.splice(0)).toEqual([1, 2, 3, 2, 3]);
+    stream.tick(1_000);
+    expect(sent).toEqual([]);
+    stream.tick(1_010);
+    expect(sent).toEqual([2, 3]);
+  });
+
+  test("retries on the next tick if the transport rejects a write", () => {
+    const sent: number[] = [];
+    let isOpen = false;
+    const stream = new ReplicaStream(
+      0,
+      ({ entry: { version } }) => isOpen && sent.push(version.number) > 0,
+    );
+    stream.push(replicatedWrite(1), 0);
+    isOpen = true;
+    stream.tick(100);
+    expect(sent).toEqual([1]);
+  });
+});
+
+type Event = "push" | "arrive" | "swap" | "lose" | "repeat" | "ack" | "loseAck";
+const event = fc.constantFrom<Event>(
+  "push",
+  "push",
+  "arrive",
+  "arrive",
+  "swap",
+  "lose",
+  "repeat",
+  "ack",
+  "loseAck",
+);
+
+test("a replica receives all writes in order despite loss, duplication and reordering", () => {
+  fc.assert(
+    fc.property(fc.array(event, { maxLength: 80 }), (events) => {
+      const inFlight: number[] = [];
+      const acks: { readonly number: number; readonly isBehind: boolean }[] = [];
+      const stream = new ReplicaStream(
+        0,
+        ({ entry: { version } }) => inFlight.push(version.number) > 0,
+      );
+      let [pushed, applied, nowMs] = [0, 0, 0];
+      /** Models a replica: it accepts only the next write and acks its position. */
+      const arrive = (): void => {
+        const number = inFlight.shift();
+        if (number === undefined) return;
+        const isBehind = number > applied + 1;
+        if (number === applied + 1) applied += 1;
+        acks.push({ number: applied, isBehind });
+      };
+      const deliverAck = (): void => {
+        const next = acks.shift();
+        if (next !== undefined) stream.handleAck(ack(next.number, next.isBehind), nowMs);
+        expect(stream.ackedNumber).toBeLessThanOrEqual(applied);
+      };
+      const act: Record<Event, () => void> = {
+        push: () => stream.push(replicatedWrite(++pushed), nowMs),
+        arrive,
+        swap: () => inFlight.push(...inFlight.splice(0, 1)),
+        lose: () => inFlight.shift(),
+        repeat: () => inFlight.push(...inFlight.slice(0, 1)),
+        ack: deliverAck,
+        loseAck: () => acks.shift(),
+      };
+      for (const each of events) {
+        nowMs += 10;
+        act[each]();
+        stream.tick(nowMs);
+      }
+      // The network recovers.
+      for (let round = 0; round < 3 && stream.ackedNumber < pushed; round++) {
+        nowMs += 1_000;
+        stream.tick(nowMs);
+        while (inFlight.length > 0) arrive();
+        while (acks.length > 0) deliverAck();
+      }
+      expect([applied, stream.ackedNumber]).toEqual([pushed, pushed]);
+    }),
+    { numRuns: 500 },
+  );
 });

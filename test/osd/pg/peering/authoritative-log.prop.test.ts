@@ -1,20 +1,24 @@
 /**
- * Peering without its messages: copies of a PG live through random intervals, each of which ends at some point of its way, and
- * whoever is chosen must have every write that was acknowledged.
+ * Property tests of peering on a model without messages. A PG goes through random intervals, each
+ * cut short at a random stage, and the authoritative log must always contain every acknowledged
+ * write.
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { epoch, type OsdId, osdId } from "../../../../cluster/base/ids.ts";
+import { EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
 import { NEW_OSD } from "../../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { EMPTY_MAP } from "../../../../cluster/map/osd-map-delta.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../../../cluster/message/object-version.ts";
-import { chooseRoster, findAuthority } from "../../../../osd/pg/peering/authoritative-log.ts";
-import { priorSet, withInterval } from "../../../../osd/pg/state/past-intervals.ts";
 import {
-  NEW_PG,
+  chooseActing,
+  findAuthoritativeOsd,
+} from "../../../../osd/pg/peering/authoritative-log.ts";
+import { addPastInterval, buildPriorSet } from "../../../../osd/pg/state/past-intervals.ts";
+import {
+  EMPTY_PG_INFO,
+  mergeHistory,
   NOTHING_BACKFILLED,
-  newerHistory,
   type PgInfo,
 } from "../../../../osd/pg/state/pg-info.ts";
 
@@ -23,86 +27,89 @@ const { KELP_LONG } = process.env;
 const OSDS = 5;
 const MIN_SIZE = 2;
 
-interface Copy {
+interface ModelPg {
   info: PgInfo;
   log: readonly ObjectVersion[];
 }
 
-/** How far an interval comes before the next one begins. */
-interface Interval {
+/** How far an interval gets before it ends. */
+interface IntervalPlan {
   readonly up: readonly number[];
-  /** How many members take over the log before the map says that the primary was alive. */
+  /** Number of members that merge the log before up_thru is recorded. */
   readonly activatedCount: number;
-  readonly isKnownAlive: boolean;
-  /** Who hears that the interval was active, besides the primary. */
-  readonly told: readonly boolean[];
-  /** Who has which write on its disk. */
+  readonly hasUpThru: boolean;
+  /** Which replicas receive the history update after activation. */
+  readonly getsHistory: readonly boolean[];
+  /** For each write, which members persist it. */
   readonly writes: readonly (readonly boolean[])[];
 }
 
 const flags = fc.array(fc.boolean(), { minLength: 3, maxLength: 3 });
-const interval: fc.Arbitrary<Interval> = fc.record({
+const interval: fc.Arbitrary<IntervalPlan> = fc.record({
   up: fc.uniqueArray(fc.nat(OSDS - 1), { minLength: 1, maxLength: OSDS }),
   activatedCount: fc.oneof(fc.constant(3), fc.nat(3)),
-  isKnownAlive: fc.boolean(),
-  told: flags,
+  hasUpThru: fc.boolean(),
+  getsHistory: flags,
   writes: fc.array(fc.oneof(flags, fc.constant([true, true, true])), { maxLength: 3 }),
 });
 
-class Peering {
-  readonly copies = new Map<OsdId, Copy>();
+class PeeringModel {
+  readonly pgs = new Map<OsdId, ModelPg>();
   readonly acknowledged: ObjectVersion[] = [];
   activeCount = 0;
   #epoch = 0;
 
   constructor() {
-    for (let id = 0; id < OSDS; id++) this.copies.set(osdId(id), { info: NEW_PG, log: [] });
+    for (let id = 0; id < OSDS; id++) this.pgs.set(osdId(id), { info: EMPTY_PG_INFO, log: [] });
   }
 
-  live(plan: Interval): void {
+  runInterval(plan: IntervalPlan): void {
     this.#epoch += 1;
     const since = epoch(this.#epoch);
     const acting = plan.up.slice(0, 3).map(osdId);
     const isWritten = this.#serve(plan, acting);
     if (!isWritten) return;
     const [primary = osdId(0)] = acting;
-    const over = { first: since, last: since, acting, primary };
-    for (const copy of this.copies.values()) {
-      const { pastIntervals, history } = copy.info;
-      const written = withInterval(pastIntervals, history, over, { osds: new Map() });
-      copy.info = { ...copy.info, pastIntervals: written };
+    const ended = { first: since, last: since, acting, primary };
+    for (const pg of this.pgs.values()) {
+      const { pastIntervals, history } = pg.info;
+      const written = addPastInterval(pastIntervals, history, ended, { osds: new Map() });
+      pg.info = { ...pg.info, pastIntervals: written };
     }
   }
 
-  /** Whether the map shows that something may have been written. */
-  #serve(plan: Interval, acting: readonly OsdId[]): boolean {
-    const log = this.#agree(plan, acting);
+  /** Returns whether the interval may have accepted writes according to the map. */
+  #serve(plan: IntervalPlan, acting: readonly OsdId[]): boolean {
+    const log = this.#peer(plan, acting);
     if (log === undefined) return false;
     const since = epoch(this.#epoch);
-    const members = acting.map((osd) => this.copies.get(osd) as Copy);
+    const members = acting.map((osd) => this.pgs.get(osd) as ModelPg);
     for (const member of members.slice(0, plan.activatedCount)) {
-      const { pastIntervals } = (members[0] as Copy).info;
+      const { pastIntervals } = (members[0] as ModelPg).info;
       member.log = log;
-      member.info = { ...member.info, started: since, pastIntervals };
+      member.info = { ...member.info, lastIntervalStarted: since, pastIntervals };
     }
-    if (plan.activatedCount < members.length || !plan.isKnownAlive) return false;
+    if (plan.activatedCount < members.length || !plan.hasUpThru) return false;
     if (members.length < MIN_SIZE) return false;
     for (const [index, { info }] of members.entries()) {
-      const isTold = index === 0 || plan.told[index] === true;
-      if (isTold)
-        (members[index] as Copy).info = { ...info, history: { ...info.history, started: since } };
+      const getsHistory = index === 0 || plan.getsHistory[index] === true;
+      if (getsHistory)
+        (members[index] as ModelPg).info = {
+          ...info,
+          history: { ...info.history, lastIntervalStarted: since },
+        };
     }
     this.activeCount += 1;
     this.#write(plan, members, log.length);
     return true;
   }
 
-  #write({ writes }: Interval, members: readonly Copy[], headNumber: number): void {
+  #write({ writes }: IntervalPlan, members: readonly ModelPg[], headNumber: number): void {
     const isBehind = members.map(() => false);
-    for (const [place, received] of writes.entries()) {
-      const version = { epoch: epoch(this.#epoch), number: headNumber + place + 1 };
+    for (const [offset, received] of writes.entries()) {
+      const version = { epoch: epoch(this.#epoch), number: headNumber + offset + 1 };
       for (const [index, member] of members.entries()) {
-        // A log has no gap.
+        // A member that misses a write cannot log later ones.
         isBehind[index] ||= received[index] !== true;
         if (!isBehind[index]) member.log = [...member.log, version];
       }
@@ -110,50 +117,52 @@ class Peering {
     }
   }
 
-  /** The log that counts; undefined if the PG has to wait. */
-  #agree({ up }: Interval, acting: readonly OsdId[]): readonly ObjectVersion[] | undefined {
+  /** Returns the authoritative log, or undefined if peering is blocked. */
+  #peer({ up }: IntervalPlan, acting: readonly OsdId[]): readonly ObjectVersion[] | undefined {
     const self = acting[0] as OsdId;
-    const own = this.copies.get(self) as Copy;
+    const own = this.pgs.get(self) as ModelPg;
     const osds = Array.from(
-      this.copies.keys(),
+      this.pgs.keys(),
       (id) => [id, { ...NEW_OSD, up: up.includes(id) }] as const,
     );
     const map: OsdMap = { ...EMPTY_MAP, osds: new Map(osds) };
     for (;;) {
       const { history, pastIntervals } = own.info;
-      const prior = priorSet({ map, history, intervals: pastIntervals });
-      const heard = [...new Set([self, ...acting, ...prior.asked])];
-      const infos = new Map(heard.map((osd) => [osd, this.#infoOf(osd)] as const));
+      const prior = buildPriorSet({ map, history, intervals: pastIntervals });
+      const probed = [...new Set([self, ...acting, ...prior.probe])];
+      const infos = new Map(probed.map((osd) => [osd, this.#infoOf(osd)] as const));
       const merged = [...infos.values()].reduce(
-        (all, info) => newerHistory(all, info.history),
+        (all, info) => mergeHistory(all, info.history),
         history,
       );
-      const isNews = merged.started > history.started;
+      const hasNewerHistory = merged.lastIntervalStarted > history.lastIntervalStarted;
       own.info = { ...own.info, history: merged };
-      if (isNews) continue;
-      if (prior.awaited.size > 0) return undefined;
-      const authority = findAuthority(infos, self);
-      return authority === undefined ? undefined : (this.copies.get(authority) as Copy).log;
+      if (hasNewerHistory) continue;
+      if (prior.blockedBy.size > 0) return undefined;
+      const authoritativeOsd = findAuthoritativeOsd(infos, self);
+      return authoritativeOsd === undefined
+        ? undefined
+        : (this.pgs.get(authoritativeOsd) as ModelPg).log;
     }
   }
 
   #infoOf(osd: OsdId): PgInfo {
-    const { info, log } = this.copies.get(osd) as Copy;
+    const { info, log } = this.pgs.get(osd) as ModelPg;
     return { ...info, lastUpdate: log.at(-1) ?? VERSION_ZERO };
   }
 }
 
-test("who is chosen has everything that was acknowledged, whatever ended the intervals before", () => {
+test("the authoritative log has every acknowledged write, however earlier intervals ended", () => {
   let activeCount = 0;
   fc.assert(
     fc.property(fc.array(interval, { maxLength: 12 }), (intervals) => {
-      const peering = new Peering();
+      const peering = new PeeringModel();
       for (const each of intervals) {
         const before = peering.activeCount;
         const acknowledged = [...peering.acknowledged];
-        peering.live(each);
+        peering.runInterval(each);
         if (peering.activeCount === before) continue;
-        const { log } = peering.copies.get(osdId(each.up[0] ?? 0)) as Copy;
+        const { log } = peering.pgs.get(osdId(each.up[0] ?? 0)) as ModelPg;
         expect(log).toEqual(expect.arrayContaining(acknowledged));
       }
       activeCount += peering.activeCount;
@@ -163,16 +172,22 @@ test("who is chosen has everything that was acknowledged, whatever ended the int
   expect(activeCount).toBeGreaterThan(500);
 });
 
-test("once all are up, a PG that was ever written to goes on", () => {
+test("a PG goes active once all OSDs are up", () => {
   fc.assert(
     fc.property(
       fc.array(interval, { maxLength: 12 }),
       fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 5 }),
       (intervals, up) => {
-        const peering = new Peering();
-        for (const each of intervals) peering.live(each);
+        const peering = new PeeringModel();
+        for (const each of intervals) peering.runInterval(each);
         const before = peering.activeCount;
-        peering.live({ up, activatedCount: 3, isKnownAlive: true, told: [], writes: [] });
+        peering.runInterval({
+          up,
+          activatedCount: 3,
+          hasUpThru: true,
+          getsHistory: [],
+          writes: [],
+        });
         expect(peering.activeCount).toBe(before + 1);
       },
     ),
@@ -186,42 +201,42 @@ const someInfo: fc.Arbitrary<PgInfo> = fc
     tail: fc.nat(3),
     length: fc.nat(3),
     started: fc.nat(1),
-    isFilled: fc.nat(4).map(Boolean),
+    isComplete: fc.nat(4).map(Boolean),
   })
-  .map(({ tail, length, started, isFilled }) => ({
-    ...NEW_PG,
+  .map(({ tail, length, started, isComplete }) => ({
+    ...EMPTY_PG_INFO,
     logTail: { epoch: epoch(1), number: tail },
     lastUpdate: { epoch: epoch(1), number: tail + length },
     started: epoch(started),
-    backfilledTo: isFilled ? undefined : NOTHING_BACKFILLED,
+    lastBackfill: isComplete ? undefined : NOTHING_BACKFILLED,
   }));
 const someOsds = fc.uniqueArray(fc.nat(OSDS - 1).map(osdId), { minLength: 1, maxLength: SIZE });
 
-test("who is asked to serve a PG can, and then asks for nobody else", () => {
+test("the choice of acting set converges", () => {
   let changedCount = 0;
   fc.assert(
     fc.property(
       fc.array(someInfo, { minLength: OSDS, maxLength: OSDS }),
       someOsds,
       someOsds,
-      (copies, up, serving) => {
+      (copies, up, current) => {
         const infos = new Map(copies.map((info, id) => [osdId(id), info]));
-        const asked = (acting: readonly OsdId[]): readonly OsdId[] => {
-          const authority = findAuthority(infos, acting[0] as OsdId);
-          if (authority === undefined) return acting;
+        const choose = (acting: readonly OsdId[]): readonly OsdId[] => {
+          const authoritativeOsd = findAuthoritativeOsd(infos, acting[0] as OsdId);
+          if (authoritativeOsd === undefined) return acting;
           const sets = {
             up: { osds: up, primary: up[0] },
             acting: { osds: acting, primary: acting[0] },
           };
-          const where = { ...sets, size: SIZE, minSize: MIN_SIZE, pgNum: 1, upFrom: [] };
-          return chooseRoster(infos, authority, where).acting;
+          const mapping = { ...sets, size: SIZE, minSize: MIN_SIZE, pgNum: 1, upFrom: [] };
+          return chooseActing(infos, authoritativeOsd, mapping).acting;
         };
-        const first = asked(serving);
-        if (first !== serving) changedCount += 1;
+        const first = choose(current);
+        if (first !== current) changedCount += 1;
         expect(first.length).toBeLessThanOrEqual(SIZE);
-        // The next primary may know of a longer log, and choose once more.
-        const second = asked(first);
-        expect(new Set(asked(second))).toEqual(new Set(second));
+        // The new primary may have a longer log and choose once more.
+        const second = choose(first);
+        expect(new Set(choose(second))).toEqual(new Set(second));
       },
     ),
     { numRuns: KELP_LONG ? 100_000 : 2_000 },

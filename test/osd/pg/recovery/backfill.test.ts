@@ -1,76 +1,91 @@
 import { expect, test } from "vitest";
-import { present } from "../../../../cluster/base/assert.ts";
-import type { OsdId } from "../../../../cluster/base/ids.ts";
-import { PgWorld, type Two } from "../pg-world.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { type OsdId, osdId } from "../../../../cluster/base/ids.ts";
+import { PgPeer } from "../../../../osd/pg/backend/pg-peer.ts";
+import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
+import { positionOf } from "../../../../osd/store/position.ts";
+import { PgCluster, type TwoOsds } from "../pg-cluster.ts";
 
 const NAMES = Array.from({ length: 120 }, (_, index) => `o${index}`);
 
-test("an OSD that missed too much gets what there is, and loses what is gone, also meanwhile (O6)", async () => {
-  const world = await PgWorld.start({ osds: 3, logEntries: 50 });
+test("backfill copies and removes objects, including those that change meanwhile (O6)", async () => {
+  const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
   const expected = new Map<string, string>();
   const write = (name: string, data: string): Promise<unknown> => {
     expected.set(name, data);
-    return world.operate(name, [{ type: "writeFull", length: data.length }], { data });
+    return cluster.operate(name, [{ type: "writeFull", length: data.length }], { data });
   };
   const remove = (name: string): Promise<unknown> => {
     expected.delete(name);
-    return world.operate(name, [{ type: "remove" }]);
+    return cluster.operate(name, [{ type: "remove" }]);
   };
-  await world.result(Promise.all(NAMES.map((name) => write(name, "old"))));
-  const [, , target] = world.acting as [OsdId, OsdId, OsdId];
-  world.stop(target);
+  await cluster.waitFor(Promise.all(NAMES.map((name) => write(name, "old"))));
+  const [, , target] = cluster.acting as [OsdId, OsdId, OsdId];
+  cluster.stop(target);
   const change = (name: string, index: number) =>
     index % 3 === 0 ? remove(name) : write(name, "new");
-  for (let round = 0; round < 2; round++) await world.result(Promise.all(NAMES.map(change)));
-  await world.restart(target);
-  await world.until("a target that is filled", () => world.leader?.mending === "backfill");
+  for (let round = 0; round < 2; round++) await cluster.waitFor(Promise.all(NAMES.map(change)));
+  await cluster.restart(target);
+  await cluster.until("backfill to start", () => cluster.primary?.recoveryState === "backfill");
   const others: Promise<unknown>[] = [];
   for (const name of NAMES.filter((_, index) => index % 3 !== 0)) {
     others.push(others.length % 2 === 0 ? remove(name) : write(name, "newest"));
   }
-  expect(world.leader?.mending).toBe("backfill");
-  await world.result(Promise.all(others));
-  await world.untilClean();
+  expect(cluster.primary?.recoveryState).toBe("backfill");
+  await cluster.waitFor(Promise.all(others));
+  await cluster.untilClean();
   for (const name of NAMES) {
-    expect([name, await world.dataOn(target, name)]).toEqual([name, expected.get(name)]);
+    expect([name, await cluster.dataOn(target, name)]).toEqual([name, expected.get(name)]);
   }
 });
 
-test("an OSD is not filled up", async () => {
-  const world = await PgWorld.start({ osds: 4 });
-  await world.put("a", "one");
-  const away = (world.acting as OsdId[])[2] as OsdId;
-  const [next] = [...world.osds.keys()].filter((osd) => !world.acting.includes(osd)) as [OsdId];
-  world.setFullness(next, "backfillfull");
-  world.setWeight(away, 0);
-  await world.until("a target", () => world.leader?.isTargetTooFull === true);
-  await world.pass(5_000);
-  expect(await world.dataOn(next, "a")).toBeUndefined();
+test("backfill waits while the target is backfillfull", async () => {
+  const cluster = await PgCluster.start({ osds: 4 });
+  await cluster.put("a", "one");
+  const leaving = (cluster.acting as OsdId[])[2] as OsdId;
+  const [next] = [...cluster.osds.keys()].filter((osd) => !cluster.acting.includes(osd)) as [OsdId];
+  cluster.setFullness(next, "backfillfull");
+  cluster.setWeight(leaving, 0);
+  await cluster.until("a backfill target", () => cluster.primary?.isBackfillTooFull === true);
+  await cluster.advance(5_000);
+  expect(await cluster.dataOn(next, "a")).toBeUndefined();
   const append = [{ type: "append", length: 1 }] as const;
-  world.setFullness(next, "full");
-  await world.pass(10);
-  const refused = await world.result(world.operate("a", append, { data: "x" }));
+  cluster.setFullness(next, "full");
+  await cluster.advance(10);
+  const refused = await cluster.waitFor(cluster.operate("a", append, { data: "x" }));
   expect(refused).toMatchObject({ type: "failed", code: "FULL" });
-  world.setFullness(next, "ok");
-  await world.untilClean();
-  expect(await world.dataOn(next, "a")).toBe("one");
+  cluster.setFullness(next, "ok");
+  await cluster.untilClean();
+  expect(await cluster.dataOn(next, "a")).toBe("one");
 });
 
-test("an OSD that is filled keeps the last version that can be read of an object", async () => {
-  const world = await PgWorld.start({ osds: 2, size: 2, minSize: 1, logEntries: 50 });
-  const [first, second] = world.acting as Two;
-  await world.put("a", "one");
-  world.stop(second);
-  await world.put("a", "two");
-  await world.outgrowLog();
-  world.stop(first);
-  await world.damageHead(first, "a");
-  await world.restart(first);
-  expect(await world.get("a")).toBe("UNFOUND");
-  await world.restart(second);
-  const isFilled = () => world.leader?.members.some(({ isWhole }) => isWhole) === true;
-  await world.until("a member that is filled", isFilled);
-  await world.result(present(world.leader, "a leader").order("revert-unfound"));
-  await world.untilClean();
-  expect(await world.dataOn(first, "a")).toBe("one");
+test("a backfill target keeps its older version of an unfound object", async () => {
+  const cluster = await PgCluster.start({ osds: 2, size: 2, minSize: 1, logEntries: 50 });
+  const [first, second] = cluster.acting as TwoOsds;
+  await cluster.put("a", "one");
+  cluster.stop(second);
+  await cluster.put("a", "two");
+  await cluster.overflowLog();
+  cluster.stop(first);
+  await cluster.corruptMetadata(first, "a");
+  await cluster.restart(first);
+  expect(await cluster.get("a")).toBe("UNFOUND");
+  await cluster.restart(second);
+  const isBackfilled = () => cluster.primary?.peers.some(({ isComplete }) => isComplete) === true;
+  await cluster.until("backfill to finish", isBackfilled);
+  await cluster.waitFor(assertDefined(cluster.primary, "the primary").runCommand("revert-unfound"));
+  await cluster.untilClean();
+  expect(await cluster.dataOn(first, "a")).toBe("one");
+});
+
+test("an object counts as backfilled if it is below lastBackfill", () => {
+  // Positions sort by the bit-reversed hash, so hash 1 comes last.
+  const objects = [0, 2, 1].map((hash) => ({ object: "o", hash }));
+  const backfilled = (lastBackfill: Uint8Array | undefined): boolean[] => {
+    const peer = new PgPeer(osdId(1), lastBackfill);
+    return objects.map((object) => peer.isBackfilled(object));
+  };
+  expect(backfilled(NOTHING_BACKFILLED)).toEqual([false, false, false]);
+  expect(backfilled(positionOf({ hash: 2, name: "o" }))).toEqual([true, false, false]);
+  expect(backfilled(undefined)).toEqual([true, true, true]);
 });

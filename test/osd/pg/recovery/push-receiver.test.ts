@@ -1,74 +1,74 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../../cluster/base/bytes.ts";
 import { xxh64 } from "../../../../cluster/wire/checksum.ts";
-import type { Piece } from "../../../../osd/message/peer-messages.ts";
-import { CopyWriter } from "../../../../osd/pg/backend/pg-writer.ts";
-import type { SnapshotPiece } from "../../../../osd/pg/recovery/push-builder.ts";
-import { Arrivals } from "../../../../osd/pg/recovery/push-receiver.ts";
-import { PgCopy } from "../../../../osd/pg/state/local-pg.ts";
+import type { RecoveryChunk } from "../../../../osd/message/peer-messages.ts";
+import { PgWriter } from "../../../../osd/pg/backend/pg-writer.ts";
+import type { RecoveryChunkWithPayload } from "../../../../osd/pg/recovery/push-builder.ts";
+import { PushReceiver } from "../../../../osd/pg/recovery/push-receiver.ts";
+import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import type { ObjectStore } from "../../../../osd/store/object-store.ts";
 import { createMemoryObjectStore } from "../../store/memory-object-store.ts";
 import { entry, hashOf, v } from "../entries.ts";
 import { changeOf, getObject, POOL, putObject } from "../stored-objects.ts";
 
 let store: ObjectStore;
-let copy: PgCopy;
-let arrivals: Arrivals;
+let local: LocalPg;
+let receiver: PushReceiver;
 
 beforeEach(async () => {
   store = await createMemoryObjectStore();
-  copy = new PgCopy({ pool: POOL, seed: 0 });
-  const writer = new CopyWriter(store, copy, (error) => {
+  local = new LocalPg({ pool: POOL, seed: 0 });
+  const writer = new PgWriter(store, local, (error) => {
     throw error;
   });
-  arrivals = new Arrivals(store, copy, writer);
+  receiver = new PushReceiver(store, local, writer);
   await putObject(store, "o", { rows: { a: "old" } });
-  copy.missed(entry("1'5", { prior: v("1'1") }));
+  local.addMissing(entry("1'5", { prior: v("1'1") }));
 });
 
-/** Some of the rows of a version; the object begins with the first piece. */
-function piece(
+/** Builds a push chunk with one omap entry. The first chunk resets the object. */
+function pushChunk(
   version: string,
   row: string,
   { isFirst = false, isLast = false, isPartial = false } = {},
-): SnapshotPiece {
+): RecoveryChunkWithPayload {
   const change = {
     ...changeOf({ rows: { [row]: version }, version: v(version) }),
     isFresh: isFirst,
   };
-  const next: Piece["next"] = isLast ? undefined : { offset: 0, row: utf8(row) };
+  const next: RecoveryChunk["next"] = isLast ? undefined : { offset: 0, row: utf8(row) };
   return {
     piece: { object: "o", hash: hashOf("o"), change, next, isPartial },
     payload: EMPTY_BYTES,
   };
 }
 
-const rowsThere = async () => ((await getObject(store, "o")) as { rows: object }).rows;
+const storedOmap = async () => ((await getObject(store, "o")) as { rows: object }).rows;
 
-describe("an object in pieces", () => {
-  test("takes the place of the old one when it is whole, and not before", async () => {
-    expect(await arrivals.take(piece("1'5", "a", { isFirst: true }))).toBe("more");
-    expect(await arrivals.take(piece("1'5", "b"))).toBe("more");
-    expect(await rowsThere()).toEqual({ a: "old" });
-    expect(copy.missing.has("o")).toBe(true);
-    expect(await arrivals.take(piece("1'5", "c", { isLast: true }))).toBe("arrived");
-    expect(await rowsThere()).toEqual({ a: "1'5", b: "1'5", c: "1'5" });
-    expect(copy.missing.has("o")).toBe(false);
+describe("a multi-chunk push", () => {
+  test("replaces the old object only when it is complete", async () => {
+    expect(await receiver.receive(pushChunk("1'5", "a", { isFirst: true }))).toBe("more");
+    expect(await receiver.receive(pushChunk("1'5", "b"))).toBe("more");
+    expect(await storedOmap()).toEqual({ a: "old" });
+    expect(local.missing.has("o")).toBe(true);
+    expect(await receiver.receive(pushChunk("1'5", "c", { isLast: true }))).toBe("complete");
+    expect(await storedOmap()).toEqual({ a: "1'5", b: "1'5", c: "1'5" });
+    expect(local.missing.has("o")).toBe(false);
   });
 
-  test("is begun again when its sender does", async () => {
-    await arrivals.take(piece("1'5", "x", { isFirst: true }));
-    await arrivals.take(piece("1'5", "a", { isFirst: true }));
-    await arrivals.take(piece("1'5", "b", { isLast: true }));
-    expect(await rowsThere()).toEqual({ a: "1'5", b: "1'5" });
+  test("restarts when the sender restarts from the first chunk", async () => {
+    await receiver.receive(pushChunk("1'5", "x", { isFirst: true }));
+    await receiver.receive(pushChunk("1'5", "a", { isFirst: true }));
+    await receiver.receive(pushChunk("1'5", "b", { isLast: true }));
+    expect(await storedOmap()).toEqual({ a: "1'5", b: "1'5" });
   });
 
-  test("loses nothing by a piece that comes again later", async () => {
-    const part = (offset: number): SnapshotPiece => {
+  test("ignores a late duplicate of an earlier chunk", async () => {
+    const part = (offset: number): RecoveryChunkWithPayload => {
       const change = {
         ...changeOf({ version: v("1'5") }),
         isFresh: offset === 0,
-        keeps: offset,
+        keepBytes: offset,
         size: offset + 2,
         writes: [{ offset, length: 2 }],
       };
@@ -78,37 +78,40 @@ describe("an object in pieces", () => {
         payload: Uint8Array.of(offset, offset),
       };
     };
-    for (const offset of [0, 2, 4, 2]) expect(await arrivals.take(part(offset))).toBe("more");
-    expect(await arrivals.take(part(6))).toBe("arrived");
-    const whole = await getObject(store, "o");
-    expect(whole).toMatchObject({ data: xxh64(Uint8Array.of(0, 0, 2, 2, 4, 4, 6, 6)) });
+    for (const offset of [0, 2, 4, 2]) expect(await receiver.receive(part(offset))).toBe("more");
+    expect(await receiver.receive(part(6))).toBe("complete");
+    const stored = await getObject(store, "o");
+    expect(stored).toMatchObject({ data: xxh64(Uint8Array.of(0, 0, 2, 2, 4, 4, 6, 6)) });
   });
 
-  test("is given up for the rows alone, if those are enough after all", async () => {
-    copy.missing.set({ object: "o", hash: hashOf("o"), need: v("1'5"), have: v("1'1"), rows: [] });
-    await arrivals.take(piece("1'5", "half", { isFirst: true }));
-    const rows = piece("1'5", "b", { isLast: true, isPartial: true });
-    expect(await arrivals.take(rows)).toBe("arrived");
-    expect(await rowsThere()).toEqual({ a: "old", b: "1'5" });
+  test("is abandoned when an omap-only (partial) push arrives", async () => {
+    local.missing.set({ object: "o", hash: hashOf("o"), need: v("1'5"), have: v("1'1"), rows: [] });
+    await receiver.receive(pushChunk("1'5", "half", { isFirst: true }));
+    const rows = pushChunk("1'5", "b", { isLast: true, isPartial: true });
+    expect(await receiver.receive(rows)).toBe("complete");
+    expect(await storedOmap()).toEqual({ a: "old", b: "1'5" });
   });
 
-  test("is given up with its interval, also where a piece is just being written", async () => {
-    await arrivals.take(piece("1'5", "a", { isFirst: true }));
-    const last = arrivals.take(piece("1'5", "b", { isLast: true }));
-    arrivals.clear();
+  test("is discarded when the interval ends, even during a commit", async () => {
+    await receiver.receive(pushChunk("1'5", "a", { isFirst: true }));
+    const last = receiver.receive(pushChunk("1'5", "b", { isLast: true }));
+    receiver.clear();
     expect(await last).toBe("unexpected");
-    expect(await rowsThere()).toEqual({ a: "old" });
-    expect(copy.missing.has("o")).toBe(true);
+    expect(await storedOmap()).toEqual({ a: "old" });
+    expect(local.missing.has("o")).toBe(true);
   });
 });
 
 test.each([
-  ["a piece that follows nothing", piece("1'5", "b")],
-  ["the last piece of something that was not begun", piece("1'5", "b", { isLast: true })],
-  ["a version that the log does not speak of", piece("1'4", "b", { isFirst: true, isLast: true })],
-  ["some rows, where all are needed", piece("1'5", "b", { isLast: true, isPartial: true })],
-])("%s changes nothing", async (_, unexpected) => {
-  expect(await arrivals.take(unexpected)).toBe("unexpected");
-  expect(await rowsThere()).toEqual({ a: "old" });
-  expect(copy.missing.has("o")).toBe(true);
+  ["a middle piece without a first one", pushChunk("1'5", "b")],
+  ["a last piece without a first one", pushChunk("1'5", "b", { isLast: true })],
+  ["a version other than the needed one", pushChunk("1'4", "b", { isFirst: true, isLast: true })],
+  [
+    "a partial piece where a full copy is needed",
+    pushChunk("1'5", "b", { isLast: true, isPartial: true }),
+  ],
+])("rejects %s", async (_, unexpected) => {
+  expect(await receiver.receive(unexpected)).toBe("unexpected");
+  expect(await storedOmap()).toEqual({ a: "old" });
+  expect(local.missing.has("o")).toBe(true);
 });

@@ -1,39 +1,39 @@
 import { describe, expect, test, vi } from "vitest";
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
 import type { OsdMessage } from "../../../../osd/message/peer-messages.ts";
 import { positionsOfPg } from "../../../../osd/store/position.ts";
-import { PgWorld, type Three, type Two } from "../pg-world.ts";
+import { PgCluster, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";
 
-describe("an object that an OSD missed", () => {
-  test("is given to it before the next write, and the write is not lost either", async () => {
-    const world = await PgWorld.start({ osds: 3 });
-    const [, , third] = world.acting;
-    await world.put("a", "one");
-    world.stop(third as OsdId);
-    await world.put("a", "two");
-    await world.restart(third as OsdId);
-    await world.result(world.operate("a", [{ type: "append", length: 1 }], { data: "!" }));
-    await world.untilClean();
-    expect(await world.dataOn(third as OsdId, "a")).toBe("two!");
+describe("a missing object", () => {
+  test("is recovered before the next write to it", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, , third] = cluster.acting;
+    await cluster.put("a", "one");
+    cluster.stop(third as OsdId);
+    await cluster.put("a", "two");
+    await cluster.restart(third as OsdId);
+    await cluster.waitFor(cluster.operate("a", [{ type: "append", length: 1 }], { data: "!" }));
+    await cluster.untilClean();
+    expect(await cluster.dataOn(third as OsdId, "a")).toBe("two!");
   });
 
-  test("comes as the rows that changed, where only rows did (O7)", async () => {
-    const world = await PgWorld.start({ osds: 3 });
-    const [, , third] = world.acting;
+  test("is recovered by its changed omap entries if nothing else changed (O7)", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, , third] = cluster.acting;
     const set = (key: string, value: string) =>
-      world.result(
-        world.operate("index", [
+      cluster.waitFor(
+        cluster.operate("index", [
           { type: "setRows", rows: [{ key: Buffer.from(key), value: Buffer.from(value) }] },
         ]),
       );
     for (let key = 0; key < 20; key++) await set(`${key}`, "old");
-    world.stop(third as OsdId);
+    cluster.stop(third as OsdId);
     await set("7", "new");
     const pushed: OsdMessage[] = [];
-    world.loses = (message) => message.type === "push" && pushed.push(message) === 0;
-    await world.restart(third as OsdId);
-    await world.untilClean();
+    cluster.shouldDrop = (message) => message.type === "push" && pushed.push(message) === 0;
+    await cluster.restart(third as OsdId);
+    await cluster.untilClean();
     const rows = pushed.flatMap((message) =>
       message.type === "push" ? message.piece.change.rows : [],
     );
@@ -41,111 +41,111 @@ describe("an object that an OSD missed", () => {
   });
 });
 
-test("objects are recovered side by side, and their PG asks for one at a time whether it may go on", async () => {
-  const world = await PgWorld.start({ osds: 3 });
-  const [, , third] = world.acting as Three;
+test("a PG recovers objects concurrently but requests admission for one at a time", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  const [, , third] = cluster.acting as ThreeOsds;
   const names = Array.from({ length: 20 }, (_, index) => `o${index}`);
-  world.stop(third);
-  for (const name of names) await world.put(name, "one");
-  let [askingCount, askedCount] = [0, 0];
-  world.admit = async () => {
-    askedCount += 1;
-    askingCount += 1;
-    expect(askingCount).toBe(1);
-    await new Promise<void>((resolve) => world.scheduler.after(1, resolve));
-    askingCount -= 1;
+  cluster.stop(third);
+  for (const name of names) await cluster.put(name, "one");
+  let [pendingCount, admittedCount] = [0, 0];
+  cluster.admit = async () => {
+    admittedCount += 1;
+    pendingCount += 1;
+    expect(pendingCount).toBe(1);
+    await new Promise<void>((resolve) => cluster.scheduler.after(1, resolve));
+    pendingCount -= 1;
   };
-  await world.restart(third);
-  await world.untilClean();
-  expect(askedCount).toBe(names.length);
+  await cluster.restart(third);
+  await cluster.untilClean();
+  expect(admittedCount).toBe(names.length);
 });
 
-test("an OSD that is full is given what it missed when it has room again", async () => {
-  const world = await PgWorld.start({ osds: 3 });
-  const [first, second, third] = world.acting as Three;
+test("recovery to a full OSD resumes when it has space", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  const [first, second, third] = cluster.acting as ThreeOsds;
   const names = ["a", "b", "c"];
-  for (const name of names) await world.put(name, "one");
-  world.stop(third);
-  for (const name of names) await world.put(name, "two");
-  world.setFullness(third, "full");
-  await world.restart(third);
-  await world.until("a PG that waits for room", () => world.leader?.isRecoveryTooFull === true);
-  await world.pass(5_000);
-  const held = () => Promise.all(names.map((name) => world.dataOn(third, name)));
-  expect(await held()).toEqual(["one", "one", "one"]);
-  // What frees room is not held up.
-  await world.result(world.operate("a", [{ type: "remove" }]));
-  expect(await world.dataOn(third, "a")).toBeUndefined();
-  world.setFullness(third, "ok");
-  await world.untilClean();
-  expect(await held()).toEqual([undefined, "two", "two"]);
-  expect(world.acting).toEqual([first, second, third]);
+  for (const name of names) await cluster.put(name, "one");
+  cluster.stop(third);
+  for (const name of names) await cluster.put(name, "two");
+  cluster.setFullness(third, "full");
+  await cluster.restart(third);
+  await cluster.until("recovery_toofull", () => cluster.primary?.isRecoveryTooFull === true);
+  await cluster.advance(5_000);
+  const stored = () => Promise.all(names.map((name) => cluster.dataOn(third, name)));
+  expect(await stored()).toEqual(["one", "one", "one"]);
+  // Deletes are not blocked.
+  await cluster.waitFor(cluster.operate("a", [{ type: "remove" }]));
+  expect(await cluster.dataOn(third, "a")).toBeUndefined();
+  cluster.setFullness(third, "ok");
+  await cluster.untilClean();
+  expect(await stored()).toEqual([undefined, "two", "two"]);
+  expect(cluster.acting).toEqual([first, second, third]);
 });
 
-test("an OSD that is full does not keep another one from being given what it missed", async () => {
-  const world = await PgWorld.start({ osds: 3, minSize: 1 });
-  const [, second, third] = world.acting as Three;
-  await world.put("a", "one");
-  for (const osd of [second, third]) world.stop(osd);
-  await world.put("a", "two");
-  world.setFullness(third, "full");
-  for (const osd of [second, third]) await world.restart(osd);
-  await world.until("a PG that waits for room", () => world.leader?.isRecoveryTooFull === true);
-  await world.pass(5_000);
-  expect(await world.dataOn(second, "a")).toBe("two");
-  expect(await world.dataOn(third, "a")).toBe("one");
-  expect(world.isClean).toBe(false);
-  world.setFullness(third, "ok");
-  await world.untilClean();
-  expect(await world.dataOn(third, "a")).toBe("two");
+test("a full OSD does not block recovery to another OSD", async () => {
+  const cluster = await PgCluster.start({ osds: 3, minSize: 1 });
+  const [, second, third] = cluster.acting as ThreeOsds;
+  await cluster.put("a", "one");
+  for (const osd of [second, third]) cluster.stop(osd);
+  await cluster.put("a", "two");
+  cluster.setFullness(third, "full");
+  for (const osd of [second, third]) await cluster.restart(osd);
+  await cluster.until("recovery_toofull", () => cluster.primary?.isRecoveryTooFull === true);
+  await cluster.advance(5_000);
+  expect(await cluster.dataOn(second, "a")).toBe("two");
+  expect(await cluster.dataOn(third, "a")).toBe("one");
+  expect(cluster.isClean).toBe(false);
+  cluster.setFullness(third, "ok");
+  await cluster.untilClean();
+  expect(await cluster.dataOn(third, "a")).toBe("two");
 });
 
 test.each([0, 2])(
-  "an OSD that is full and missed something can be emptied, as place %i",
-  async (place) => {
-    const world = await PgWorld.start({ osds: 4 });
-    const leaving = world.acting[place] as OsdId;
-    for (const name of ["a", "b"]) await world.put(name, "one");
-    world.stop(leaving);
-    await world.put("a", "two");
-    world.setFullness(leaving, "full");
-    await world.restart(leaving);
-    await world.until("a PG that waits for room", () => world.leader?.isRecoveryTooFull === true);
-    world.setWeight(leaving, 0);
-    await world.untilClean();
-    expect(world.acting).not.toContain(leaving);
-    const held = await Promise.all(world.acting.map((osd) => world.dataOn(osd, "a")));
-    expect(held).toEqual(["two", "two", "two"]);
+  "a full OSD with missing objects can be drained (acting position %i)",
+  async (position) => {
+    const cluster = await PgCluster.start({ osds: 4 });
+    const leaving = cluster.acting[position] as OsdId;
+    for (const name of ["a", "b"]) await cluster.put(name, "one");
+    cluster.stop(leaving);
+    await cluster.put("a", "two");
+    cluster.setFullness(leaving, "full");
+    await cluster.restart(leaving);
+    await cluster.until("recovery_toofull", () => cluster.primary?.isRecoveryTooFull === true);
+    cluster.setWeight(leaving, 0);
+    await cluster.untilClean();
+    expect(cluster.acting).not.toContain(leaving);
+    const stored = await Promise.all(cluster.acting.map((osd) => cluster.dataOn(osd, "a")));
+    expect(stored).toEqual(["two", "two", "two"]);
   },
 );
 
-describe("an object that a write finds damaged", () => {
+describe("repair of an object that a write finds corrupt", () => {
   const append = [{ type: "append", length: 4 }] as const;
-  const everywhere = (world: PgWorld, object: string) =>
-    Promise.all(world.acting.map((osd) => world.dataOn(osd, object)));
+  const readAllCopies = (cluster: PgCluster, object: string) =>
+    Promise.all(cluster.acting.map((osd) => cluster.dataOn(osd, object)));
 
-  /** Its head cannot be read on the last member, which does not know it yet. */
-  async function withDamage(data: string): Promise<PgWorld> {
-    const world = await PgWorld.start({ osds: 3 });
-    const [, , third] = world.acting as Three;
-    await world.put("a", data);
-    await world.allStored(third);
-    world.stop(third);
-    await world.damageHead(third, "a");
-    await world.restart(third);
-    await world.untilClean();
-    return world;
+  /** Corrupts the object's metadata on the last replica, which has not noticed yet. */
+  async function withCorruptReplica(data: string): Promise<PgCluster> {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, , third] = cluster.acting as ThreeOsds;
+    await cluster.put("a", data);
+    await cluster.flushJournal(third);
+    cluster.stop(third);
+    await cluster.corruptMetadata(third, "a");
+    await cluster.restart(third);
+    await cluster.untilClean();
+    return cluster;
   }
 
   test.each([5, 6, 7])(
-    "on a member is replaced there with the writes that are planned meanwhile (%i ms)",
+    "includes writes that are planned during the repair (%i ms)",
     async (planningMs) => {
-      const world = await withDamage("one,");
-      const { store } = present(world.osds.get(world.acting[0] as OsdId), "the primary");
+      const cluster = await withCorruptReplica("one,");
+      const { store } = assertDefined(cluster.osds.get(cluster.acting[0] as OsdId), "the primary");
       const getRange = store.getRange.bind(store);
-      vi.spyOn(store, "getRange").mockImplementationOnce(async (...asked) => {
-        await new Promise<void>((resolve) => world.scheduler.after(planningMs, resolve));
-        return getRange(...asked);
+      vi.spyOn(store, "getRange").mockImplementationOnce(async (...args) => {
+        await new Promise<void>((resolve) => cluster.scheduler.after(planningMs, resolve));
+        return getRange(...args);
       });
       const rows = {
         type: "getRange",
@@ -153,115 +153,116 @@ describe("an object that a write finds damaged", () => {
         until: undefined,
         limit: 1,
       } as const;
-      const first = world.operate("a", append, { data: "two," });
-      const second = world.operate("a", [rows, ...append], { data: "tre," });
-      await world.result(Promise.all([first, second]));
-      const third = world.osds.get(world.acting[2] as OsdId)?.pgs.get(world.pg);
-      expect(third?.copy.missing.size).toBe(0);
+      const first = cluster.operate("a", append, { data: "two," });
+      const second = cluster.operate("a", [rows, ...append], { data: "tre," });
+      await cluster.waitFor(Promise.all([first, second]));
+      const third = cluster.osds.get(cluster.acting[2] as OsdId)?.pgs.get(cluster.pg);
+      expect(third?.local.missing.size).toBe(0);
       const data = "one,two,tre,";
-      expect(await everywhere(world, "a")).toEqual([data, data, data]);
+      expect(await readAllCopies(cluster, "a")).toEqual([data, data, data]);
     },
   );
 
-  test("holds nothing up, though nobody hears at first that it is whole again", async () => {
-    const world = await withDamage("one,");
+  test("completes if the ack after the repair is lost", async () => {
+    const cluster = await withCorruptReplica("one,");
     let [isPushed, isLost] = [false, false];
-    world.loses = (message) => {
+    cluster.shouldDrop = (message) => {
       isPushed ||= message.type === "push";
-      const loses = isPushed && !isLost && message.type === "replicated" && !message.lost.length;
-      isLost ||= loses;
-      return loses;
+      const shouldDrop =
+        isPushed && !isLost && message.type === "replicated" && !message.corrupt.length;
+      isLost ||= shouldDrop;
+      return shouldDrop;
     };
-    await world.result(world.operate("a", append, { data: "two," }));
+    await cluster.waitFor(cluster.operate("a", append, { data: "two," }));
     expect(isLost).toBe(true);
-    expect(await everywhere(world, "a")).toEqual(Array(3).fill("one,two,"));
+    expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill("one,two,"));
   });
 
-  test("holds nothing up, however much is written between two writes to it", async () => {
-    const world = await withDamage("one,");
+  test("completes if large writes fill the window between two writes to the object", async () => {
+    const cluster = await withCorruptReplica("one,");
     const large = "x".repeat(6 << 20);
-    const whole = [{ type: "writeFull", length: large.length }] as const;
+    const writeFull = [{ type: "writeFull", length: large.length }] as const;
     const writes = [
-      world.operate("a", append, { data: "two," }),
-      ...["b", "c", "d", "e"].map((name) => world.operate(name, whole, { data: large })),
-      world.operate("a", append, { data: "tre," }),
+      cluster.operate("a", append, { data: "two," }),
+      ...["b", "c", "d", "e"].map((name) => cluster.operate(name, writeFull, { data: large })),
+      cluster.operate("a", append, { data: "tre," }),
     ];
-    await world.result(Promise.all(writes));
-    expect(await everywhere(world, "a")).toEqual(Array(3).fill("one,two,tre,"));
+    await cluster.waitFor(Promise.all(writes));
+    expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill("one,two,tre,"));
   });
 
-  test("holds nothing up if the primary's copy is damaged, too", async () => {
+  test("completes if the primary's copy is also corrupt", async () => {
     const data = "one,".repeat(150_000);
-    const world = await withDamage(data);
-    await world.damageExtents(world.acting[0] as OsdId);
-    await world.result(world.operate("a", append, { data: "two," }));
-    expect(await world.get("a")).toBe(`${data}two,`);
+    const cluster = await withCorruptReplica(data);
+    await cluster.corruptExtents(cluster.acting[0] as OsdId);
+    await cluster.waitFor(cluster.operate("a", append, { data: "two," }));
+    expect(await cluster.get("a")).toBe(`${data}two,`);
   });
 
-  test("and is removed by the next one, holds nothing up either", async () => {
-    const world = await withDamage("one,");
+  test("completes if the next write removes the object", async () => {
+    const cluster = await withCorruptReplica("one,");
     const writes = [
-      world.operate("a", append, { data: "two," }),
-      world.operate("a", [{ type: "remove" }]),
+      cluster.operate("a", append, { data: "two," }),
+      cluster.operate("a", [{ type: "remove" }]),
     ];
-    await world.result(Promise.all(writes));
-    await world.pass(1_000);
-    expect(await everywhere(world, "a")).toEqual([undefined, undefined, undefined]);
+    await cluster.waitFor(Promise.all(writes));
+    await cluster.advance(1_000);
+    expect(await readAllCopies(cluster, "a")).toEqual([undefined, undefined, undefined]);
   });
 
-  test("and that is removed and made anew behind it, gets the writes that follow", async () => {
-    const world = await withDamage("one,");
-    const [, , third] = world.acting as Three;
-    const { meta } = present(world.disks.get(third), "a disk");
+  test("does not lose writes if the object is removed and created again", async () => {
+    const cluster = await withCorruptReplica("one,");
+    const [, , third] = cluster.acting as ThreeOsds;
+    const { meta } = assertDefined(cluster.disks.get(third), "a disk");
     const get = meta.get.bind(meta);
     vi.spyOn(meta, "get").mockImplementation(async (key) => {
-      await new Promise<void>((resolve) => world.scheduler.after(2, resolve));
+      await new Promise<void>((resolve) => cluster.scheduler.after(2, resolve));
       return get(key);
     });
-    // A disk that is busy has all of them at once.
-    const { store } = present(world.osds.get(third), "an OSD that runs");
+    // Keep the disk busy, so that the writes are committed in one batch.
+    const { store } = assertDefined(cluster.osds.get(third), "a running OSD");
     const row = { type: "put", key: Buffer.from("x"), value: Buffer.from("x") } as const;
     for (let ms = 0; ms < 12; ms++) {
-      world.scheduler.after(ms, () => void store.commit({ lane: "other", rows: [row] }));
+      cluster.scheduler.after(ms, () => void store.commit({ sequencer: "other", rows: [row] }));
     }
     const writes = [
-      world.operate("a", append, { data: "two," }),
-      world.operate("a", [{ type: "remove" }]),
-      world.operate("a", append, { data: "tre," }),
+      cluster.operate("a", append, { data: "two," }),
+      cluster.operate("a", [{ type: "remove" }]),
+      cluster.operate("a", append, { data: "tre," }),
     ];
-    await world.result(Promise.all(writes));
-    await world.result(world.operate("a", append, { data: "for," }));
-    expect(await everywhere(world, "a")).toEqual(Array(3).fill("tre,for,"));
+    await cluster.waitFor(Promise.all(writes));
+    await cluster.waitFor(cluster.operate("a", append, { data: "for," }));
+    expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill("tre,for,"));
   });
 
-  test("where only its rows are to come is replaced as a whole, also if the interval ends before", async () => {
-    const world = await PgWorld.start({ osds: 3 });
-    const [, , third] = world.acting as Three;
+  test("turns a partial push into a full one, even across an interval change", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, , third] = cluster.acting as ThreeOsds;
     const row = { key: Buffer.from("k"), value: Buffer.from("v") };
-    await world.put("a", "one,");
-    await world.allStored(third);
-    world.stop(third);
-    await world.result(world.operate("a", [{ type: "setRows", rows: [row] }]));
-    await world.damageHead(third, "a");
-    world.loses = (message) => message.type === "push" && !message.piece.isPartial;
-    await world.restart(third);
-    await world.pass(1_000);
-    world.markDown(third);
-    await world.pass(50);
-    world.loses = () => false;
-    world.markUp(third);
-    await world.untilClean();
-    expect(await everywhere(world, "a")).toEqual(Array(3).fill("one,"));
+    await cluster.put("a", "one,");
+    await cluster.flushJournal(third);
+    cluster.stop(third);
+    await cluster.waitFor(cluster.operate("a", [{ type: "setRows", rows: [row] }]));
+    await cluster.corruptMetadata(third, "a");
+    cluster.shouldDrop = (message) => message.type === "push" && !message.piece.isPartial;
+    await cluster.restart(third);
+    await cluster.advance(1_000);
+    cluster.markDown(third);
+    await cluster.advance(50);
+    cluster.shouldDrop = () => false;
+    cluster.markUp(third);
+    await cluster.untilClean();
+    expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill("one,"));
   });
 
-  test("is whole again after a crash that took the newest write to it", async () => {
-    const world = await withDamage("one,");
-    await world.pass(50);
-    const [first, second, third] = world.acting as Three;
-    const { meta, journal } = present(world.disks.get(third), "a disk");
+  test("completes after a crash loses the newest write to the object", async () => {
+    const cluster = await withCorruptReplica("one,");
+    await cluster.advance(50);
+    const [first, second, third] = cluster.acting as ThreeOsds;
+    const { meta, journal } = assertDefined(cluster.disks.get(third), "a disk");
     const get = meta.get.bind(meta);
     const reading = vi.spyOn(meta, "get").mockImplementation(async (key) => {
-      await new Promise<void>((resolve) => world.scheduler.after(2, resolve));
+      await new Promise<void>((resolve) => cluster.scheduler.after(2, resolve));
       return get(key);
     });
     const batch = journal.batch.bind(journal);
@@ -269,71 +270,71 @@ describe("an object that a write finds damaged", () => {
       .spyOn(journal, "batch")
       .mockImplementationOnce(batch)
       .mockImplementation(() => new Promise(() => {}));
-    world.loses = (message, _, to) =>
+    cluster.shouldDrop = (message, _, to) =>
       message.type === "replicate" && to === second && message.entry.version.number === 3;
     const writes = [
-      world.operate("a", append, { data: "two," }),
-      world.operate("a", append, { data: "tre," }),
+      cluster.operate("a", append, { data: "two," }),
+      cluster.operate("a", append, { data: "tre," }),
     ];
-    await world.pass(20);
+    await cluster.advance(20);
     expect(writing.mock.calls.length).toBe(2);
-    world.stopAtOnce([first, third]);
+    cluster.stopAtOnce([first, third]);
     for (const spy of [reading, writing]) spy.mockRestore();
-    world.loses = () => false;
-    await world.restart(third);
-    await world.result(Promise.all(writes));
-    expect(await world.dataOn(second, "a")).toBe("one,two,tre,");
-    expect(await world.dataOn(third, "a")).toBe("one,two,tre,");
+    cluster.shouldDrop = () => false;
+    await cluster.restart(third);
+    await cluster.waitFor(Promise.all(writes));
+    expect(await cluster.dataOn(second, "a")).toBe("one,two,tre,");
+    expect(await cluster.dataOn(third, "a")).toBe("one,two,tre,");
   });
 
   test.each([0, 2])(
-    "beside its own bytes is whole on every disk when the write is acknowledged (member %i)",
+    "finishes before the ack when a partial overwrite hits a corrupt extent (member %i)",
     async (member) => {
-      const world = await PgWorld.start({ osds: 3 });
+      const cluster = await PgCluster.start({ osds: 3 });
       const data = "one,".repeat(50_000);
-      await world.put("a", data);
-      await world.damageExtents(world.acting[member] as OsdId);
+      await cluster.put("a", data);
+      await cluster.corruptExtents(cluster.acting[member] as OsdId);
       const write = [{ type: "write", offset: 0, length: 4 }] as const;
-      await world.result(world.operate("a", write, { data: "two," }));
-      expect(await everywhere(world, "a")).toEqual(Array(3).fill(`two,${data.slice(4)}`));
+      await cluster.waitFor(cluster.operate("a", write, { data: "two," }));
+      expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill(`two,${data.slice(4)}`));
     },
   );
 
   test.each([1, 3])(
-    "beside its own bytes, and of which nobody has another copy, holds up no other object (size %i)",
+    "does not block other objects when every copy is corrupt (size %i)",
     async (size) => {
-      const world = await PgWorld.start({ osds: 3, size, minSize: 1 });
-      await world.put("a", "one,".repeat(50_000));
-      for (const osd of world.acting) await world.damageExtents(osd);
+      const cluster = await PgCluster.start({ osds: 3, size, minSize: 1 });
+      await cluster.put("a", "one,".repeat(50_000));
+      for (const osd of cluster.acting) await cluster.corruptExtents(osd);
       const write = [{ type: "write", offset: 0, length: 4 }] as const;
-      const answer = world.operate("a", write, { data: "two," });
-      await world.pass(1_000);
-      await world.put("b", "one");
-      expect(await world.result(answer)).toMatchObject({ type: "failed", code: "UNFOUND" });
+      const response = cluster.operate("a", write, { data: "two," });
+      await cluster.advance(1_000);
+      await cluster.put("b", "one");
+      expect(await cluster.waitFor(response)).toMatchObject({ type: "failed", code: "UNFOUND" });
     },
   );
 });
 
-test("an object is found with an OSD that comes back and has nothing to do with the PG any more", async () => {
-  const world = await PgWorld.start({ osds: 3, size: 2, minSize: 1 });
-  const [first, second] = world.acting as Two;
-  world.stop(second);
-  await world.put("a", "two");
-  world.loses = ({ type }) => type === "push";
-  await world.restart(second);
-  await world.until("two members", () => world.leader?.members.length === 1);
-  await world.pass(50);
-  world.stop(first);
-  world.setWeight(first, 0);
-  world.loses = () => false;
-  await world.until("an object that is not found", () => world.leader?.unfoundCount === 1);
-  expect(await world.get("a")).toBe("UNFOUND");
-  const { from, until } = positionsOfPg(world.pg, 1);
-  const leader = present(world.leader, "a leader");
-  const { objects } = await world.result(leader.list({ from, until }, 10));
+test("an unfound object is recovered from a stray that comes back", async () => {
+  const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1 });
+  const [first, second] = cluster.acting as TwoOsds;
+  cluster.stop(second);
+  await cluster.put("a", "two");
+  cluster.shouldDrop = ({ type }) => type === "push";
+  await cluster.restart(second);
+  await cluster.until("an acting set of two", () => cluster.primary?.peers.length === 1);
+  await cluster.advance(50);
+  cluster.stop(first);
+  cluster.setWeight(first, 0);
+  cluster.shouldDrop = () => false;
+  await cluster.until("an unfound object", () => cluster.primary?.unfoundCount === 1);
+  expect(await cluster.get("a")).toBe("UNFOUND");
+  const { from, until } = positionsOfPg(cluster.pg, 1);
+  const primary = assertDefined(cluster.primary, "the primary");
+  const { objects } = await cluster.waitFor(primary.list({ from, until }, 10));
   expect(objects.map(({ name }) => name)).toEqual(["a"]);
-  await world.restart(first);
-  await world.untilClean();
-  expect(world.acting).not.toContain(first);
-  expect(await world.get("a")).toBe("two");
+  await cluster.restart(first);
+  await cluster.untilClean();
+  expect(cluster.acting).not.toContain(first);
+  expect(await cluster.get("a")).toBe("two");
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { present } from "../../../../cluster/base/assert.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
 import {
   createPrng,
@@ -7,271 +7,282 @@ import {
   randomChance,
   randomPick,
 } from "../../../../cluster/base/prng.ts";
-import type { PgOrder } from "../../../../cluster/message/osd-op.ts";
+import type { PgCommand } from "../../../../cluster/message/osd-op.ts";
 import { WEIGHT_ONE } from "../../../../crush/map/weight.ts";
-import { IntervalOver } from "../../../../osd/pg/backend/interval.ts";
-import { type OperationAnswer, PgWorld, READ, type Three, type Two } from "../pg-world.ts";
+import { IntervalEnded } from "../../../../osd/pg/backend/interval.ts";
+import {
+  type OperationResponse,
+  PgCluster,
+  READ,
+  type ThreeOsds,
+  type TwoOsds,
+} from "../pg-cluster.ts";
 
-/** Nobody waits for so long for an OSD that may only be starting again. */
-const PATIENCE_MS = 16_000;
-/** Of the write that is lost. */
-const LAST = { client: "client.b", number: 5 };
+/** Longer than the time for which operations wait for an unfound object. */
+const PAST_GRACE_MS = 16_000;
+/** Request ID of the lost write. */
+const LOST_WRITE = { client: "client.b", number: 5 };
 
-/** What was written last to `a` is only on an OSD that is gone. */
-async function withLoss(
+/** Sets up a PG in which only a stopped OSD has the latest version of `a`. */
+async function withUnfound(
   old = "one",
-): Promise<{ readonly world: PgWorld; readonly gone: OsdId; readonly left: OsdId }> {
-  const world = await PgWorld.start({ osds: 3, size: 2, minSize: 1 });
-  const [first, second] = world.acting as Two;
-  await world.put("a", old);
-  world.stop(second);
-  await world.put("a", "two", LAST);
-  await world.put("new", "two");
-  world.loses = ({ type }) => type === "push";
-  await world.restart(second);
-  await world.until("two members", () => world.leader?.members.length === 1);
-  await world.pass(50);
-  world.stop(first);
-  world.setWeight(first, 0);
-  world.loses = () => false;
-  await world.until("objects that are not found", () => world.leader?.unfoundCount === 2);
-  return { world, gone: first, left: second };
+): Promise<{ readonly cluster: PgCluster; readonly failed: OsdId; readonly survivor: OsdId }> {
+  const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1 });
+  const [first, second] = cluster.acting as TwoOsds;
+  await cluster.put("a", old);
+  cluster.stop(second);
+  await cluster.put("a", "two", LOST_WRITE);
+  await cluster.put("new", "two");
+  cluster.shouldDrop = ({ type }) => type === "push";
+  await cluster.restart(second);
+  await cluster.until("an acting set of two", () => cluster.primary?.peers.length === 1);
+  await cluster.advance(50);
+  cluster.stop(first);
+  cluster.setWeight(first, 0);
+  cluster.shouldDrop = () => false;
+  await cluster.until("unfound objects", () => cluster.primary?.unfoundCount === 2);
+  return { cluster, failed: first, survivor: second };
 }
 
-test("clients wait for an OSD that only starts again, and hear of nothing", async () => {
-  const { world, gone } = await withLoss();
+test("operations on an unfound object wait for a restarting OSD instead of failing", async () => {
+  const { cluster, failed } = await withUnfound();
   const append = [{ type: "append", length: 1 }] as const;
-  const written = world.operate("a", append, { data: "!" });
-  await world.pass(PATIENCE_MS / 2);
-  await world.restart(gone);
-  expect(await world.result(written)).toMatchObject({ type: "operated" });
-  expect(await world.get("a")).toBe("two!");
+  const written = cluster.operate("a", append, { data: "!" });
+  await cluster.advance(PAST_GRACE_MS / 2);
+  await cluster.restart(failed);
+  expect(await cluster.waitFor(written)).toMatchObject({ type: "operated" });
+  expect(await cluster.get("a")).toBe("two!");
 });
 
-test.each<readonly [PgOrder, string]>([
+test.each<readonly [PgCommand, string]>([
   ["revert-unfound", "one"],
   ["delete-unfound", "NOT_FOUND"],
-])(
-  "by a person's word, %s, what is lost is given up, and nobody brings it back",
-  async (order, left) => {
-    const { world, gone } = await withLoss();
-    expect(await world.get("a")).toBe("UNFOUND");
-    await world.result(world.leader?.order(order) ?? Promise.reject(new Error("no leader")));
-    expect([await world.get("a"), await world.get("new")]).toEqual([left, "NOT_FOUND"]);
-    await world.untilClean();
-    await world.restart(gone);
-    world.setWeight(gone, 0x1_0000);
-    await world.pass(100);
-    await world.untilClean();
-    expect([await world.get("a"), await world.get("new")]).toEqual([left, "NOT_FOUND"]);
-  },
-);
-
-test("a version that cannot be read is none to go back to", async () => {
-  // Large enough to have its bytes in an extent.
-  const { world, left } = await withLoss("one".repeat(10_000));
-  await world.damageExtents(left);
-  await world.result(world.leader?.order("revert-unfound") ?? Promise.resolve(""));
-  expect(await world.get("a")).toBe("NOT_FOUND");
-  await world.untilClean();
+])("%s is permanent, even if the lost OSD returns", async (command, expected) => {
+  const { cluster, failed } = await withUnfound();
+  expect(await cluster.get("a")).toBe("UNFOUND");
+  await cluster.waitFor(
+    cluster.primary?.runCommand(command) ?? Promise.reject(new Error("no primary")),
+  );
+  expect([await cluster.get("a"), await cluster.get("new")]).toEqual([expected, "NOT_FOUND"]);
+  await cluster.untilClean();
+  await cluster.restart(failed);
+  cluster.setWeight(failed, 0x1_0000);
+  await cluster.advance(100);
+  await cluster.untilClean();
+  expect([await cluster.get("a"), await cluster.get("new")]).toEqual([expected, "NOT_FOUND"]);
 });
 
-test("what can only be read elsewhere is got from there", async () => {
-  const world = await PgWorld.start({ osds: 3, size: 3, minSize: 1 });
-  const [first, ...others] = world.acting;
+test("revert deletes the object if its older version is corrupt", async () => {
+  // Large enough to be stored in an extent.
+  const { cluster, survivor } = await withUnfound("one".repeat(10_000));
+  await cluster.corruptExtents(survivor);
+  await cluster.waitFor(cluster.primary?.runCommand("revert-unfound") ?? Promise.resolve(""));
+  expect(await cluster.get("a")).toBe("NOT_FOUND");
+  await cluster.untilClean();
+});
+
+test("revert pulls the older version from a replica if the primary's is corrupt", async () => {
+  const cluster = await PgCluster.start({ osds: 3, size: 3, minSize: 1 });
+  const [first, ...others] = cluster.acting;
   const one = "one".repeat(10_000);
-  await world.put("a", one);
-  for (const osd of others) world.stop(osd);
-  await world.put("a", "two", LAST);
-  world.loses = ({ type }) => type === "push";
-  for (const osd of others) await world.restart(osd);
-  await world.until("three members", () => world.leader?.members.length === 2);
-  await world.pass(50);
-  world.stop(first as OsdId);
-  world.loses = () => false;
-  await world.until("an object that is not found", () => world.leader?.unfoundCount === 1);
-  await world.damageExtents(world.acting[0] as OsdId);
-  await world.result(world.leader?.order("revert-unfound") ?? Promise.resolve(""));
-  expect(await world.get("a")).toBe(one);
+  await cluster.put("a", one);
+  for (const osd of others) cluster.stop(osd);
+  await cluster.put("a", "two", LOST_WRITE);
+  cluster.shouldDrop = ({ type }) => type === "push";
+  for (const osd of others) await cluster.restart(osd);
+  await cluster.until("an acting set of three", () => cluster.primary?.peers.length === 2);
+  await cluster.advance(50);
+  cluster.stop(first as OsdId);
+  cluster.shouldDrop = () => false;
+  await cluster.until("an unfound object", () => cluster.primary?.unfoundCount === 1);
+  await cluster.corruptExtents(cluster.acting[0] as OsdId);
+  await cluster.waitFor(cluster.primary?.runCommand("revert-unfound") ?? Promise.resolve(""));
+  expect(await cluster.get("a")).toBe(one);
 });
 
-test("an order whose interval ends writes nothing in the next one", async () => {
-  const { world, gone, left } = await withLoss();
-  const { store, pgs } = present(world.osds.get(left), "an OSD that runs");
+test("delete-unfound has no effect if its interval ends first", async () => {
+  const { cluster, failed, survivor } = await withUnfound();
+  const { store, pgs } = assertDefined(cluster.osds.get(survivor), "a running OSD");
   const open = store.open.bind(store);
   store.open = async (key) => {
-    await new Promise<void>((resolve) => world.scheduler.after(10, resolve));
+    await new Promise<void>((resolve) => cluster.scheduler.after(10, resolve));
     return open(key);
   };
-  const ordered = present(world.leader, "a leader").order("delete-unfound");
-  await world.pass(5);
-  world.stop([...world.osds.keys()].find((osd) => osd !== left) as OsdId);
-  await expect(world.result(ordered)).rejects.toBeInstanceOf(IntervalOver);
-  await world.pass(100);
-  expect(pgs.get(world.pg)?.copy.log.newestOf("a")).toBeDefined();
-  await world.restart(gone);
-  world.setWeight(gone, 0x1_0000);
-  expect(await world.get("a")).toBe("two");
+  const running = assertDefined(cluster.primary, "the primary").runCommand("delete-unfound");
+  await cluster.advance(5);
+  cluster.stop([...cluster.osds.keys()].find((osd) => osd !== survivor) as OsdId);
+  await expect(cluster.waitFor(running)).rejects.toBeInstanceOf(IntervalEnded);
+  await cluster.advance(100);
+  expect(pgs.get(cluster.pg)?.local.log.latestVersionOf("a")).toBeDefined();
+  await cluster.restart(failed);
+  cluster.setWeight(failed, 0x1_0000);
+  expect(await cluster.get("a")).toBe("two");
 });
 
-test.each<PgOrder>(["revert-unfound", "delete-unfound"])(
-  "%s that nobody followed gives nothing up",
-  async (order) => {
-    const world = await PgWorld.start({ osds: 3, minSize: 1 });
-    const [first, second, third] = world.acting as Three;
-    await world.put("a", "one");
-    for (const osd of [second, third]) world.stop(osd);
-    await world.put("a", "two", LAST);
-    world.loses = ({ type }) => type === "push";
-    for (const osd of [second, third]) await world.restart(osd);
-    await world.until("three members", () => world.leader?.members.length === 2);
-    await world.pass(50);
-    world.stop(first);
-    await world.until("an object that is not found", () => world.leader?.unfoundCount === 1);
-    const [leading, other] = world.acting as Two;
-    world.loses = ({ type }) => type === "replicate";
-    const ordered = present(world.leader, "a leader").order(order);
-    ordered.catch(() => {});
-    await world.pass(100);
-    world.stop(leading);
-    world.loses = () => false;
-    await world.put("b", "one");
-    expect(world.acting).toEqual([other]);
-    await world.restart(leading);
-    await world.until("two members", () => world.leader?.members.length === 1);
-    await world.pass(100);
-    expect(await world.get("a")).toBe("UNFOUND");
-    await world.restart(first);
-    await world.untilClean();
-    expect(await world.get("a")).toBe("two");
+test.each<PgCommand>(["revert-unfound", "delete-unfound"])(
+  "%s is rolled back if it was never replicated",
+  async (command) => {
+    const cluster = await PgCluster.start({ osds: 3, minSize: 1 });
+    const [first, second, third] = cluster.acting as ThreeOsds;
+    await cluster.put("a", "one");
+    for (const osd of [second, third]) cluster.stop(osd);
+    await cluster.put("a", "two", LOST_WRITE);
+    cluster.shouldDrop = ({ type }) => type === "push";
+    for (const osd of [second, third]) await cluster.restart(osd);
+    await cluster.until("an acting set of three", () => cluster.primary?.peers.length === 2);
+    await cluster.advance(50);
+    cluster.stop(first);
+    await cluster.until("an unfound object", () => cluster.primary?.unfoundCount === 1);
+    const [oldPrimary, other] = cluster.acting as TwoOsds;
+    cluster.shouldDrop = ({ type }) => type === "replicate";
+    const running = assertDefined(cluster.primary, "the primary").runCommand(command);
+    running.catch(() => {});
+    await cluster.advance(100);
+    cluster.stop(oldPrimary);
+    cluster.shouldDrop = () => false;
+    await cluster.put("b", "one");
+    expect(cluster.acting).toEqual([other]);
+    await cluster.restart(oldPrimary);
+    await cluster.until("an acting set of two", () => cluster.primary?.peers.length === 1);
+    await cluster.advance(100);
+    expect(await cluster.get("a")).toBe("UNFOUND");
+    await cluster.restart(first);
+    await cluster.untilClean();
+    expect(await cluster.get("a")).toBe("two");
   },
 );
 
-test("a write that is lost itself is told neither that it is done nor that nothing changed", async () => {
-  const { world, left } = await withLoss();
+test("a retry of the write whose data is unfound gets neither a success nor a failure", async () => {
+  const { cluster, survivor } = await withUnfound();
   const two = [{ type: "writeFull", length: 3 }] as const;
-  await world.pass(PATIENCE_MS);
-  const again = world.ask(left, "a", two, { ...LAST, data: "two" });
-  expect(await world.result(again)).toMatchObject({ type: "retarget" });
-  const other = world.ask(left, "a", two, { client: "client.c", number: 1, data: "two" });
-  expect(await world.result(other)).toMatchObject({ type: "failed", code: "UNFOUND" });
+  await cluster.advance(PAST_GRACE_MS);
+  const again = cluster.sendOnce(survivor, "a", two, { ...LOST_WRITE, data: "two" });
+  expect(await cluster.waitFor(again)).toMatchObject({ type: "retarget" });
+  const other = cluster.sendOnce(survivor, "a", two, {
+    client: "client.c",
+    number: 1,
+    data: "two",
+  });
+  expect(await cluster.waitFor(other)).toMatchObject({ type: "failed", code: "UNFOUND" });
 });
 
-describe("while an object is not found", () => {
+describe("while an object is unfound", () => {
   const NAMES = Array.from({ length: 40 }, (_, index) => `o${index}`);
 
-  /** The OSD that is left is to give its whole PG to two others, and lacks what was written last to some objects. */
-  async function withMove(lost: readonly string[] = ["a"]) {
-    const world = await PgWorld.start({ osds: 4, size: 2, minSize: 1 });
-    const [first, second] = world.acting as Two;
+  /**
+   * Remaps a PG from its surviving OSD, which lacks the latest version of `lost`, to two new OSDs.
+   */
+  async function withRemap(lost: readonly string[] = ["a"]) {
+    const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
+    const [first, second] = cluster.acting as TwoOsds;
     const putAll = (names: readonly string[], data: string) =>
-      world.result(
+      cluster.waitFor(
         Promise.all(
           names.map((name) =>
-            world.operate(name, [{ type: "writeFull", length: data.length }], { data }),
+            cluster.operate(name, [{ type: "writeFull", length: data.length }], { data }),
           ),
         ),
       );
     await putAll(["a", ...NAMES], "one");
-    world.stop(second);
+    cluster.stop(second);
     await putAll(lost, "two");
-    world.loses = ({ type }) => type === "push";
-    await world.restart(second);
-    await world.until("two members", () => world.leader?.members.length === 1);
-    await world.pass(50);
-    world.stop(first);
-    for (const osd of [first, second]) world.setWeight(osd, 0);
-    world.loses = () => false;
-    await world.until("what is not found", () => world.leader?.unfoundCount === lost.length);
-    const targets = [...world.osds.keys()].filter((osd) => osd !== second) as Two;
-    return { world, gone: first, left: second, targets };
+    cluster.shouldDrop = ({ type }) => type === "push";
+    await cluster.restart(second);
+    await cluster.until("an acting set of two", () => cluster.primary?.peers.length === 1);
+    await cluster.advance(50);
+    cluster.stop(first);
+    for (const osd of [first, second]) cluster.setWeight(osd, 0);
+    cluster.shouldDrop = () => false;
+    await cluster.until("unfound objects", () => cluster.primary?.unfoundCount === lost.length);
+    const targets = [...cluster.osds.keys()].filter((osd) => osd !== second) as TwoOsds;
+    return { cluster, failed: first, survivor: second, targets };
   }
 
-  const filledCount = ({ leader }: PgWorld): number =>
-    leader?.members.filter(({ isWhole }) => isWhole).length ?? 0;
+  const completeCount = ({ primary }: PgCluster): number =>
+    primary?.peers.filter(({ isComplete }) => isComplete).length ?? 0;
 
-  async function afterMove() {
-    const move = await withMove();
-    await move.world.until("two that are filled", () => filledCount(move.world) === 2);
+  async function afterBackfill() {
+    const move = await withRemap();
+    await move.cluster.until("two finished backfills", () => completeCount(move.cluster) === 2);
     return move;
   }
 
-  const everywhere = (world: PgWorld, osds: readonly OsdId[], object: string) =>
-    Promise.all(osds.map((osd) => world.dataOn(osd, object)));
+  const readCopies = (cluster: PgCluster, osds: readonly OsdId[], object: string) =>
+    Promise.all(osds.map((osd) => cluster.dataOn(osd, object)));
 
-  test("all others reach new members, which do not take over", async () => {
-    const { world, left, targets } = await afterMove();
-    await world.put("o7", "new");
-    await world.pass(5_000);
+  test("backfill copies all other objects, but the acting set does not change", async () => {
+    const { cluster, survivor, targets } = await afterBackfill();
+    await cluster.put("o7", "new");
+    await cluster.advance(5_000);
     for (const name of NAMES) {
       const data = name === "o7" ? "new" : "one";
-      expect(await everywhere(world, targets, name)).toEqual([data, data]);
+      expect(await readCopies(cluster, targets, name)).toEqual([data, data]);
     }
-    expect([world.acting, world.isClean]).toEqual([[left], false]);
-    expect(await world.get("a")).toBe("UNFOUND");
+    expect([cluster.acting, cluster.isClean]).toEqual([[survivor], false]);
+    expect(await cluster.get("a")).toBe("UNFOUND");
   });
 
-  test("it is sought before others go on when somebody comes back", async () => {
-    const { world, gone } = await withMove();
-    world.admit = () => new Promise((resolve) => world.scheduler.after(500, resolve));
-    await world.restart(gone);
-    await world.until("an object that is found", () => world.leader?.unfoundCount === 0);
-    expect(filledCount(world)).toBe(0);
+  test("recovering the object from a returning OSD takes priority over backfill", async () => {
+    const { cluster, failed } = await withRemap();
+    cluster.admit = () => new Promise((resolve) => cluster.scheduler.after(500, resolve));
+    await cluster.restart(failed);
+    await cluster.until("the object to be found", () => cluster.primary?.unfoundCount === 0);
+    expect(completeCount(cluster)).toBe(0);
   });
 
-  test("a message has room for those that a member is told of", async () => {
+  test("backfill limits the number of missing objects per message", async () => {
     const lost = Array.from({ length: 600 }, (_, index) => `new${index}`);
-    const { world, targets } = await withMove(lost);
+    const { cluster, targets } = await withRemap(lost);
     const counts: number[] = [];
-    world.loses = (message) => {
-      if (message.type === "filled") counts.push(message.missed.length);
+    cluster.shouldDrop = (message) => {
+      if (message.type === "backfillProgress") counts.push(message.missing.length);
       return false;
     };
-    await world.until("two that are filled", () => filledCount(world) === 2);
+    await cluster.until("two finished backfills", () => completeCount(cluster) === 2);
     expect(Math.max(...counts)).toBeLessThanOrEqual(256);
     for (const osd of targets) {
-      const { copy } = present(world.osds.get(osd)?.pgs.get(world.pg), "a copy");
-      expect(copy.missing.size).toBe(lost.length);
+      const { local } = assertDefined(cluster.osds.get(osd)?.pgs.get(cluster.pg), "the PG");
+      expect(local.missing.size).toBe(lost.length);
     }
   });
 
   const nothing = async (): Promise<void> => {};
-  const restartPrimary = async (world: PgWorld): Promise<void> => {
-    const [primary] = world.acting as Two;
-    world.stop(primary);
-    await world.restart(primary);
+  const restartPrimary = async (cluster: PgCluster): Promise<void> => {
+    const [primary] = cluster.acting as TwoOsds;
+    cluster.stop(primary);
+    await cluster.restart(primary);
   };
-  const MEANWHILE = [
+  const INTERRUPTIONS = [
     ["", nothing],
-    [", also when the next interval began meanwhile", restartPrimary],
+    [", even after an interval change", restartPrimary],
   ] as const;
 
-  describe.each(MEANWHILE)("it is settled%s", (_, meanwhile) => {
-    test("when it turns up", async () => {
-      const { world, gone, targets } = await afterMove();
-      await meanwhile(world);
-      await world.restart(gone);
-      await world.untilClean();
-      expect([...world.acting].sort()).toEqual([...targets].sort());
-      expect(await everywhere(world, targets, "a")).toEqual(["two", "two"]);
+  describe.each(INTERRUPTIONS)("the PG becomes clean%s", (_, interrupt) => {
+    test("when the object is found", async () => {
+      const { cluster, failed, targets } = await afterBackfill();
+      await interrupt(cluster);
+      await cluster.restart(failed);
+      await cluster.untilClean();
+      expect([...cluster.acting].sort()).toEqual([...targets].sort());
+      expect(await readCopies(cluster, targets, "a")).toEqual(["two", "two"]);
     });
 
-    test.each<readonly [PgOrder, string | undefined]>([
+    test.each<readonly [PgCommand, string | undefined]>([
       ["revert-unfound", "one"],
       ["delete-unfound", undefined],
-    ])("by %s, for good", async (order, data) => {
-      const { world, gone, targets } = await afterMove();
-      await meanwhile(world);
-      await world.until("an object to give up", () => world.leader?.unfoundCount === 1);
-      await world.result(present(world.leader, "a leader").order(order));
-      await world.untilClean();
-      await world.restart(gone);
-      world.setWeight(gone, WEIGHT_ONE);
-      await world.pass(100);
-      await world.untilClean();
-      expect(world.acting).toContain(gone);
-      expect(await everywhere(world, world.acting, "a")).toEqual([data, data]);
-      expect(await everywhere(world, targets, "o7")).toContain("one");
+    ])("after %s, which is permanent", async (command, data) => {
+      const { cluster, failed, targets } = await afterBackfill();
+      await interrupt(cluster);
+      await cluster.until("an unfound object", () => cluster.primary?.unfoundCount === 1);
+      await cluster.waitFor(assertDefined(cluster.primary, "the primary").runCommand(command));
+      await cluster.untilClean();
+      await cluster.restart(failed);
+      cluster.setWeight(failed, WEIGHT_ONE);
+      await cluster.advance(100);
+      await cluster.untilClean();
+      expect(cluster.acting).toContain(failed);
+      expect(await readCopies(cluster, cluster.acting, "a")).toEqual([data, data]);
+      expect(await readCopies(cluster, targets, "o7")).toContain("one");
     });
   });
 
@@ -279,36 +290,39 @@ describe("while an object is not found", () => {
   const SEEDS = KELP_LONG ? 300 : 5;
 
   test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))(
-    "no older version takes its place, whoever comes and goes (seed %i)",
+    "the object is never replaced by an older version under random OSD failures (seed %i)",
     async (seed) => {
       const prng = createPrng(seed);
-      const { world, gone, left } = await withMove();
-      const reads: Promise<OperationAnswer>[] = [];
-      const away = new Set<OsdId>();
-      const others = [...world.osds.keys()];
+      const { cluster, failed, survivor } = await withRemap();
+      const reads: Promise<OperationResponse>[] = [];
+      const stopped = new Set<OsdId>();
+      const others = [...cluster.osds.keys()];
       const isSlow = randomChance(prng, 0.5);
-      if (isSlow) world.admit = () => new Promise((resolve) => world.scheduler.after(50, resolve));
+      if (isSlow)
+        cluster.admit = () => new Promise((resolve) => cluster.scheduler.after(50, resolve));
       for (let steps = randomBetween(prng, 3, 12); steps > 0; steps--) {
         const osd = randomPick(prng, others);
-        if (away.delete(osd)) await world.restart(osd);
+        if (stopped.delete(osd)) await cluster.restart(osd);
         else if (randomChance(prng, 0.5)) {
-          away.add(osd);
-          world.stop(osd);
-        } else world.setWeight(osd, randomChance(prng, 0.5) ? 0 : WEIGHT_ONE);
-        reads.push(world.operate("a", READ));
-        void world.operate("o7", [{ type: "writeFull", length: 3 }], { data: "new" });
-        await world.pass(randomPick(prng, [1, 5, 20, 100, 1_500]));
+          stopped.add(osd);
+          cluster.stop(osd);
+        } else cluster.setWeight(osd, randomChance(prng, 0.5) ? 0 : WEIGHT_ONE);
+        reads.push(cluster.operate("a", READ));
+        void cluster.operate("o7", [{ type: "writeFull", length: 3 }], { data: "new" });
+        await cluster.advance(randomPick(prng, [1, 5, 20, 100, 1_500]));
       }
-      for (const osd of [...away, gone]) await world.restart(osd);
-      for (const osd of [gone, left])
-        world.setWeight(osd, randomChance(prng, 0.5) ? 0 : WEIGHT_ONE);
-      for (const osd of others) if (osd !== left) world.setWeight(osd, WEIGHT_ONE);
-      for (const answer of await world.result(Promise.all(reads))) {
-        expect(answer.type === "failed" ? answer.code : answer.text).toMatch(/^(UNFOUND|two)$/);
+      for (const osd of [...stopped, failed]) await cluster.restart(osd);
+      for (const osd of [failed, survivor])
+        cluster.setWeight(osd, randomChance(prng, 0.5) ? 0 : WEIGHT_ONE);
+      for (const osd of others) if (osd !== survivor) cluster.setWeight(osd, WEIGHT_ONE);
+      for (const response of await cluster.waitFor(Promise.all(reads))) {
+        expect(response.type === "failed" ? response.code : response.text).toMatch(
+          /^(UNFOUND|two)$/,
+        );
       }
-      await world.untilClean();
-      expect(await everywhere(world, world.acting, "a")).toEqual(["two", "two"]);
-      expect(await everywhere(world, world.acting, "o8")).toEqual(["one", "one"]);
+      await cluster.untilClean();
+      expect(await readCopies(cluster, cluster.acting, "a")).toEqual(["two", "two"]);
+      expect(await readCopies(cluster, cluster.acting, "o8")).toEqual(["one", "one"]);
     },
   );
 });

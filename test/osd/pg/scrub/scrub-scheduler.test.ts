@@ -1,10 +1,13 @@
 import { beforeEach, expect, test, vi } from "vitest";
-import type { OsdSettings } from "../../../../osd/daemon/osd-config.ts";
+import type { OsdSettings } from "../../../../osd/config/osd-config.ts";
 import type { PgHost } from "../../../../osd/pg/backend/pg-host.ts";
-import type { CopyWriter } from "../../../../osd/pg/backend/pg-writer.ts";
+import type { PgWriter } from "../../../../osd/pg/backend/pg-writer.ts";
 import { Scrub } from "../../../../osd/pg/scrub/scrub.ts";
-import { Scrubbing, type ScrubbingParts } from "../../../../osd/pg/scrub/scrub-scheduler.ts";
-import { PgCopy } from "../../../../osd/pg/state/local-pg.ts";
+import {
+  ScrubScheduler,
+  type ScrubSchedulerContext,
+} from "../../../../osd/pg/scrub/scrub-scheduler.ts";
+import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { POOL } from "../stored-objects.ts";
 
 const HOUR_MS = 3_600_000;
@@ -12,14 +15,17 @@ const HOUR_MS = 3_600_000;
 const run = vi.spyOn(Scrub.prototype, "run");
 beforeEach(() => void run.mockReset().mockResolvedValue(undefined));
 
-/** How the PG is scrubbed at that time; undefined if it is not. */
-async function dueAt(
+/**
+ * Runs the scheduler at `nowMs`. Returns the options of the scrub that it started, if any, and the
+ * PG's last-scrub timestamps.
+ */
+async function runSchedulerAt(
   nowMs: number,
   scrubbed: { shallowMs: number; deepMs: number },
   flags: readonly string[] = [],
 ) {
-  const copy = new PgCopy({ pool: POOL, seed: 0 });
-  copy.set({ scrubbed });
+  const local = new LocalPg({ pool: POOL, seed: 0 });
+  local.updateInfo({ scrubbed });
   const settings = {
     scrubInterval: 24 * HOUR_MS,
     deepScrubInterval: 7 * 24 * HOUR_MS,
@@ -30,30 +36,32 @@ async function dueAt(
     map: { flags: new Set(flags) } as Partial<PgHost["map"]> as PgHost["map"],
     reserve: async () => () => {},
   };
-  const writer = { set: async (changes: object) => void copy.set(changes) } as Partial<CopyWriter>;
-  const parts: object = { host, copy, writer, members: [] };
-  const scrubbing = new Scrubbing(parts as ScrubbingParts);
-  await scrubbing.runDue();
-  return { order: run.mock.lastCall?.[0], scrubbed: copy.info.scrubbed };
+  const writer = {
+    updateInfo: async (changes: object) => void local.updateInfo(changes),
+  } as Partial<PgWriter>;
+  const context: object = { host, local, writer, peers: [] };
+  const scheduler = new ScrubScheduler(context as ScrubSchedulerContext);
+  await scheduler.runDue();
+  return { options: run.mock.lastCall?.[0], scrubbed: local.info.scrubbed };
 }
 
 test.each([
-  ["a PG that was scrubbed lately is let be", 10, 10, [], undefined],
-  ["one that was not looked at for more than a day is", 40, 40, [], false],
-  ["one whose data was not read for more than a week is", 10, 24 * 9, [], true],
-  ["unless people do not want it", 40, 24 * 9, ["noscrub"], undefined],
-  ["or only not that its data is read", 10, 24 * 9, ["nodeep-scrub"], undefined],
-  ["a clock that was ahead puts nothing off", -24 * 365, 10, [], false],
+  ["does not scrub a recently scrubbed PG", 10, 10, [], undefined],
+  ["scrubs after more than a day", 40, 40, [], false],
+  ["deep-scrubs after more than a week", 10, 24 * 9, [], true],
+  ["honours noscrub", 40, 24 * 9, ["noscrub"], undefined],
+  ["honours nodeep-scrub", 10, 24 * 9, ["nodeep-scrub"], undefined],
+  ["scrubs if the last scrub time is in the future", -24 * 365, 10, [], false],
 ])("%s", async (_, shallowHours, deepHours, flags, isDeep) => {
   const nowMs = 24 * 365 * HOUR_MS;
   const scrubbed = {
     shallowMs: nowMs - shallowHours * HOUR_MS,
     deepMs: nowMs - deepHours * HOUR_MS,
   };
-  expect((await dueAt(nowMs, scrubbed, flags)).order?.isDeep).toBe(isDeep);
+  expect((await runSchedulerAt(nowMs, scrubbed, flags)).options?.isDeep).toBe(isDeep);
 });
 
-test("a PG that was just made counts as scrubbed", async () => {
-  const { order, scrubbed } = await dueAt(5 * HOUR_MS, { shallowMs: 0, deepMs: 0 });
-  expect([order, scrubbed]).toEqual([undefined, { shallowMs: 5 * HOUR_MS, deepMs: 5 * HOUR_MS }]);
+test("a new PG is not due for a scrub", async () => {
+  const { options, scrubbed } = await runSchedulerAt(5 * HOUR_MS, { shallowMs: 0, deepMs: 0 });
+  expect([options, scrubbed]).toEqual([undefined, { shallowMs: 5 * HOUR_MS, deepMs: 5 * HOUR_MS }]);
 });

@@ -1,106 +1,185 @@
 import { describe, expect, test } from "vitest";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
-import type { OsdId } from "../../../../cluster/base/ids.ts";
-import type { PgOrder } from "../../../../cluster/message/osd-op.ts";
-import { messageSize } from "../../../../cluster/net/outgoing.ts";
-import { osdRegistry } from "../../../../osd/message/peer-messages.ts";
-import { scrubRange } from "../../../../osd/pg/scrub/scrub.ts";
-import { PgCopy } from "../../../../osd/pg/state/local-pg.ts";
+import { type OsdId, osdId } from "../../../../cluster/base/ids.ts";
+import type { PgCommand } from "../../../../cluster/message/osd-op.ts";
+import { messageSize } from "../../../../cluster/net/transport.ts";
+import { osdRegistry, type ScrubbedObject } from "../../../../osd/message/peer-messages.ts";
+import { buildScrubMap } from "../../../../osd/pg/scrub/scrub.ts";
+import { compareCopies, scrubObject } from "../../../../osd/pg/scrub/scrub-map.ts";
+import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { createMemoryObjectStore } from "../../store/memory-object-store.ts";
-import { ledStat } from "../led-stat.ts";
-import { PgWorld, type Three } from "../pg-world.ts";
-import { changeOf, POOL, putObject } from "../stored-objects.ts";
+import { hashOf, v } from "../entries.ts";
+import { PgCluster, pgStatus, type ThreeOsds } from "../pg-cluster.ts";
+import {
+  changeOf,
+  corruptStore,
+  keyOf,
+  type ObjectSpec,
+  POOL,
+  putObject,
+} from "../stored-objects.ts";
 
-/** Other data than was written, in the same version: what a disk or a bug can do that no checksum tells. */
-async function spoil(world: PgWorld, osd: OsdId, name: string, data: string): Promise<void> {
-  const store = world.osds.get(osd)?.store;
-  if (store === undefined) throw new Error("it does not run");
-  const object = await world.result(store.open(world.keyOf(name)));
+/** Changes an object's data but keeps its version and valid checksums, as a software bug could. */
+async function tamper(cluster: PgCluster, osd: OsdId, name: string, data: string): Promise<void> {
+  const store = cluster.osds.get(osd)?.store;
+  if (store === undefined) throw new Error("the OSD is not running");
+  const object = await cluster.waitFor(store.open(cluster.keyOf(name)));
   const change = changeOf({
     data: Buffer.from(data),
     ...(object.head && { version: object.head.version }),
   });
-  await world.result(
-    store.commit({ lane: "spoilt", changes: [{ object, change, payload: Buffer.from(data) }] }),
+  await cluster.waitFor(
+    store.commit({
+      sequencer: "spoilt",
+      changes: [{ object, change, payload: Buffer.from(data) }],
+    }),
   );
   object.close();
 }
 
-async function scrub(world: PgWorld, order: PgOrder) {
-  const { leader } = world;
-  const before = leader?.scrubbing?.last;
-  await world.result(leader?.order(order) ?? Promise.reject(new Error("no leader")));
-  await world.until("a scrub", () => leader?.scrubbing?.last !== before);
-  return leader?.scrubbing?.last;
+async function scrub(cluster: PgCluster, command: PgCommand) {
+  const { primary } = cluster;
+  const before = primary?.scrubScheduler?.last;
+  await cluster.waitFor(primary?.runCommand(command) ?? Promise.reject(new Error("no primary")));
+  await cluster.until("a scrub", () => primary?.scrubScheduler?.last !== before);
+  return primary?.scrubScheduler?.last;
 }
 
-test("what a copy tells of a stretch fits into a message, however many long names it has there", async () => {
+test("a scrub map fits in a message even with many long names", async () => {
   const store = await createMemoryObjectStore();
   const names = Array.from({ length: 2_500 }, (_, index) => `${index}`.padEnd(2_000, "x"));
   await Promise.all(names.map((name) => putObject(store, name, {})));
   const all = { from: EMPTY_BYTES, until: undefined };
-  const objects = await scrubRange({ store }, new PgCopy({ pool: POOL, seed: 0 }), all, false);
+  const objects = await buildScrubMap({ store }, new LocalPg({ pool: POOL, seed: 0 }), all, false);
   const message = { type: "scrubbed", objects } as const;
   expect(messageSize(osdRegistry, { message })).toBeGreaterThan(2_000_000);
 });
 
 describe("a scrub", () => {
-  test("finds nothing where copies are equal", async () => {
-    const world = await PgWorld.start({ osds: 3 });
-    for (let index = 0; index < 40; index++) await world.put(`o${index}`, "one");
-    expect(await scrub(world, "deep-scrub")).toMatchObject({
+  test("finds no errors in equal copies", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    for (let index = 0; index < 40; index++) await cluster.put(`o${index}`, "one");
+    expect(await scrub(cluster, "deep-scrub")).toMatchObject({
       objects: 40,
       repaired: 0,
       inconsistentCount: 0,
     });
   });
 
-  test("repairs what differs from most, the primary's copy, too", async () => {
-    const world = await PgWorld.start({ osds: 3 });
-    const [first, second] = world.acting as Three;
-    for (const name of ["a", "b"]) await world.put(name, "one");
-    await spoil(world, first, "a", "bad");
-    await spoil(world, second, "b", "bad");
-    // Only a deep one reads data.
-    expect(await scrub(world, "scrub")).toMatchObject({ repaired: 0, inconsistentCount: 0 });
-    expect(await scrub(world, "deep-scrub")).toMatchObject({ repaired: 2, inconsistentCount: 0 });
-    expect([await world.dataOn(first, "a"), await world.dataOn(second, "b")]).toEqual([
+  test("repairs a copy that differs from the majority, even on the primary", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [first, second] = cluster.acting as ThreeOsds;
+    for (const name of ["a", "b"]) await cluster.put(name, "one");
+    await tamper(cluster, first, "a", "bad");
+    await tamper(cluster, second, "b", "bad");
+    // Only a deep scrub reads data.
+    expect(await scrub(cluster, "scrub")).toMatchObject({ repaired: 0, inconsistentCount: 0 });
+    expect(await scrub(cluster, "deep-scrub")).toMatchObject({ repaired: 2, inconsistentCount: 0 });
+    expect([await cluster.dataOn(first, "a"), await cluster.dataOn(second, "b")]).toEqual([
       "one",
       "one",
     ]);
   });
 
-  test.each<PgOrder>(["scrub", "deep-scrub"])(
-    "repairs what the disk has lost of objects that are in memory: %s",
-    async (order) => {
-      const world = await PgWorld.start({ osds: 3 });
-      const [first, second] = world.acting as Three;
-      for (const name of ["a", "b"]) await world.put(name, "one");
+  test.each<PgCommand>(["scrub", "deep-scrub"])(
+    "repairs on-disk corruption of cached objects (%s)",
+    async (command) => {
+      const cluster = await PgCluster.start({ osds: 3 });
+      const [first, second] = cluster.acting as ThreeOsds;
+      for (const name of ["a", "b"]) await cluster.put(name, "one");
       for (const [osd, name] of [
         [first, "a"],
         [second, "b"],
       ] as const) {
-        await world.allStored(osd);
-        await world.damageHead(osd, name);
-        expect(await world.dataOn(osd, name)).toBe("one");
+        await cluster.flushJournal(osd);
+        await cluster.corruptMetadata(osd, name);
+        expect(await cluster.dataOn(osd, name)).toBe("one");
       }
-      expect(await scrub(world, order)).toMatchObject({ repaired: 2, inconsistentCount: 0 });
-      expect(await scrub(world, order)).toMatchObject({ repaired: 0, inconsistentCount: 0 });
+      expect(await scrub(cluster, command)).toMatchObject({ repaired: 2, inconsistentCount: 0 });
+      expect(await scrub(cluster, command)).toMatchObject({ repaired: 0, inconsistentCount: 0 });
     },
   );
 
-  test("lists what nobody can decide, until a person says that the primary is right", async () => {
-    const world = await PgWorld.start({ osds: 2, size: 2 });
-    const [first, second] = world.acting as Three;
-    await world.put("a", "one");
-    await spoil(world, second, "a", "bad");
-    const found = await scrub(world, "deep-scrub");
+  test("reports a tie as inconsistent until an operator runs repair", async () => {
+    const cluster = await PgCluster.start({ osds: 2, size: 2 });
+    const [first, second] = cluster.acting as ThreeOsds;
+    await cluster.put("a", "one");
+    await tamper(cluster, second, "a", "bad");
+    const found = await scrub(cluster, "deep-scrub");
     expect(found?.inconsistent.map(({ object }) => object)).toEqual(["a"]);
-    expect(ledStat(world).states).toContain("inconsistent");
-    expect(await scrub(world, "repair")).toMatchObject({ repaired: 1, inconsistentCount: 0 });
-    expect([await world.dataOn(first, "a"), await world.dataOn(second, "a")]).toEqual([
+    expect(pgStatus(cluster).states).toContain("inconsistent");
+    expect(await scrub(cluster, "repair")).toMatchObject({ repaired: 1, inconsistentCount: 0 });
+    expect([await cluster.dataOn(first, "a"), await cluster.dataOn(second, "a")]).toEqual([
       "one",
       "one",
     ]);
   });
+});
+
+const OBJECT: ObjectSpec = {
+  data: Buffer.from("abc"),
+  attributes: { x: "1", y: "2" },
+  rows: { k: "1", l: "2" },
+};
+const LISTED = { key: keyOf("o"), version: v("1'1") };
+
+test.each<readonly [string, ObjectSpec, boolean, boolean]>([
+  ["identical objects", OBJECT, true, true],
+  ["reordered attributes", { ...OBJECT, attributes: { y: "2", x: "1" } }, true, true],
+  ["a different attribute", { ...OBJECT, attributes: { x: "1", y: "3" } }, false, false],
+  ["a different omap entry", { ...OBJECT, rows: { k: "1", l: "3" } }, false, false],
+  ["a missing omap entry", { ...OBJECT, rows: { k: "1" } }, false, false],
+  ["different data", { ...OBJECT, data: Buffer.from("abd") }, true, false],
+  ["a different version", { ...OBJECT, version: v("1'2") }, false, false],
+])("shallow and deep digests for %s", async (_, other, isSame, isSameDeep) => {
+  const [left, right] = [await createMemoryObjectStore(), await createMemoryObjectStore()];
+  await putObject(left, "o", OBJECT);
+  await putObject(right, "o", other);
+  for (const [isDeep, isEqual] of [
+    [false, isSame],
+    [true, isSameDeep],
+  ] as const) {
+    const [first, second] = await Promise.all(
+      [left, right].map((store) => scrubObject(store, LISTED, isDeep)),
+    );
+    const hasSameContent =
+      `${first?.digest} ${first?.data} ${first?.version.number}` ===
+      `${second?.digest} ${second?.data} ${second?.version.number}`;
+    expect(hasSameContent).toBe(isEqual);
+  }
+});
+
+test("an unreadable object is reported as corrupt", async () => {
+  expect(await scrubObject(corruptStore(), LISTED, true)).toMatchObject({
+    isCorrupt: true,
+  });
+});
+
+/** One letter per member: "-" is absent, "x" is corrupt, and any other letter is the content. */
+function copies(letters: string): Parameters<typeof compareCopies>[0] {
+  const content = (letter: string): ScrubbedObject | undefined => {
+    if (letter === "-") return undefined;
+    const digest = BigInt(letter.charCodeAt(0));
+    const object = { name: "o", hash: hashOf("o"), version: v("1'1"), size: 1 };
+    return { ...object, digest, data: undefined, isCorrupt: letter === "x" };
+  };
+  return new Map(Array.from(letters, (letter, osd) => [osdId(osd), content(letter)]));
+}
+
+test.each([
+  ["aaa", "consistent", []],
+  ["---", "consistent", []],
+  ["aab", "repairable", [0, 1]],
+  ["a--", "repairable", [1, 2]],
+  ["axx", "repairable", [0]],
+  ["ax", "repairable", [0]],
+  ["ab", "inconsistent", []],
+  ["abx", "inconsistent", []],
+  ["aaxb", "inconsistent", []],
+  ["abc", "inconsistent", []],
+  ["xxx", "inconsistent", []],
+])("copies %s are %s", (letters, type, authoritative) => {
+  const verdict = compareCopies(copies(letters));
+  expect(verdict.type).toBe(type);
+  expect(verdict.type === "repairable" ? verdict.authoritative : []).toEqual(authoritative);
 });

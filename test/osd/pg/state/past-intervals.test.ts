@@ -3,21 +3,21 @@ import { describe, expect, test } from "vitest";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
-import type { PgSituation } from "../../../../cluster/map/pg-interval.ts";
+import type { PgMapping } from "../../../../cluster/map/pg-interval.ts";
 import {
-  forfeitOf,
+  addPastInterval,
+  buildPriorSet,
+  findLostOsds,
   type PriorSet,
-  priorSet,
-  withInterval,
-  writtenInterval,
+  toPastInterval,
 } from "../../../../osd/pg/state/past-intervals.ts";
-import { PAST_INTERVALS_MAX, type PastInterval } from "../../../../osd/pg/state/pg-info.ts";
-import { osdMapWorld } from "../../../cluster/map/osd-map-world.ts";
-import { osdIds } from "../../../cluster/map/world.ts";
+import { MAX_PAST_INTERVALS, type PastInterval } from "../../../../osd/pg/state/pg-info.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import { osdIds } from "../../../cluster/map/placement-fixture.ts";
 
 const OSDS = 6;
 const TREE = { racks: 1, hosts: OSDS, osds: 1 };
-const NEVER = { started: epoch(0), clean: epoch(0) };
+const NEVER = { lastIntervalStarted: epoch(0), lastIntervalClean: epoch(0) };
 
 const interval = (first: number, last: number, ...acting: number[]): PastInterval => ({
   first: epoch(first),
@@ -26,20 +26,23 @@ const interval = (first: number, last: number, ...acting: number[]): PastInterva
   primary: osdId(acting[0] ?? 0),
 });
 
-/** What is different about some OSDs; the others are up and have been since epoch 1. */
-function mapOf(different: Readonly<Record<number, Partial<OsdInfo>>>): OsdMap {
-  return osdMapWorld(TREE, { osd: (id) => different[id] ?? {} });
+/** Builds a map with overrides for some OSDs. The others have been up since epoch 1. */
+function mapOf(overrides: Readonly<Record<number, Partial<OsdInfo>>>): OsdMap {
+  return buildOsdMap(TREE, { osd: (id) => overrides[id] ?? {} });
 }
 
-function shown({ asked, awaited }: PriorSet): { asked: number[]; awaited: number[] } {
-  return { asked: [...asked].sort(), awaited: [...awaited].sort() };
+function sorted({ probe, blockedBy }: PriorSet): {
+  probe: number[];
+  blockedBy: number[];
+} {
+  return { probe: [...probe].sort(), blockedBy: [...blockedBy].sort() };
 }
 
 const DOWN = { up: false };
-const WORLD = mapOf({});
+const MAP = mapOf({});
 
-describe("an interval counts as written to", () => {
-  const situation = (acting: readonly number[]): PgSituation => {
+describe("an interval may have accepted writes", () => {
+  const mappingOf = (acting: readonly number[]): PgMapping => {
     const set = {
       osds: osdIds(acting),
       primary: acting.length === 0 ? undefined : osdId(acting[0] ?? 0),
@@ -48,121 +51,136 @@ describe("an interval counts as written to", () => {
   };
 
   test.each([
-    ["when its primary was known to be alive in it", [1, 2], 7, [1, 2]],
-    ["not when its primary never was", [1, 2], 6, undefined],
-    ["not with fewer members than a write needs", [1], 7, undefined],
-    ["not without any", [], 7, undefined],
+    ["if up_thru was recorded for its primary", [1, 2], 7, [1, 2]],
+    ["unless up_thru is older than the interval", [1, 2], 6, undefined],
+    ["unless it was below min_size", [1], 7, undefined],
+    ["unless its acting set was empty", [], 7, undefined],
   ])("%s", (_, acting, upThru, members) => {
     const last = mapOf({ 1: { upThru: epoch(upThru) } });
-    const written = writtenInterval(last, situation(acting), epoch(7));
+    const written = toPastInterval(last, mappingOf(acting), epoch(7));
     expect(written).toEqual(members && { ...interval(7, last.epoch, ...members) });
   });
 });
 
-describe("before a PG goes on", () => {
-  const ask = (
-    different: Parameters<typeof mapOf>[0],
+describe("the prior set", () => {
+  const priorSetOf = (
+    overrides: Parameters<typeof mapOf>[0],
     intervals: readonly PastInterval[],
     started = 0,
-  ): ReturnType<typeof shown> =>
-    shown(
-      priorSet({
-        map: mapOf(different),
-        history: { ...NEVER, started: epoch(started) },
+  ): ReturnType<typeof sorted> =>
+    sorted(
+      buildPriorSet({
+        map: mapOf(overrides),
+        history: { ...NEVER, lastIntervalStarted: epoch(started) },
         intervals,
       }),
     );
 
-  test("a survivor of every interval is asked", () => {
+  test("needs a survivor of every interval", () => {
     const intervals = [interval(5, 6, 1, 2), interval(7, 8, 2, 3)];
-    expect(ask({ 2: DOWN }, intervals)).toEqual({ asked: [1, 3], awaited: [] });
-    expect(ask({ 1: DOWN, 2: DOWN }, intervals)).toEqual({ asked: [3], awaited: [1, 2] });
+    expect(priorSetOf({ 2: DOWN }, intervals)).toEqual({ probe: [1, 3], blockedBy: [] });
+    expect(priorSetOf({ 1: DOWN, 2: DOWN }, intervals)).toEqual({ probe: [3], blockedBy: [1, 2] });
   });
 
-  test("nobody needs to hear of what was before the last active interval", () => {
+  test("ignores intervals before lastIntervalStarted", () => {
     const intervals = [interval(5, 6, 1, 2), interval(7, 8, 2, 3)];
-    expect(ask({ 1: DOWN, 2: DOWN }, intervals, 7)).toEqual({ asked: [3], awaited: [] });
+    expect(priorSetOf({ 1: DOWN, 2: DOWN }, intervals, 7)).toEqual({ probe: [3], blockedBy: [] });
   });
 
-  test("an OSD that was emptied is no survivor, though it is up (C6)", () => {
-    const reborn = { born: epoch(9) };
-    expect(ask({ 1: reborn, 2: DOWN }, [interval(5, 6, 1, 2)])).toEqual({
-      asked: [],
-      awaited: [1, 2],
+  test("does not count an OSD with a new store as a survivor (C6)", () => {
+    const newStore = { born: epoch(9) };
+    expect(priorSetOf({ 1: newStore, 2: DOWN }, [interval(5, 6, 1, 2)])).toEqual({
+      probe: [],
+      blockedBy: [1, 2],
     });
-    expect(ask({ 1: reborn }, [interval(5, 6, 1, 2)])).toEqual({ asked: [2], awaited: [] });
+    expect(priorSetOf({ 1: newStore }, [interval(5, 6, 1, 2)])).toEqual({
+      probe: [2],
+      blockedBy: [],
+    });
   });
 
-  test("giving up one member gives up nothing that another one has", () => {
+  test("still waits for the other members when one is marked lost", () => {
     const lost = { ...DOWN, lostAt: epoch(9) };
-    expect(ask({ 1: lost, 2: DOWN }, [interval(5, 6, 1, 2)])).toEqual({ asked: [], awaited: [2] });
-    expect(ask({ 1: lost, 2: lost }, [interval(5, 6, 1, 2)])).toEqual({ asked: [], awaited: [] });
-    // An id that is gone was given up, too.
-    expect(ask({ 2: DOWN }, [interval(5, 6, OSDS, 2)])).toEqual({ asked: [], awaited: [2] });
+    expect(priorSetOf({ 1: lost, 2: DOWN }, [interval(5, 6, 1, 2)])).toEqual({
+      probe: [],
+      blockedBy: [2],
+    });
+    expect(priorSetOf({ 1: lost, 2: lost }, [interval(5, 6, 1, 2)])).toEqual({
+      probe: [],
+      blockedBy: [],
+    });
+    // An OSD that was removed from the map also counts as lost.
+    expect(priorSetOf({ 2: DOWN }, [interval(5, 6, OSDS, 2)])).toEqual({
+      probe: [],
+      blockedBy: [2],
+    });
   });
 
-  test("what was given up counts when it comes back all the same", () => {
+  test("includes a lost OSD that comes back", () => {
     const lost = { lostAt: epoch(9) };
-    expect(ask({ 1: lost, 2: DOWN }, [interval(5, 6, 1, 2)])).toEqual({ asked: [1], awaited: [] });
+    expect(priorSetOf({ 1: lost, 2: DOWN }, [interval(5, 6, 1, 2)])).toEqual({
+      probe: [1],
+      blockedBy: [],
+    });
   });
 
-  test("an OSD that was given up before an interval has to come back for that", () => {
+  test("waits for an OSD that was marked lost only before the interval", () => {
     const lost = { ...DOWN, lostAt: epoch(4) };
-    expect(ask({ 1: lost }, [interval(5, 6, 1)])).toEqual({ asked: [], awaited: [1] });
+    expect(priorSetOf({ 1: lost }, [interval(5, 6, 1)])).toEqual({ probe: [], blockedBy: [1] });
   });
 });
 
-test("what had a PG is given up when an operator said so, and nobody else is away", () => {
+test("findLostOsds reports whether any member is lost and which others are down", () => {
   const lost = { ...DOWN, lostAt: epoch(9) };
   const intervals = [interval(3, 4, 3), interval(5, 6, 1, 2)];
-  const forfeit = (osds: Parameters<typeof mapOf>[0]) =>
-    forfeitOf({ map: mapOf(osds), history: NEVER, intervals });
-  expect(forfeit({})).toEqual({ isGiven: false, away: new Set() });
-  expect(forfeit({ 1: lost })).toEqual({ isGiven: true, away: new Set() });
-  expect(forfeit({ 1: lost, 3: DOWN })).toEqual({ isGiven: true, away: new Set([3]) });
+  const lostOsds = (osds: Parameters<typeof mapOf>[0]) =>
+    findLostOsds({ map: mapOf(osds), history: NEVER, intervals });
+  expect(lostOsds({})).toEqual({ hasLost: false, down: new Set() });
+  expect(lostOsds({ 1: lost })).toEqual({ hasLost: true, down: new Set() });
+  expect(lostOsds({ 1: lost, 3: DOWN })).toEqual({ hasLost: true, down: new Set([3]) });
 });
 
-test("intervals before the PG was clean are forgotten", () => {
+test("intervals before the PG was last clean are dropped", () => {
   const known = [interval(1, 2, 1), interval(3, 4, 2)];
-  const history = { started: epoch(4), clean: epoch(4) };
+  const history = { lastIntervalStarted: epoch(4), lastIntervalClean: epoch(4) };
   const added = interval(5, 5, 3);
-  expect(withInterval(known, history, added, mapOf({}))).toEqual([known[1], added]);
+  expect(addPastInterval(known, history, added, mapOf({}))).toEqual([known[1], added]);
 });
 
-/** Every order of every few of them. */
-function castsOf(members: readonly number[]): number[][] {
+/** Returns all permutations of all non-empty subsets. */
+function actingSetsOf(members: readonly number[]): number[][] {
   return members.flatMap((first) => {
-    const others = castsOf(members.filter((member) => member !== first));
+    const others = actingSetsOf(members.filter((member) => member !== first));
     return [[first], ...others.map((rest) => [first, ...rest])];
   });
 }
 
-test("however many others a PG has while it waits for somebody, it goes on waiting", () => {
+test("a down PG stays down when its past intervals exceed the size limit", () => {
   let kept: readonly PastInterval[] = [interval(1, 1, 0, 1)];
   let now = 1;
-  for (const cast of castsOf([0, 1, 2, 3, 4, 5]).filter(({ length }) => length > 2)) {
+  for (const acting of actingSetsOf([0, 1, 2, 3, 4, 5]).filter(({ length }) => length > 2)) {
     now += 1;
-    kept = withInterval(kept, NEVER, interval(now, now, ...cast), WORLD);
+    kept = addPastInterval(kept, NEVER, interval(now, now, ...acting), MAP);
   }
-  expect([now, kept.length]).toEqual([1921, PAST_INTERVALS_MAX]);
+  expect([now, kept.length]).toEqual([1921, MAX_PAST_INTERVALS]);
   const map = mapOf({ 0: DOWN, 1: DOWN });
-  const { awaited } = shown(priorSet({ map, history: NEVER, intervals: kept }));
-  expect(awaited).toEqual([0, 1]);
+  const { blockedBy } = sorted(buildPriorSet({ map, history: NEVER, intervals: kept }));
+  expect(blockedBy).toEqual([0, 1]);
 });
 
-test("however often a PG goes back and forth, its list stays short and says the same", () => {
+test("merging intervals keeps the list short and preserves the prior set", () => {
   const some = fc.nat(OSDS - 1);
   const step = fc.record({
     acting: fc.uniqueArray(some, { minLength: 1, maxLength: 2 }),
     isStarted: fc.boolean(),
-    /** Between this interval and the next one. */
+    /** Applied between this interval and the next. */
     emptied: fc.option(some, { freq: 3 }),
     lost: fc.option(some, { freq: 3 }),
   });
   const ups = fc.array(fc.boolean(), { minLength: OSDS, maxLength: OSDS });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), ups, (steps, isUp) => {
-      const osds = new Map(WORLD.osds);
+      const osds = new Map(MAP.osds);
       const change = (osd: number | null, given: Partial<OsdInfo>): void => {
         const info = osds.get(osdId(osd ?? 0)) as OsdInfo;
         if (osd !== null) osds.set(osdId(osd), { ...info, ...given });
@@ -173,25 +191,25 @@ test("however often a PG goes back and forth, its list stays short and says the 
       for (const [index, { acting, isStarted, emptied, lost }] of steps.entries()) {
         const now = 2 * index + 1;
         const added = interval(now, now, ...acting);
-        if (isStarted) history = { ...history, started: added.first };
-        kept = withInterval(kept, history, added, { osds });
+        if (isStarted) history = { ...history, lastIntervalStarted: added.first };
+        kept = addPastInterval(kept, history, added, { osds });
         all.push(added);
         change(emptied, { born: epoch(now + 1) });
         change(lost, { lostAt: epoch(now + 1) });
       }
       for (const [osd, up] of isUp.entries()) change(osd, { up });
-      const map = { ...WORLD, osds };
+      const map = { ...MAP, osds };
       const [short, long] = [kept, all].map((intervals) =>
-        shown(priorSet({ map, history, intervals })),
+        sorted(buildPriorSet({ map, history, intervals })),
       );
-      expect(short?.awaited).toEqual(long?.awaited);
-      expect(short?.asked).toEqual(expect.arrayContaining(long?.asked ?? []));
+      expect(short?.blockedBy).toEqual(long?.blockedBy);
+      expect(short?.probe).toEqual(expect.arrayContaining(long?.probe ?? []));
     }),
     { numRuns: 500 },
   );
   let kept: readonly PastInterval[] = [];
   for (let now = 1; now < 1_000; now++) {
-    kept = withInterval(kept, NEVER, interval(now, now, now % 3, (now + 1) % 3), WORLD);
+    kept = addPastInterval(kept, NEVER, interval(now, now, now % 3, (now + 1) % 3), MAP);
   }
   expect(kept).toHaveLength(3);
 });

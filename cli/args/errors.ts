@@ -1,0 +1,125 @@
+/** Exit codes, and the messages that failed commands print. Only bugs get a stack trace. */
+import { CommanderError, InvalidArgumentError } from "commander";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import { wrapHanging } from "../output/text.ts";
+
+/** Exit codes of `kelp`. Scripts depend on them, so never change the meaning of a code. */
+export const EXIT_CODE = {
+  ok: 0,
+  failure: EXIT_FAILED,
+  usage: 2,
+  /** The cluster understood the request and rejected it. */
+  refused: 3,
+  /** EX_UNAVAILABLE in sysexits.h. */
+  unavailable: 69,
+  bug: EXIT_BUG,
+  /** EX_TEMPFAIL in sysexits.h. */
+  noResponse: 75,
+  /** 128 + SIGINT, as a shell reports for a command killed by Ctrl-C. */
+  interrupted: 130,
+} as const;
+
+export type ExitCode = (typeof EXIT_CODE)[keyof typeof EXIT_CODE];
+
+export const EXIT_CODE_HELP = `Exit codes:
+  ${EXIT_CODE.ok}    success
+  ${EXIT_CODE.failure}    failure
+  ${EXIT_CODE.usage}    invalid usage; nothing was changed
+  ${EXIT_CODE.refused}    the cluster rejected the request; nothing was changed
+  ${EXIT_CODE.unavailable}   not available in this version
+  ${EXIT_CODE.bug}   internal error; please report it
+  ${EXIT_CODE.noResponse}   no response from the cluster; try again later
+  ${EXIT_CODE.interrupted}  interrupted`;
+
+/** An expected failure with its own message and exit code. */
+export class CommandError extends Error {
+  override readonly name = "CommandError";
+  readonly exitCode: ExitCode;
+
+  constructor(exitCode: ExitCode, message: string, options?: { cause?: unknown }) {
+    super(message, options);
+    this.exitCode = exitCode;
+  }
+}
+
+/** Converts CONFIG_INVALID into a usage error. Other errors are returned unchanged. */
+export function toUsageError(error: unknown): unknown {
+  if (!isClusterError(error, "CONFIG_INVALID")) return error;
+  return new CommandError(EXIT_CODE.usage, error.message, { cause: error });
+}
+
+export interface Failure {
+  /** Newline-terminated, or empty. */
+  readonly text: string;
+  readonly exitCode: ExitCode;
+}
+
+/** Line width when stderr is not a terminal. */
+const DEFAULT_COLUMNS = 80;
+
+export function describeFailure(error: unknown, columns = DEFAULT_COLUMNS): Failure {
+  const format = (lines: readonly string[]): string =>
+    lines.map((line) => `${wrapHanging(line, columns)}\n`).join("");
+  // Thrown by an action, so commander has not printed it.
+  if (error instanceof InvalidArgumentError) {
+    return { text: format(prefixedLines(error.message)), exitCode: EXIT_CODE.usage };
+  }
+  // Commander has already printed the help, the version or the usage error.
+  if (error instanceof CommanderError) {
+    return { text: "", exitCode: error.exitCode === 0 ? EXIT_CODE.ok : EXIT_CODE.usage };
+  }
+  if (error instanceof CommandError) {
+    return { text: format(prefixedLines(error.message)), exitCode: error.exitCode };
+  }
+  // The generic explanation of CONFIG_INVALID is about settings and would mislead here.
+  if (isClusterError(error, "CONFIG_INVALID") && isZooKeeperError(error.cause, "NOAUTH")) {
+    const text = format(prefixedLines(`wrong cluster key: ${error.message}`));
+    return { text, exitCode: EXIT_CODE.failure };
+  }
+  if (isClusterError(error)) {
+    return {
+      text: format([...prefixedLines(error.explain()), ...formatCauses(error)]),
+      exitCode: isClusterError(error, "INTERRUPTED") ? EXIT_CODE.interrupted : EXIT_CODE.failure,
+    };
+  }
+  if (isZooKeeperError(error)) {
+    return { text: format(prefixedLines(error.message)), exitCode: EXIT_CODE.failure };
+  }
+  return { text: formatBugReport(error), exitCode: EXIT_CODE.bug };
+}
+
+function prefixedLines(message: string): string[] {
+  return `kelp: ${message}`.split("\n");
+}
+
+/** Maximum causes printed, which bounds the output for long or circular chains. */
+const MAX_CAUSES = 5;
+
+/** Formats the cause chain, skipping causes already quoted in an earlier message. */
+function formatCauses(error: Error): string[] {
+  const lines: string[] = [];
+  let printed = error.message;
+  let { cause } = error;
+  for (let count = 0; cause !== undefined && count < MAX_CAUSES; count++) {
+    const message = cause instanceof Error ? cause.message : String(cause);
+    if (!printed.includes(message)) lines.push(`  because: ${message}`);
+    printed = `${printed}\n${message}`;
+    cause = cause instanceof Error ? cause.cause : undefined;
+  }
+  return lines;
+}
+
+function formatBugReport(error: unknown): string {
+  const stack =
+    error instanceof Error ? (error.stack ?? error.message) : `thrown: ${String(error)}`;
+  return [
+    stack,
+    ...(error instanceof Error ? formatCauses(error) : []),
+    "",
+    "kelp: this is a bug in Kelp. Please open an issue with the output above, the command",
+    `you ran, and this line: Node ${process.version}, ${process.platform} ${process.arch}.`,
+    "",
+  ].join("\n");
+}

@@ -1,0 +1,90 @@
+/** Parsers for command-line arguments and option values. */
+import { InvalidArgumentError } from "commander";
+import { type OsdId, osdId } from "../../cluster/base/ids.ts";
+import { duration, size } from "../../cluster/config/config-value.ts";
+import { MAX_OSD_COUNT } from "../../cluster/map/osd-info.ts";
+import { type PgId, parsePgId } from "../../cluster/map/pg-id.ts";
+import { MAX_OSDS_PER_COMMAND } from "../../cluster/message/command.ts";
+import { LOG_LEVELS, type LogLevel } from "../../cluster/runtime/pino-log.ts";
+import { CommandError, EXIT_CODE } from "./errors.ts";
+
+const SIZE = size({ about: "" });
+
+/** Accepts `3` or `osd.3`. */
+export function parseOsd(text: string): OsdId {
+  const [, digits = ""] = /^(?:osd\.)?(\d{1,10})$/.exec(text) ?? [];
+  const id = Number(digits);
+  if (digits !== "" && id < MAX_OSD_COUNT) return osdId(id);
+  throw new InvalidArgumentError("Expected an OSD ID such as 3 or osd.3.");
+}
+
+/** Parser for a variadic argument such as `1 osd.2 3,4`. Commander calls it once per word. */
+export function parseOsdList(text: string, previous: readonly OsdId[] = []): OsdId[] {
+  const osds = [...previous, ...text.split(",").map(parseOsd)];
+  if (osds.length <= MAX_OSDS_PER_COMMAND) return osds;
+  throw new InvalidArgumentError(`At most ${MAX_OSDS_PER_COMMAND} OSDs are allowed per command.`);
+}
+
+export function parsePg(text: string): PgId {
+  const pg = parsePgId(text.toLowerCase());
+  if (pg !== undefined) return pg;
+  throw new InvalidArgumentError("Expected a PG ID such as 1.2f.");
+}
+
+export function parseNumber(text: string): number {
+  if (/^\d+(\.\d+)?(e[+-]?\d+)?$/i.test(text) && Number.isFinite(Number(text))) return Number(text);
+  throw new InvalidArgumentError("Expected a non-negative number.");
+}
+
+export function parseCount(text: string): number {
+  if (/^\d{1,10}$/.test(text) && Number(text) < 2 ** 32) return Number(text);
+  throw new InvalidArgumentError("Expected a non-negative integer.");
+}
+
+export function parsePositive(text: string): number {
+  const count = parseCount(text);
+  if (count > 0) return count;
+  throw new InvalidArgumentError("Expected a positive integer.");
+}
+
+/** Accepts a size with a unit (`10GiB`) or a number of bytes. */
+export function parseSize(text: string): number {
+  const value = SIZE.parse(text);
+  if (value !== undefined) return value;
+  throw new InvalidArgumentError(`Expected ${SIZE.expects}.`);
+}
+
+export function parseBoolean(text: string): boolean {
+  const value = BOOLEANS.get(text.toLowerCase());
+  if (value !== undefined) return value;
+  throw new InvalidArgumentError("Expected true or false.");
+}
+
+const BOOLEANS = new Map([
+  ["true", true],
+  ["yes", true],
+  ["on", true],
+  ["1", true],
+  ["false", false],
+  ["no", false],
+  ["off", false],
+  ["0", false],
+]);
+
+const DURATION = duration({ about: "" });
+
+/** Returns milliseconds. */
+export function parseDuration(text: string): number {
+  const value = DURATION.parse(text);
+  if (value !== undefined) return value;
+  throw new CommandError(EXIT_CODE.usage, `"${text}" is not ${DURATION.expects}`);
+}
+
+export function parseLogLevel(text: string): LogLevel {
+  const level = LOG_LEVELS.find((known) => known === text);
+  if (level !== undefined) return level;
+  throw new CommandError(
+    EXIT_CODE.usage,
+    `invalid log level "${text}"; expected one of ${LOG_LEVELS.join(", ")}`,
+  );
+}

@@ -1,0 +1,193 @@
+/** The `kelp pg` subcommands that are sent to the PG's primary OSD: query, scrub and repair. */
+import type { Command } from "commander";
+import type { PgId } from "../../../cluster/map/pg-id.ts";
+import type { PgCommand } from "../../../cluster/message/osd-op.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parsePg } from "../../args/parsers.ts";
+import {
+  addConfirmOption,
+  CONFIRM_FLAG,
+  type ConfirmFlags,
+  subcommand,
+} from "../../args/subcommand.ts";
+import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
+import { formatBytes, formatCount } from "../../output/format.ts";
+import { print, terminalOptions } from "../../output/output.ts";
+import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
+import { checkPg } from "./pg-mapping.ts";
+
+export interface InconsistentReplica {
+  readonly osd: number;
+  /**
+   * "there" means present. "absent" and "damaged" correspond to Ceph's shard errors `missing` and
+   * `read_error`.
+   */
+  readonly state: "there" | "absent" | "damaged";
+  readonly version?: string;
+  readonly size?: number;
+  /** Digest of the xattrs and omap entries (like Ceph's omap_digest). */
+  readonly digest?: string;
+  /** Digest of the data, set by a deep scrub (Ceph's data_digest). */
+  readonly data?: string;
+}
+
+export interface InconsistentObject {
+  readonly object: string;
+  readonly copies: readonly InconsistentReplica[];
+}
+
+/** The fields of the primary's query response that the text output uses. */
+export interface PgDescription {
+  readonly pg: string;
+  readonly state: string;
+  readonly up: readonly number[];
+  readonly acting: readonly number[];
+  /** First epoch of the current interval (Ceph's same_interval_since). */
+  readonly intervalSince: number;
+  /** Ceph's last_epoch_clean; 0 if the PG has never been clean. */
+  readonly lastClean: number;
+  readonly objects: number;
+  readonly bytes: number;
+  readonly log: { readonly from: string; readonly to: string };
+  /** Down OSDs that block peering (Ceph's blocked_by). */
+  readonly waitsFor: readonly string[];
+  readonly missing: number;
+  /** The primary's peers (Ceph's peer_info). */
+  readonly members: readonly {
+    readonly osd: number;
+    /** False until backfill of this OSD is complete (Ceph's last_backfill is MAX). */
+    readonly isFilled: boolean;
+    readonly missing: number;
+  }[];
+  readonly unfound: readonly string[];
+  readonly inconsistent: readonly InconsistentObject[];
+}
+
+const UNFOUND_SHOWN = 10;
+
+export function formatPgQuery(pg: PgDescription, options: TableOptions = {}): string[] {
+  const isClean = pg.state === "active+clean";
+  const [primary, ...replicas] = pg.acting;
+  const fields: [string, Cell][] = [
+    ["pg", pg.pg],
+    ["state", { text: pg.state, style: isClean ? "good" : "warning" }],
+    ["primary", primary === undefined ? "none" : `osd.${primary}`],
+    ["replicas", osdNames(replicas)],
+    ["up set", osdNames(pg.up)],
+    ["objects", `${formatCount(pg.objects)}, ${formatBytes(pg.bytes)}`],
+    ["log", `${pg.log.from} to ${pg.log.to}`],
+    ["interval since", `epoch ${pg.intervalSince}`],
+    ["last clean", pg.lastClean === 0 ? "never" : `epoch ${pg.lastClean}`],
+  ];
+  if (pg.waitsFor.length > 0) fields.push(["blocked by", pg.waitsFor.join(", ")]);
+  if (pg.missing > 0) fields.push([`osd.${primary} missing`, `${pg.missing} objects`]);
+  for (const { osd, isFilled, missing } of pg.members) {
+    if (!isFilled) fields.push([`osd.${osd}`, "backfilling"]);
+    else if (missing > 0) fields.push([`osd.${osd} missing`, `${missing} objects`]);
+  }
+  for (const object of pg.unfound.slice(0, UNFOUND_SHOWN)) fields.push(["unfound", object]);
+  if (pg.unfound.length > UNFOUND_SHOWN) {
+    fields.push(["", `and ${pg.unfound.length - UNFOUND_SHOWN} more; use --json to list all`]);
+  }
+  if (pg.inconsistent.length > 0) {
+    const what = `${pg.inconsistent.length} objects; see kelp pg inconsistent ${pg.pg}`;
+    fields.push(["inconsistent", what]);
+  }
+  return formatFields(fields, options);
+}
+
+const COLUMNS = [
+  { title: "OBJECT" },
+  { title: "OSD" },
+  { title: "VERSION" },
+  { title: "SIZE", align: "right" },
+  { title: "OMAP" },
+  { title: "DATA" },
+] as const;
+const DIGEST_SHOWN = 8;
+
+export function formatInconsistencies(
+  pg: string,
+  objects: readonly InconsistentObject[],
+  options: TableOptions = {},
+): string[] {
+  if (objects.length === 0) {
+    return [`the last scrub of PG ${pg} found no inconsistent objects\n`];
+  }
+  const rows = objects.flatMap(({ object, copies }) =>
+    copies.map(({ osd, state, version = "", size, digest = "", data = "" }, index): Cell[] => [
+      index === 0 ? object : "",
+      `osd.${osd}`,
+      state === "there" ? version : { text: state, style: "bad" },
+      size === undefined ? "" : formatBytes(size),
+      digest.slice(0, DIGEST_SHOWN),
+      data.slice(0, DIGEST_SHOWN),
+    ]),
+  );
+  return formatTable(COLUMNS, rows, options);
+}
+
+function osdNames(osds: readonly number[]): string {
+  return osds.length === 0 ? "none" : osds.map((osd) => `osd.${osd}`).join(", ");
+}
+
+const PG = "PG ID, e.g. 1.2f";
+
+export function registerPgPrimaryCommands(pg: Command): void {
+  addPgCommand(pg, "query", "show a PG's state as reported by its primary").action(
+    async (id: PgId, flags: OsdFlags) => {
+      const found = await queryPg(id, flags);
+      await print(flags, {
+        value: () => found,
+        lines: () => formatPgQuery(found, terminalOptions()),
+      });
+    },
+  );
+  addPgCommand(pg, "inconsistent", "list objects that the last scrub found inconsistent").action(
+    async (id: PgId, flags: OsdFlags) => {
+      const { inconsistent, pg: name } = await queryPg(id, flags);
+      const lines = (): string[] => formatInconsistencies(name, inconsistent, terminalOptions());
+      await print(flags, { value: () => inconsistent, lines });
+    },
+  );
+  addScrubCommand(pg, "scrub", "compare object metadata across a PG's replicas");
+  addScrubCommand(pg, "deep-scrub", "compare object metadata and data across a PG's replicas");
+  addScrubCommand(pg, "repair", "deep-scrub and repair; the primary wins if replicas tie");
+  // The equivalent of `ceph pg <pgid> mark_unfound_lost revert|delete`.
+  addConfirmOption(addPgCommand(pg, "give-up-unfound", "revert or delete a PG's unfound objects"))
+    .option("--delete", "delete the objects even if an older version exists")
+    .addHelpText("after", "\nA down OSD may still hold the objects; check kelp pg query first.")
+    .action(async (id: PgId, flags: OsdFlags & ConfirmFlags & { readonly delete?: true }) => {
+      if (flags.yesIReallyMeanIt !== true) {
+        const what = "this permanently discards the latest writes to the unfound objects";
+        throw new CommandError(EXIT_CODE.refused, `${what}; add ${CONFIRM_FLAG} to proceed`);
+      }
+      await sendToPrimary(id, flags.delete === true ? "delete-unfound" : "revert-unfound", flags);
+    });
+}
+
+function addPgCommand(pg: Command, name: string, summary: string): Command {
+  return addOsdOptions(subcommand(pg, name, summary)).argument("<pg>", PG, parsePg);
+}
+
+function addScrubCommand(pg: Command, name: PgCommand, summary: string): void {
+  addPgCommand(pg, name, summary).action((id: PgId, flags: OsdFlags) =>
+    sendToPrimary(id, name, flags),
+  );
+}
+
+async function sendToPrimary(id: PgId, what: PgCommand, flags: OsdFlags): Promise<void> {
+  const text = await withOsds(flags, ({ client, map, timeoutMs }) => {
+    checkPg(map, id);
+    return client.commandPg(id, what, timeoutMs);
+  });
+  await print(flags, { value: () => ({ text }), lines: () => [`${text}\n`] });
+}
+
+async function queryPg(id: PgId, flags: OsdFlags): Promise<PgDescription> {
+  const json = await withOsds(flags, ({ client, map, timeoutMs }) => {
+    checkPg(map, id);
+    return client.describePg(id, timeoutMs);
+  });
+  return JSON.parse(json) as PgDescription;
+}

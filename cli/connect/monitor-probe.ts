@@ -1,0 +1,100 @@
+/** Probes monitors or ZooKeeper servers with the `srvr` command and diagnoses quorum loss. */
+import { plural } from "../../cluster/base/plural.ts";
+import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+
+const NOT_SERVING = "running, but not serving requests";
+const NOT_ZOOKEEPER = "not a ZooKeeper server";
+
+export interface MemberReport {
+  readonly mode: string;
+  readonly zxid: string;
+  readonly connections: number;
+  readonly outstanding: number;
+  readonly nodes: number;
+  readonly latencyMs: { readonly min: number; readonly average: number; readonly max: number };
+  readonly version: string;
+}
+
+/** The result of probing one server: its report, or the reason there is none. */
+export interface ProbedMember {
+  /** "mon.1", or the address if the server ID is unknown. */
+  readonly name: string;
+  readonly address: string;
+  readonly report?: MemberReport;
+  readonly problem?: string;
+}
+
+/** Parses a response to `srvr`. Returns a description of the problem if it is not a report. */
+export function parseSrvr(response: string): MemberReport | string {
+  if (response === "") return "connection closed without a response";
+  if (/not currently serving requests/.test(response)) return NOT_SERVING;
+  if (/not in the whitelist/.test(response)) return "srvr is not in 4lw.commands.whitelist";
+  const lines = response.split("\n");
+  const field = (name: string): string | undefined =>
+    lines
+      .find((line) => line.startsWith(`${name}:`))
+      ?.slice(name.length + 1)
+      .trim();
+  const latency = /^([\d.]+)\/([\d.]+)\/([\d.]+)$/.exec(field("Latency min/avg/max") ?? "");
+  const mode = field("Mode");
+  if (mode === undefined || latency === null) return NOT_ZOOKEEPER;
+  return {
+    mode,
+    zxid: field("Zxid") ?? "?",
+    connections: Number(field("Connections")),
+    outstanding: Number(field("Outstanding")),
+    nodes: Number(field("Node count")),
+    latencyMs: { min: Number(latency[1]), average: Number(latency[2]), max: Number(latency[3]) },
+    version: (field("Zookeeper version") ?? "?").split(",")[0] ?? "?",
+  };
+}
+
+export async function probeMember(
+  member: Pick<ProbedMember, "name" | "address">,
+  timeoutMs: number,
+): Promise<ProbedMember> {
+  const response = await sendFourLetterWord(member.address, "srvr", {
+    ...DEFAULT_MACHINE,
+    timeoutMs,
+  });
+  const report = "text" in response ? parseSrvr(response.text) : response.problem;
+  return typeof report === "string" ? { ...member, problem: report } : { ...member, report };
+}
+
+/** True if the server responded, whether or not it is part of a quorum. */
+export function isRunning({ report, problem }: ProbedMember): boolean {
+  return report !== undefined || problem === NOT_SERVING;
+}
+
+/**
+ * True if the server did not respond although its port is open. The kernel keeps accepting
+ * connections for a suspended process.
+ */
+export async function isHung(member: ProbedMember, timeoutMs: number): Promise<boolean> {
+  if (isRunning(member) || member.problem === NOT_ZOOKEEPER) return false;
+  try {
+    const signal = AbortSignal.timeout(timeoutMs);
+    const stream = await DEFAULT_MACHINE.network.connect(member.address, signal);
+    stream.destroy();
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Explains why there is no quorum. Returns undefined if a majority is serving requests. */
+export function describeQuorumLoss(members: readonly ProbedMember[]): string | undefined {
+  const majority = Math.floor(members.length / 2) + 1;
+  if (members.filter(({ report }) => report !== undefined).length >= majority) return undefined;
+  const down = members.filter((member) => !isRunning(member));
+  const runningCount = members.length - down.length;
+  const running = `${runningCount} of ${plural(members.length, "member")} running`;
+  return runningCount < majority
+    ? `quorum lost: ${running}, ${majority} required; start ${joinNames(down)}`
+    : `no quorum: ${running}, but no leader is elected yet; check the monitor logs`;
+}
+
+export function joinNames(members: readonly ProbedMember[]): string {
+  return members.map(({ name }) => name).join(", ");
+}

@@ -1,0 +1,182 @@
+/**
+ * The layout of a local cluster: its daemons and their ports, stored in `cluster.json`. The
+ * daemons' configuration files are regenerated from it on every start, so the directory can be
+ * moved.
+ *
+ *   .kelp/cluster.json   the layout
+ *   .kelp/key            the cluster key
+ *   .kelp/mon.1/         a monitor's zoo.cfg and store
+ *   .kelp/osd.0/         an OSD's data
+ *   .kelp/log/osd.0.log  a daemon's log
+ */
+import { join } from "node:path";
+import { formatQuantity } from "../output/format.ts";
+
+export const HOST = "127.0.0.1";
+export const S3_PORT = 9000;
+const FORMAT = 1;
+
+export interface OsdEntry {
+  readonly id: number;
+  /** Simulated host name, used in the CRUSH map. */
+  readonly host: string;
+  /** True if an operator stopped or killed the OSD. It stays down until `kelp osd start`. */
+  readonly isKilled: boolean;
+}
+
+export interface Layout {
+  readonly format: typeof FORMAT;
+  /** The cluster ID. */
+  readonly id: string;
+  readonly monitors: number;
+  readonly gateways: number;
+  readonly osds: readonly OsdEntry[];
+  /**
+   * Memory budget in bytes for all daemons together. If undefined, each daemon uses its default.
+   */
+  readonly memory?: number | undefined;
+  /** Keyed by listener name, e.g. "mon.1 peers". 0 means any free port. */
+  readonly ports: Readonly<Record<string, number>>;
+  /** Host addresses keyed by daemon name, for daemons that are not on loopback. */
+  readonly addresses?: Readonly<Record<string, string>>;
+}
+
+/** Requested layout. Omitted fields keep their current or default values. */
+export interface LayoutOptions {
+  readonly monitors?: number | undefined;
+  readonly gateways?: number | undefined;
+  readonly osds?: number | undefined;
+  readonly hosts?: number | undefined;
+  readonly port?: number | undefined;
+  readonly memory?: number | undefined;
+}
+
+export function newLayout(id: string, options: LayoutOptions): Layout {
+  const { monitors = 3, gateways = 1, osds = 4, port = S3_PORT, memory } = options;
+  const { hosts = Math.min(osds, 4) } = options;
+  const entries = Array.from({ length: osds }, (_, osd) => ({
+    id: osd,
+    host: `h${osd % hosts}`,
+    isKilled: false,
+  }));
+  const counts = { monitors, gateways, osds: entries } as const;
+  const layout = { format: FORMAT, id, ...counts, memory, ports: {} } as const;
+  return withPorts(layout, port);
+}
+
+/** Returns the reason that the options conflict with an existing cluster, or undefined. */
+export function findLayoutConflict(layout: Layout, options: LayoutOptions): string | undefined {
+  const { monitors, osds } = options;
+  const hosts = hostCount(layout);
+  if (monitors !== undefined && monitors !== layout.monitors) {
+    return `it has ${formatQuantity(layout.monitors, "monitor")}, and that number cannot be changed`;
+  }
+  if (osds !== undefined && osds < layout.osds.length) {
+    return `it has ${formatQuantity(layout.osds.length, "OSD")}, and reducing that number would lose data`;
+  }
+  // `newLayout` caps the host count at the OSD count. Apply the same cap, so that the options that
+  // created the cluster are accepted on restart.
+  if (options.hosts !== undefined && Math.min(options.hosts, layout.osds.length) !== hosts) {
+    return `its OSDs are on ${formatQuantity(hosts, "host")}; use kelp osd add --host to add a host`;
+  }
+  return undefined;
+}
+
+/**
+ * Applies options to an existing layout: more OSDs, or a new gateway count, port or memory budget.
+ */
+export function updateLayout(layout: Layout, options: LayoutOptions): Layout {
+  const { osds = 0, gateways = layout.gateways, port, memory = layout.memory } = options;
+  let grown: Layout = { ...layout, gateways, memory };
+  while (grown.osds.length < osds) grown = withOsd(grown, emptiestHost(grown));
+  return withPorts(grown, port);
+}
+
+export function withOsd(layout: Layout, host: string): Layout {
+  const id = Math.max(-1, ...layout.osds.map((osd) => osd.id)) + 1;
+  return { ...layout, osds: [...layout.osds, { id, host, isKilled: false }] };
+}
+
+export function withoutOsd(layout: Layout, id: number): Layout {
+  return { ...layout, osds: layout.osds.filter((osd) => osd.id !== id) };
+}
+
+export function withKilled(layout: Layout, id: number, isKilled: boolean): Layout {
+  const osds = layout.osds.map((osd) => (osd.id === id ? { ...osd, isKilled } : osd));
+  return { ...layout, osds };
+}
+
+/** Returns the first host with the fewest OSDs. `known` adds hosts that may have no OSDs left. */
+export function emptiestHost({ osds }: Layout, known: Iterable<string> = []): string {
+  const counts = new Map([...known].map((host) => [host, 0]));
+  for (const { host } of osds) counts.set(host, (counts.get(host) ?? 0) + 1);
+  const [least] = [...counts].toSorted((left, right) => left[1] - right[1]);
+  return least?.[0] ?? "h0";
+}
+
+export function hostCount({ osds }: Layout): number {
+  return new Set(osds.map(({ host }) => host)).size;
+}
+
+export function monitorIds({ monitors }: Layout): readonly number[] {
+  return Array.from({ length: monitors }, (_, index) => index + 1);
+}
+
+export function gatewayIds({ gateways }: Layout): readonly number[] {
+  return Array.from({ length: gateways }, (_, index) => index + 1);
+}
+
+export function addressOf(layout: Layout, listener: string): string {
+  return `${hostAddressOf(layout, listener)}:${layout.ports[listener]}`;
+}
+
+/** `listener` is a daemon name with an optional suffix, e.g. "mon.1 peers". */
+export function hostAddressOf({ addresses }: Layout, listener: string): string {
+  return addresses?.[listener.split(" ", 1)[0] ?? ""] ?? HOST;
+}
+
+/** Returns the monitors' ZooKeeper connect string. */
+export function connectStringOf(layout: Layout): string {
+  return monitorIds(layout)
+    .map((id) => addressOf(layout, `mon.${id}`))
+    .join(",");
+}
+
+export const layoutPath = (directory: string): string => join(directory, "cluster.json");
+export const osdDirectory = (directory: string, id: number): string => join(directory, `osd.${id}`);
+export const keyPath = (directory: string): string => join(directory, "key");
+
+export function formatLayout(layout: Layout): string {
+  return `${JSON.stringify(layout, undefined, 2)}\n`;
+}
+
+/** Returns undefined if the text is not a layout in the supported format. */
+export function parseLayout(text: string): Layout | undefined {
+  try {
+    const layout = JSON.parse(text);
+    return layout?.format === FORMAT && Array.isArray(layout.osds) ? layout : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Assigns default ports, keeping existing ones unless a new S3 port is given. Gateway ports come
+ * first in the result, so they win any conflict in `assignPorts`.
+ */
+function withPorts(layout: Layout, s3?: number): Layout {
+  const defaultPort = (port: number): number => (s3 === 0 ? 0 : port);
+  const gateways: Record<string, number> = {};
+  for (const id of gatewayIds(layout)) {
+    const first = (s3 ?? S3_PORT) + 2 * (id - 1);
+    gateways[`gateway.${id}`] = defaultPort(first);
+    gateways[`gateway.${id} admin`] = defaultPort(first + 1);
+  }
+  const ports: Record<string, number> = { ...gateways, agent: defaultPort(6788) };
+  for (const id of monitorIds(layout)) {
+    ports[`mon.${id}`] = defaultPort(2180 + id);
+    ports[`mon.${id} peers`] = defaultPort(2887 + id);
+    ports[`mon.${id} controller`] = defaultPort(6788 + id);
+  }
+  return { ...layout, ports: { ...ports, ...layout.ports, ...(s3 !== undefined && gateways) } };
+}

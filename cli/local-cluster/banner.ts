@@ -1,0 +1,68 @@
+/**
+ * The banner that `kelp up` prints when the cluster is ready: endpoints, keys and example commands.
+ */
+import type { Paint } from "../output/text.ts";
+
+export interface ConnectionInfo {
+  readonly s3: {
+    readonly endpoint: string;
+    readonly accessKey: string;
+    readonly secretKey: string;
+  };
+  /** The monitors' ZooKeeper connect string. */
+  readonly zookeeper: string;
+  /** URL of the admin API. */
+  readonly admin: string;
+  readonly dir: string;
+}
+
+export interface BannerOptions {
+  readonly paint: Paint;
+  readonly tookMs: number;
+  /** Environment assignment to put before example commands; empty for the default directory. */
+  readonly prefix: string;
+  /** The OSD used in the `kelp osd kill` example. */
+  readonly osd: number;
+  /** True if the cluster runs in the background. */
+  readonly isDetached: boolean;
+}
+
+/** The banner must fit an 80x24 terminal. */
+export function formatBanner({ s3, zookeeper }: ConnectionInfo, text: BannerOptions): string[] {
+  const { paint, tookMs, prefix, osd, isDetached } = text;
+  const { endpoint, accessKey, secretKey } = s3;
+  const seconds = (tookMs / 1_000).toFixed(1);
+  const end = isDetached
+    ? `Stop with ${prefix}npx kelp down.`
+    : "Press Ctrl-C to stop; data is kept.";
+  return [
+    `${paint("good", "Ready")} after ${seconds} s. ${end}`,
+    `  S3          ${paint("strong", endpoint)}`,
+    `  access key  ${accessKey}`,
+    `  secret key  ${secretKey}`,
+    `  ZooKeeper   ${zookeeper}`,
+    "",
+    "Try it from another terminal. With the AWS CLI:",
+    `  export AWS_ACCESS_KEY_ID=${accessKey}`,
+    `  export AWS_SECRET_ACCESS_KEY=${secretKey}`,
+    `  aws --endpoint-url ${endpoint} s3 mb s3://photos`,
+    `  aws --endpoint-url ${endpoint} s3 cp README.md s3://photos/`,
+    "",
+    "With curl:",
+    `  s3() { curl -sS --aws-sigv4 aws:amz:us-east-1:s3 \\`,
+    `    -H "x-amz-content-sha256: UNSIGNED-PAYLOAD" \\`,
+    `    --user ${accessKey}:${secretKey} "$@"; }`,
+    `  s3 -X PUT ${endpoint}/notes`,
+    `  s3 -T README.md ${endpoint}/notes/`,
+    `  s3 ${endpoint}/notes/README.md`,
+    "",
+    "Watch the cluster recover from a failure:",
+    `  ${prefix}npx kelp watch`,
+    `  ${prefix}npx kelp osd kill ${osd}`,
+  ].map((line) => `${line}\n`);
+}
+
+/** Quotes text as a single POSIX shell word. */
+export function shellQuote(text: string): string {
+  return /^[\w%+,./:=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}

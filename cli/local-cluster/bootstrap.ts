@@ -1,0 +1,99 @@
+/** Initializes a local cluster in ZooKeeper: its identity, its settings and a default S3 user. */
+import { randomBytes } from "node:crypto";
+import { listCentralConfig, setCentralConfig } from "../../cluster/coordination/central-config.ts";
+import { initCluster } from "../../cluster/coordination/cluster-node.ts";
+import { deriveCoordinatorIdentity } from "../../cluster/coordination/identity.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import {
+  createKeyPair,
+  newUser,
+  type User,
+  UserError,
+  type UserKey,
+} from "../../gateway/users/user.ts";
+import { UserSeal } from "../../gateway/users/user-seal.ts";
+import { UserStore } from "../../gateway/users/user-store.ts";
+import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
+import { osdConfig } from "../../osd/config/osd-config.ts";
+
+const USER = "default";
+const DEFAULT_REPLICAS = 3;
+
+const TABLES = { controller: controllerConfig, osd: osdConfig };
+
+export interface InitialSetting {
+  readonly who: keyof typeof TABLES;
+  readonly name: string;
+  readonly text: string;
+}
+
+/**
+ * Settings for interactive use: recovery starts after 20 seconds instead of 10 minutes and keeps a
+ * minimum bandwidth under client load. With fewer than three hosts the pool size is reduced,
+ * because PGs could otherwise never become clean.
+ */
+function localSettings(hostCount: number): readonly InitialSetting[] {
+  const size = { who: "controller", name: "pool-default-size", text: `${hostCount}` } as const;
+  return [
+    { who: "controller", name: "down-out-interval", text: "20s" },
+    { who: "osd", name: "recovery-bandwidth-min", text: "16MiB" },
+    ...(hostCount < DEFAULT_REPLICAS ? [size] : []),
+  ];
+}
+
+export interface BootstrapOptions {
+  /** Cluster ID, used only if the cluster is new. */
+  readonly id: string;
+  readonly key: Uint8Array;
+  readonly hostCount: number;
+  /** Applied in addition to the local defaults. */
+  readonly settings?: readonly InitialSetting[];
+}
+
+/** Idempotent. Resolves with the default user's access key. */
+export async function bootstrapCluster(
+  client: ZooKeeperClient,
+  { id, key, hostCount, settings = [] }: BootstrapOptions,
+): Promise<UserKey> {
+  const { acl } = deriveCoordinatorIdentity(key);
+  await initCluster(client, { id, wallMs: Date.now(), acl });
+  const users = new UserStore({ client, seal: new UserSeal(key), randomBytes });
+  const user = await findDefaultUser(users);
+  // The user is created last, so its absence means that the settings may be incomplete.
+  if (user === undefined) await applySettings(client, [...localSettings(hostCount), ...settings]);
+  return await ensureKey(users, user);
+}
+
+async function applySettings(
+  client: ZooKeeperClient,
+  settings: readonly InitialSetting[],
+): Promise<void> {
+  const known = await listCentralConfig(client);
+  for (const setting of settings) {
+    const isKnown = known.some(({ who, name }) => who === setting.who && name === setting.name);
+    if (!isKnown) await setCentralConfig(client, TABLES, setting);
+  }
+}
+
+async function findDefaultUser(users: UserStore): Promise<User | undefined> {
+  try {
+    return await users.get(USER);
+  } catch (error) {
+    if (error instanceof UserError && error.code === "NOT_FOUND") return undefined;
+    throw error;
+  }
+}
+
+async function ensureKey(users: UserStore, found: User | undefined): Promise<UserKey> {
+  const [known] = found?.keys ?? [];
+  if (known !== undefined) return known;
+  const key = createKeyPair({ createdMs: Date.now(), randomBytes });
+  if (found !== undefined) await users.update(USER, (user) => ({ ...user, keys: [key] }));
+  else
+    await users.create(
+      newUser({ name: USER, isAdmin: true, keys: [key], createdMs: key.createdMs }),
+      // If the default user was removed, the new one inherits its buckets.
+      { reuseId: true },
+    );
+  return key;
+}

@@ -1,0 +1,95 @@
+/**
+ * Prepares the data directory for `kelp up`: reconciles the options with any existing cluster,
+ * creates the key, chooses free ports and writes the layout.
+ */
+import { randomUUID } from "node:crypto";
+import { existsSync } from "node:fs";
+import { createKeyFile } from "../../cluster/coordination/key-file.ts";
+import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { minimumMemory } from "../data-directory/daemons.ts";
+import {
+  createDirectory,
+  emptyDirectory,
+  hasCluster,
+  readLayout,
+  withDirectoryErrors,
+  writeLayout,
+} from "../data-directory/data-directory.ts";
+import {
+  findLayoutConflict,
+  keyPath,
+  type Layout,
+  type LayoutOptions,
+  newLayout,
+  updateLayout,
+} from "../data-directory/layout.ts";
+import { formatBytes, formatQuantity } from "../output/format.ts";
+import { directoryBusyError, findRunningAgent } from "./agent-client.ts";
+import { assignPorts } from "./free-ports.ts";
+
+const MIB = 1 << 20;
+
+export interface PrepareOptions extends LayoutOptions {
+  /** Delete any existing cluster first. */
+  readonly fresh?: true;
+}
+
+/** `lock` acquires the directory lock. It is called before any existing file is changed. */
+export async function prepareDirectory(
+  directory: string,
+  options: PrepareOptions,
+  notify: (text: string) => void,
+  lock: (directory: string) => Promise<boolean> = async () => true,
+): Promise<Layout> {
+  const running = await findRunningAgent(directory).catch((error: unknown) => {
+    // --fresh must work even if the old layout is unreadable.
+    if (options.fresh === true) return undefined;
+    throw error;
+  });
+  if (running !== undefined) {
+    const hint = `Stop it with kelp down --dir ${directory}`;
+    throw rejection(`the cluster in ${directory} is already running (pid ${running.pid})`, hint);
+  }
+  const existing = options.fresh === true ? undefined : readLayout(directory);
+  const problem = existing === undefined ? undefined : findLayoutConflict(existing, options);
+  if (problem !== undefined) {
+    const hint = "Omit that option to start it, or use --fresh to delete it and create a new one.";
+    throw rejection(`a cluster already exists in ${directory}: ${problem}`, hint);
+  }
+  const layout =
+    existing === undefined ? newLayout(randomUUID(), options) : updateLayout(existing, options);
+  requireMemory(layout);
+  // Validation is complete; the steps below modify the directory.
+  const exists = hasCluster(directory);
+  if (!exists) await createDirectory(directory);
+  if (!(await lock(directory))) throw directoryBusyError(directory);
+  if (exists && options.fresh === true)
+    await withDirectoryErrors(directory, () => emptyDirectory(directory));
+  if (!existsSync(keyPath(directory))) await createKeyFile(keyPath(directory));
+  const { ports, moved } = await assignPorts(layout.ports);
+  // Report only client-facing ports.
+  const reported = moved.filter(({ listener }) => /^(?:mon|gateway)\.\d+$/.test(listener));
+  const list = (ports: readonly number[]): string => ports.join(", ");
+  if (reported.length > 0) {
+    const taken = list(reported.map(({ from }) => from)); // In use, or privileged.
+    notify(`port ${taken} unavailable; using ${list(reported.map(({ to }) => to))} instead`);
+  }
+  const final = { ...layout, ports };
+  await writeLayout(directory, final);
+  return final;
+}
+
+function requireMemory(layout: Layout): void {
+  const { memory, osds } = layout;
+  const minimum = minimumMemory(layout);
+  if (memory === undefined || memory >= minimum) return;
+  const message = `${formatBytes(memory)} of memory is not enough for ${formatQuantity(osds.length, "OSD")}`;
+  throw rejection(
+    message,
+    `Use at least --memory ${Math.ceil(minimum / MIB)}MiB, or fewer --osds.`,
+  );
+}
+
+function rejection(problem: string, hint: string): CommandError {
+  return new CommandError(EXIT_CODE.refused, `${problem}\n  ${hint}`);
+}

@@ -1,0 +1,213 @@
+/**
+ * The failure-domain constraints of a CRUSH rule. For example, the rule
+ *
+ *   take root · choose firstn 2 type rack · chooseleaf firstn 2 type host · emit
+ *
+ * requires two racks under `root`, two hosts in each rack, and one device in each host. An upmap
+ * may substitute any OSD that keeps these constraints (compare CrushWrapper::verify_upmap).
+ */
+import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
+import { bucketOf, type CrushBucket, type CrushMap, NONE, OPCODE } from "../../crush/map/types.ts";
+
+export interface RuleConstraints {
+  /** In the order of the result positions that they fill. */
+  readonly blocks: readonly RuleBlock[];
+  /** Indexed by result position. */
+  readonly blockAt: readonly RuleBlock[];
+}
+
+/** The steps from a take to its emit. They fill the result positions [start, end). */
+export interface RuleBlock {
+  readonly start: number;
+  readonly end: number;
+  /** From the root down. The items of the last level are devices. */
+  readonly levels: readonly RuleLevel[];
+  /** Per device: CRUSH weight times reweight, or 0 if the block cannot choose the device. */
+  readonly weights: Float64Array;
+}
+
+export interface RuleLevel {
+  /** Maximum number of items chosen at this level within one item of the parent level. */
+  readonly maxItems: number;
+  /** Maximum number of result positions within one item of this level. */
+  readonly maxPositions: number;
+  /**
+   * Indexed by device: its ancestor at this level (or the device itself), or NONE if the rule
+   * cannot choose the device.
+   */
+  readonly itemOf: Int32Array;
+}
+
+export interface AnalyzeOptions {
+  readonly size: number;
+  /** Per device: the multiplier for its CRUSH weight. Missing entries count as 0. */
+  readonly reweights: ArrayLike<number>;
+}
+
+/** Returns undefined for rules that cannot be analyzed, such as one that emits buckets. */
+export function analyzeRule(
+  map: CrushMap,
+  ruleId: number,
+  { size, reweights }: AnalyzeOptions,
+): RuleConstraints | undefined {
+  const blocks: RuleBlock[] = [];
+  let taken: number | undefined;
+  let choices: Choice[] = [];
+  let start = 0;
+  for (const { op, arg1, arg2 } of map.rules[ruleId]?.steps ?? []) {
+    if (op === OPCODE.take) {
+      taken = arg1;
+      choices = [];
+    } else if (op === OPCODE.emit) {
+      const root = taken === undefined ? undefined : bucketOf(map, taken);
+      if (root === undefined || choices.at(-1)?.type !== 0) return undefined;
+      const block = buildBlock(map, root, choices, { start, size, reweights });
+      blocks.push(block);
+      start = block.end;
+      taken = undefined;
+    } else if (isChoice(op)) {
+      const count = arg1 > 0 ? arg1 : Math.max(arg1 + size, 0);
+      choices.push({ type: arg2, count });
+      if (isLeafChoice(op) && arg2 !== 0) choices.push({ type: 0, count: 1 });
+    }
+  }
+  const blockAt = blocks.flatMap((block) =>
+    new Array<RuleBlock>(block.end - block.start).fill(block),
+  );
+  return { blocks, blockAt };
+}
+
+interface Choice {
+  readonly type: number;
+  readonly count: number;
+}
+
+function isLeafChoice(op: number): boolean {
+  return op === OPCODE.chooseleafFirstn || op === OPCODE.chooseleafIndep;
+}
+
+function isChoice(op: number): boolean {
+  return isLeafChoice(op) || op === OPCODE.chooseFirstn || op === OPCODE.chooseIndep;
+}
+
+function buildBlock(
+  map: CrushMap,
+  root: CrushBucket,
+  choices: readonly Choice[],
+  { start, size, reweights }: AnalyzeOptions & { readonly start: number },
+): RuleBlock {
+  const levels: RuleLevel[] = [];
+  let positions = 1;
+  for (const { count } of choices.toReversed()) {
+    const itemOf = new Int32Array(map.maxDevices).fill(NONE);
+    levels.unshift({ maxItems: count, maxPositions: positions, itemOf });
+    positions = Math.min(positions * count, size);
+  }
+  const weights = new Float64Array(map.maxDevices);
+  new DeviceFinder(map, choices, levels, weights).walk(root, []);
+  const products = weights.map((weight, device) => weight * (reweights[device] ?? 0));
+  return { start, end: Math.min(start + positions, size), levels, weights: products };
+}
+
+/** Walks the hierarchy to find the devices that a block can choose. */
+class DeviceFinder {
+  readonly #map: CrushMap;
+  readonly #choices: readonly Choice[];
+  readonly #levels: readonly RuleLevel[];
+  readonly #weights: Float64Array;
+  /**
+   * An item that is linked in several places is excluded with its subtree, because its failure
+   * domain is ambiguous.
+   */
+  readonly #visited = new Set<number>();
+  readonly #excluded = new Set<number>();
+
+  constructor(
+    map: CrushMap,
+    choices: readonly Choice[],
+    levels: readonly RuleLevel[],
+    weights: Float64Array,
+  ) {
+    this.#map = map;
+    this.#choices = choices;
+    this.#levels = levels;
+    this.#weights = weights;
+  }
+
+  /** `path` holds the items chosen at the levels above `bucket`. */
+  walk(bucket: CrushBucket, path: readonly number[]): void {
+    const weights = itemWeightsOf(bucket);
+    for (const [index, item] of bucket.items.entries()) {
+      if (this.#visited.has(item)) {
+        this.#exclude(item);
+        continue;
+      }
+      this.#visited.add(item);
+      const child = bucketOf(this.#map, item);
+      const isChosen = (child?.type ?? 0) === this.#choices[path.length]?.type;
+      const below = isChosen ? [...path, item] : path;
+      if (child !== undefined) this.walk(child, below);
+      else if (below.length === this.#choices.length) this.#add(item, below, weights[index] ?? 0);
+    }
+  }
+
+  #add(device: number, path: readonly number[], weight: number): void {
+    for (const [depth, { itemOf }] of this.#levels.entries()) itemOf[device] = path[depth] ?? NONE;
+    this.#weights[device] = weight;
+  }
+
+  #exclude(item: number): void {
+    if (this.#excluded.has(item)) return;
+    this.#excluded.add(item);
+    for (const below of bucketOf(this.#map, item)?.items ?? []) this.#exclude(below);
+    if (item >= 0) this.#add(item, [], 0);
+  }
+}
+
+/** Groups devices by `itemOf[device]`, preserving their order. */
+export function groupByItem(
+  itemOf: ArrayLike<number>,
+  devices: readonly number[],
+): Map<number, number[]> {
+  const groups = new Map<number, number[]>();
+  for (const device of devices) {
+    const item = itemOf[device] ?? NONE;
+    const group = groups.get(item);
+    if (group === undefined) groups.set(item, [device]);
+    else group.push(device);
+  }
+  return groups;
+}
+
+/** Whether the rule could have produced this OSD list, ignoring holes. */
+export function satisfiesRule({ blocks }: RuleConstraints, list: readonly number[]): boolean {
+  const osds = list.filter((osd) => osd !== NONE);
+  if (new Set(osds).size !== osds.length) return false;
+  return blocks.every((block) => {
+    const inBlock = list.slice(block.start, block.end).filter((osd) => osd !== NONE);
+    return block.levels.every((level, depth) =>
+      satisfiesLevel(level, block.levels[depth - 1], inBlock),
+    );
+  });
+}
+
+function satisfiesLevel(
+  level: RuleLevel,
+  parentLevel: RuleLevel | undefined,
+  osds: readonly number[],
+): boolean {
+  const positions = new Map<number, number>();
+  const items = new Map<number | undefined, Set<number>>();
+  for (const osd of osds) {
+    const item = level.itemOf[osd] ?? NONE;
+    if (item === NONE) return false;
+    const count = (positions.get(item) ?? 0) + 1;
+    if (count > level.maxPositions) return false;
+    positions.set(item, count);
+    const parent = parentLevel?.itemOf[osd];
+    const siblings = items.get(parent) ?? new Set();
+    items.set(parent, siblings.add(item));
+    if (siblings.size > level.maxItems) return false;
+  }
+  return true;
+}

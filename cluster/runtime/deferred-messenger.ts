@@ -1,0 +1,75 @@
+/**
+ * Creates a daemon's messenger before its handler exists. A daemon must listen first because it
+ * advertises the bound address. Messages that arrive early wait until the handler is attached.
+ */
+import { randomBytes } from "node:crypto";
+import type { PeerName } from "../base/ids.ts";
+import type { Log } from "../base/log.ts";
+import { createPrng } from "../base/prng.ts";
+import { Messenger, type MessengerOptions } from "../net/messenger.ts";
+import type { TransportHandler } from "../net/transport.ts";
+import { SUPPORTED_PROTOCOL } from "../wire/handshake.ts";
+import { DEFAULT_MACHINE, type Machine } from "./machine.ts";
+
+export interface DeferredMessengerOptions<Message> {
+  readonly machine?: Machine;
+  readonly name: PeerName;
+  readonly clusterKey: Uint8Array;
+  readonly registry: MessengerOptions<Message>["registry"];
+  readonly log: Log;
+  /** Terminates the process. */
+  readonly fail: (error: unknown) => void;
+}
+
+export interface DeferredMessenger<Message> {
+  readonly messenger: Messenger<Message>;
+  /** Sets the handler. Call it once. */
+  readonly attach: (handler: TransportHandler<Message>) => Messenger<Message>;
+}
+
+export function createDeferredMessenger<Message>({
+  machine = DEFAULT_MACHINE,
+  name,
+  clusterKey,
+  registry,
+  log,
+  fail,
+}: DeferredMessengerOptions<Message>): DeferredMessenger<Message> {
+  let handler: TransportHandler<Message> | undefined;
+  let resolveHandler: (handler: TransportHandler<Message>) => void = () => {};
+  const handlerReady = new Promise<TransportHandler<Message>>((resolve) => {
+    resolveHandler = resolve;
+  });
+  const messenger = new Messenger<Message>({
+    identity: {
+      name,
+      clusterKey,
+      ...SUPPORTED_PROTOCOL,
+    },
+    registry,
+    ...machine,
+    log,
+    prng: createPrng(randomBytes(8).readBigUInt64LE()),
+    randomBytes: (size) => randomBytes(size),
+    handler: {
+      receive: (received) =>
+        handler === undefined
+          ? handlerReady.then((target) => target.receive(received))
+          : handler.receive(received),
+      handleRequest: (received, context) =>
+        handler === undefined
+          ? handlerReady.then((target) => target.handleRequest(received, context))
+          : handler.handleRequest(received, context),
+      connectionChanged: (...change) => handler?.connectionChanged?.(...change),
+    },
+    fail,
+  });
+  return {
+    messenger,
+    attach: (target) => {
+      handler = target;
+      resolveHandler(target);
+      return messenger;
+    },
+  };
+}

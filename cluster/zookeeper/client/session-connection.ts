@@ -1,0 +1,228 @@
+/**
+ * Connection life cycle of a session: the connect handshake, authentication, watch restoration,
+ * reconnect backoff, expiry and close.
+ */
+import { randomBetween } from "../../base/prng.ts";
+import type { Reader } from "../../wire/reader.ts";
+import { ERRORS } from "../protocol/errors.ts";
+import { PacketEncoder } from "../protocol/packets.ts";
+import type { SetWatches2 } from "../protocol/records.ts";
+import {
+  connectRequest,
+  connectResponse,
+  NO_SESSION,
+  PROTOCOL_VERSION,
+  XIDS,
+} from "../protocol/records.ts";
+import {
+  encodeRequestPacket,
+  failAuths,
+  failInFlight,
+  failOutstanding,
+  sendInternal,
+} from "./session-request.ts";
+import {
+  type Auth,
+  noSession,
+  type SessionEffect,
+  type SessionEvent,
+  type SessionState,
+  type SessionStatus,
+} from "./session-state.ts";
+
+/** Backoff range between passes over the server list. */
+const MIN_BACKOFF_MS = 50;
+const MAX_BACKOFF_MS = 2000;
+/** A connection that is lost sooner than this counts as a failed attempt. */
+const STABLE_MS = 1000;
+
+/** Drops the connection and schedules a reconnect. The session may still be valid. */
+export function dropConnection(
+  state: SessionState,
+  reason: string,
+  nowMs: number,
+  effects: SessionEffect[],
+): void {
+  const { link } = state;
+  if (link.type !== "live" && link.type !== "connecting") return;
+  effects.push({ type: "disconnect", attempt: link.attempt });
+  state.lastFailure = `${link.server}: ${reason}`;
+  state.authsInFlight = [];
+  const wasStable = link.type === "live" && nowMs - link.sinceMs >= STABLE_MS;
+  state.failureCount = wasStable ? 0 : state.failureCount + 1;
+  state.link = { type: "waiting", untilMs: nowMs + backoffMs(state) };
+  if (link.type === "connecting") return;
+  changeStatus(state, "disconnected", state.lastFailure, effects);
+  failInFlight(state, { kind: "connectionLost", detail: state.lastFailure }, effects);
+  // A pending closeSession request was lost with the connection.
+  if (state.closeDeadlineMs !== undefined) endSession(state, "closed", state.lastFailure, effects);
+}
+
+/** The first pass over the servers has no delay. Later passes back off exponentially. */
+function backoffMs({ failureCount, servers, prng }: SessionState): number {
+  const round = Math.floor(failureCount / servers.length);
+  if (round === 0) return 0;
+  const bound = Math.min(MIN_BACKOFF_MS * 2 ** Math.min(round - 1, 10), MAX_BACKOFF_MS);
+  return randomBetween(prng, bound / 2, bound);
+}
+
+/** Handles the server's report that the session has expired. */
+function expireSession(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
+  if (!state.config.renews || state.closeDeadlineMs !== undefined) {
+    const status = state.closeDeadlineMs === undefined ? "expired" : "closed";
+    endSession(state, status, "the session expired", effects);
+    return;
+  }
+  effects.push({ type: "disconnect", attempt: state.attempt });
+  state.link = { type: "waiting", untilMs: nowMs + backoffMs(state) };
+  state.session = noSession(state.config.sessionTimeoutMs);
+  changeStatus(state, "expired", "the session expired; opening a new one", effects);
+  failOutstanding(state, { kind: "expired", detail: "the session expired" }, effects);
+  clearWatches(state, effects);
+}
+
+/** Moves the client to its final state and fails everything outstanding. */
+export function endSession(
+  state: SessionState,
+  status: "expired" | "authFailed" | "closed",
+  reason: string,
+  effects: SessionEffect[],
+): void {
+  if (state.link.type === "ended") return;
+  if (state.link.type !== "waiting") {
+    effects.push({ type: "disconnect", attempt: state.link.attempt });
+  }
+  state.link = { type: "ended" };
+  changeStatus(state, status, reason, effects);
+  failOutstanding(state, { kind: status, detail: reason }, effects);
+  failAuths(state, { kind: status, detail: reason }, effects);
+  clearWatches(state, effects);
+}
+
+function clearWatches(state: SessionState, effects: SessionEffect[]): void {
+  for (const { watchers, path, type } of state.watches.clear()) {
+    effects.push({ type: "notify", watchers, event: { type, path } });
+  }
+}
+
+function changeStatus(
+  state: SessionState,
+  status: SessionStatus,
+  reason: string,
+  effects: SessionEffect[],
+): void {
+  if (state.status === status) return;
+  state.status = status;
+  effects.push({ type: "statusChanged", status, reason });
+}
+
+const MAX_CREDENTIALS = 100;
+
+const connectEncoder = new PacketEncoder(256);
+
+export function sendConnectRequest(
+  state: SessionState,
+  attempt: number,
+  effects: SessionEffect[],
+): void {
+  if (state.link.type !== "connecting" || state.link.attempt !== attempt) return;
+  const { session, lastZxid, config } = state;
+  connectEncoder.append((out) =>
+    connectRequest.encode(out, {
+      protocolVersion: PROTOCOL_VERSION,
+      lastZxidSeen: lastZxid,
+      timeOut: config.sessionTimeoutMs,
+      sessionId: session.id,
+      passwd: session.password,
+      readOnly: false,
+    }),
+  );
+  effects.push({ type: "send", attempt, packet: connectEncoder.take() });
+}
+
+export function receiveConnectResponse(
+  state: SessionState,
+  input: Reader,
+  nowMs: number,
+  effects: SessionEffect[],
+): void {
+  const { attempt } = state;
+  const { sessionId, timeOut, passwd } = connectResponse.decode(input);
+  if (timeOut <= 0 || sessionId === NO_SESSION) {
+    expireSession(state, nowMs, effects);
+    return;
+  }
+  state.session = {
+    id: sessionId,
+    // Copy, because a view would retain the whole socket chunk.
+    password: Uint8Array.from(passwd ?? state.session.password),
+    timeoutMs: timeOut,
+  };
+  state.link = {
+    type: "live",
+    attempt,
+    sinceMs: nowMs,
+    lastSentMs: nowMs,
+    lastReceivedMs: nowMs,
+    server: state.link.type === "connecting" ? state.link.server : "",
+  };
+  changeStatus(state, "connected", state.link.server, effects);
+  for (const auth of state.auths) sendAuth(state, auth, nowMs, effects);
+  for (const body of state.watches.replay(state.lastZxid)) {
+    const operation = hasPersistent(body) ? "setWatches2" : "setWatches";
+    sendInternal(state, { operation, xid: XIDS.setWatches, body }, nowMs, effects);
+  }
+}
+
+/** Servers before ZooKeeper 3.6 lack setWatches2, so use it only for persistent watches. */
+function hasPersistent(body: SetWatches2): boolean {
+  return body.persistentWatches.length + body.persistentRecursiveWatches.length > 0;
+}
+
+export function addAuth(
+  state: SessionState,
+  { id, body }: Extract<SessionEvent, { type: "authRequested" }>,
+  nowMs: number,
+  effects: SessionEffect[],
+): void {
+  const isEnded = state.link.type === "ended" || state.closeDeadlineMs !== undefined;
+  if (isEnded || state.auths.length >= MAX_CREDENTIALS) {
+    const kind = isEnded ? "closed" : "overloaded";
+    const detail = isEnded
+      ? "the session has ended"
+      : `at most ${MAX_CREDENTIALS} credentials can be added`;
+    effects.push({ type: "reply", id, outcome: { type: "failed", kind, detail } });
+    return;
+  }
+  const auth = { id, packet: encodeRequestPacket("auth", XIDS.auth, body), isAccepted: false };
+  state.auths.push(auth);
+  if (state.link.type === "live") sendAuth(state, auth, nowMs, effects);
+}
+
+function sendAuth(state: SessionState, auth: Auth, nowMs: number, effects: SessionEffect[]): void {
+  if (state.link.type !== "live") return;
+  state.link.lastSentMs = nowMs;
+  state.authsInFlight.push(auth);
+  effects.push({ type: "send", attempt: state.link.attempt, packet: auth.packet });
+}
+
+export function receiveAuthReply(
+  state: SessionState,
+  code: number,
+  effects: SessionEffect[],
+): void {
+  const auth = state.authsInFlight.shift();
+  if (auth === undefined) return;
+  if (code !== ERRORS.OK) {
+    if (!auth.isAccepted) {
+      auth.isAccepted = true; // Prevents `endSession` from replying a second time.
+      effects.push({ type: "reply", id: auth.id, outcome: { type: "serverError", code } });
+    }
+    endSession(state, "authFailed", `error ${code}`, effects);
+    return;
+  }
+  if (auth.isAccepted) return;
+  auth.isAccepted = true;
+  const outcome = { type: "ok", response: {}, zxid: 0 } as const;
+  effects.push({ type: "reply", id: auth.id, outcome });
+}

@@ -1,0 +1,128 @@
+/**
+ * XML bodies of CreateBucket, ListBuckets, bucket location and versioning, and RGW's usage report.
+ */
+
+import { oneOf, type TypeOf } from "../../../cluster/wire/codec.ts";
+import { S3Error } from "../s3-error.ts";
+import {
+  checkChildren,
+  childrenNamed,
+  optionalChild,
+  optionalText,
+  readXml,
+} from "../xml/xml-reader.ts";
+import { optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+import { type Cursor, encodeToken } from "./listing-query.ts";
+import { type Owner, ownerXml } from "./listing-xml.ts";
+import { MAX_BUCKET_TAGS, readTag, type Tags, validateTags } from "./tagging.ts";
+import { formatIsoTime } from "./timestamp.ts";
+
+export interface ListedBucket {
+  readonly name: string;
+  readonly createdMs: number;
+}
+
+export interface BucketsPage {
+  readonly owner: Owner;
+  readonly buckets: readonly ListedBucket[];
+  readonly isTruncated: boolean;
+  /** Echoed from the request. */
+  readonly prefix: string | undefined;
+}
+
+export function bucketsXml({ owner, buckets, isTruncated, prefix }: BucketsPage): XmlNode {
+  const last = isTruncated ? buckets.at(-1) : undefined;
+  const next: Cursor | undefined = last && { key: last.name, isCommonPrefix: false };
+  const content: readonly XmlNode[] = [
+    ownerXml("Owner", owner),
+    ["Buckets", buckets.map(bucketXml)],
+    ...optionalNode("Prefix", prefix),
+    ...optionalNode("ContinuationToken", next && encodeToken(next)),
+  ];
+  return ["ListAllMyBucketsResult", content];
+}
+
+function bucketXml({ name, createdMs }: ListedBucket): XmlNode {
+  return [
+    "Bucket",
+    [
+      ["Name", name],
+      ["CreationDate", formatIsoTime(createdMs)],
+    ],
+  ];
+}
+
+export interface UserUsage {
+  readonly bytes: number;
+  readonly objects: number;
+  readonly bucketsMax: number;
+  /** Undefined means unlimited. */
+  readonly bytesMax: number | undefined;
+  readonly objectsMax: number | undefined;
+}
+
+export function usageXml(usage: UserUsage): XmlNode {
+  const limit = (max: number | undefined) => String(max ?? -1);
+  const summary: readonly XmlNode[] = [
+    ["QuotaMaxBytes", limit(usage.bytesMax)],
+    ["QuotaMaxBuckets", String(usage.bucketsMax)],
+    ["QuotaMaxObjCount", limit(usage.objectsMax)],
+    // There are no per-bucket quotas.
+    ["QuotaMaxBytesPerBucket", limit(undefined)],
+    ["QuotaMaxObjCountPerBucket", limit(undefined)],
+    ["TotalBytes", String(usage.bytes)],
+    ["TotalEntries", String(usage.objects)],
+  ];
+  return ["Usage", [["Summary", summary]]];
+}
+
+export interface BucketConfiguration {
+  /** Undefined selects the gateway's region. */
+  readonly location: string | undefined;
+  readonly tags: Tags;
+}
+
+/** Parses the body of CreateBucket, which may be empty. */
+export function readBucketConfiguration(body: string | Uint8Array): BucketConfiguration {
+  if (body.length === 0) return { location: undefined, tags: [] };
+  const root = readXml(body, "CreateBucketConfiguration");
+  checkChildren(root, "LocationConstraint", "Tags");
+  const tags = optionalChild(root, "Tags");
+  return {
+    location: optionalText(root, "LocationConstraint")?.trim() || undefined,
+    tags: validateTags(
+      tags === undefined ? [] : childrenNamed(tags, "Tag").map(readTag),
+      MAX_BUCKET_TAGS,
+    ),
+  };
+}
+
+export function checkLocation(location: string | undefined, regions: readonly string[]): void {
+  if (location === undefined || regions.includes(location)) return;
+  const details = { LocationConstraint: location };
+  throw new S3Error("InvalidLocationConstraint", undefined, { details });
+}
+
+/** S3 reports us-east-1 as an empty location. */
+export function locationXml(region: string): XmlNode {
+  return ["LocationConstraint", region === "us-east-1" ? "" : region];
+}
+
+/** Once enabled, versioning can be suspended but not turned off. */
+const versioningRecord = oneOf("Enabled", "Suspended");
+export type Versioning = TypeOf<typeof versioningRecord>;
+
+export function readVersioning(body: string | Uint8Array): Versioning {
+  const root = readXml(body, "VersioningConfiguration");
+  checkChildren(root, "Status", "MfaDelete");
+  if (optionalText(root, "MfaDelete") === "Enabled") {
+    throw new S3Error("NotImplemented", "MFA Delete is not implemented.");
+  }
+  const status = optionalText(root, "Status");
+  if (status === "Enabled" || status === "Suspended") return status;
+  throw new S3Error("IllegalVersioningConfigurationException");
+}
+
+export function versioningXml(versioning: Versioning | undefined): XmlNode {
+  return ["VersioningConfiguration", optionalNode("Status", versioning)];
+}

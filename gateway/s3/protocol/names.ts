@@ -1,0 +1,134 @@
+/**
+ * Parsing and validation of the names in requests: buckets, keys, version IDs and copy sources.
+ *
+ * Bucket names follow the AWS rules, so that they work in host names and with every SDK. A key is
+ * any UTF-8 text of up to 1,024 bytes. Keys never become file paths, so dots and slashes are
+ * harmless.
+ */
+
+import { utf8Size } from "../../../cluster/base/bytes.ts";
+import type {
+  VersionRef,
+  VersionSelector,
+} from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { S3Error } from "../s3-error.ts";
+import { decodeForm, decodeUri, invalidUri } from "./request.ts";
+
+const BUCKET_NAME =
+  /^(?=.{3,63}$)[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$/;
+const IP_ADDRESS = /^\d+\.\d+\.\d+\.\d+$/;
+/**
+ * Bucket names that SDKs treat as access point aliases or special bucket types and route elsewhere.
+ */
+const RESERVED_BUCKET_NAME = /^(?:xn--|sthree-)|(?:-s3alias|--ol-s3|\.mrap|--x-s3|--table-s3)$/;
+
+export interface BucketAddress {
+  readonly bucket: string;
+  /** Undefined means the requester's own tenant. "" means no tenant. */
+  readonly tenant: string | undefined;
+}
+
+export function checkBucketName(name: string): void {
+  if (BUCKET_NAME.test(name) && !IP_ADDRESS.test(name) && !RESERVED_BUCKET_NAME.test(name)) return;
+  throw new S3Error("InvalidBucketName", undefined, { details: { BucketName: name } });
+}
+
+/** Parses `name`, or RGW's `tenant:name` for a bucket of another tenant. */
+export function readBucketAddress(text: string): BucketAddress {
+  const colon = text.indexOf(":");
+  const bucket = text.slice(colon + 1);
+  checkBucketName(bucket);
+  return { bucket, tenant: colon < 0 ? undefined : text.slice(0, colon) };
+}
+
+export const MAX_KEY_BYTES = 1024;
+
+/**
+ * C1 control characters indicate a name that was wrongly decoded as Latin-1. ceph/s3-tests expects
+ * them to be rejected (test_object_read_unreadable).
+ */
+const C1_CONTROL = /[\u0080-\u009f]/;
+
+export function checkKey(key: string): void {
+  if (key === "") throw new S3Error("InvalidArgument", "Object must have a valid key name.");
+  checkKeySize(key);
+  if (C1_CONTROL.test(key)) throw invalidUri();
+}
+
+/** Also applies to prefixes, markers and delimiters. */
+export function checkKeySize(text: string): void {
+  const size = utf8Size(text);
+  if (size <= MAX_KEY_BYTES) return;
+  throw new S3Error("KeyTooLongError", undefined, {
+    details: { Size: String(size), MaxSizeAllowed: String(MAX_KEY_BYTES) },
+  });
+}
+
+export interface CopySource extends BucketAddress {
+  readonly key: string;
+  readonly versionId: string | undefined;
+}
+
+const VERSION_ID_PARAMETER = "?versionId=";
+
+/**
+ * Parses x-amz-copy-source: `[/]bucket/key[?versionId=id]`. The path is URL-encoded; some clients
+ * also encode its slashes, and AWS reads "+" in it as a space. A question mark in the key is always
+ * encoded, so a literal "?" starts the version ID. In the version ID, "+" is literal, because boto3
+ * does not encode it.
+ */
+export function readCopySource(header: string): CopySource {
+  const queryStart = header.lastIndexOf(VERSION_ID_PARAMETER);
+  const path = queryStart < 0 ? header : header.slice(0, queryStart);
+  const versionId =
+    queryStart < 0 ? undefined : decodeUri(header.slice(queryStart + VERSION_ID_PARAMETER.length));
+  if (versionId === "") throw invalidSource("Version id cannot be the empty string.", header);
+  const [, bucket, key] = /^\/?([^/]+)\/(.+)$/s.exec(decodeForm(path)) ?? [];
+  if (bucket === undefined || key === undefined) {
+    const message = "Copy Source must mention the source bucket and key: sourcebucket/sourcekey";
+    throw invalidSource(message, header);
+  }
+  checkKey(key);
+  return { ...readBucketAddress(bucket), key, versionId };
+}
+
+function invalidSource(message: string, value: string): S3Error {
+  const details = { ArgumentName: "x-amz-copy-source", ArgumentValue: value };
+  return new S3Error("InvalidArgument", message, { details });
+}
+
+/** Parses x-amz-metadata-directive or x-amz-tagging-directive. Returns true for REPLACE. */
+export function isReplacing(directive: string | undefined): boolean {
+  if (directive === undefined || directive === "COPY") return false;
+  if (directive === "REPLACE") return true;
+  throw new S3Error("InvalidArgument", "The directive must be COPY or REPLACE.", {
+    details: { ArgumentValue: directive },
+  });
+}
+
+const VERSION_ID_LENGTH = 16;
+
+export function formatVersionId({ sequence, isNull }: Omit<VersionRef, "isDeleteMarker">): string {
+  return isNull ? "null" : sequence.toString(16).padStart(VERSION_ID_LENGTH, "0");
+}
+
+/** Throws InvalidArgument if the ID is malformed. */
+export function parseVersionId(versionId: string | undefined): VersionSelector {
+  const which = tryParseVersionId(versionId);
+  if (which !== undefined) return which;
+  throw new S3Error("InvalidArgument", "Invalid version id specified", {
+    details: { ArgumentName: "versionId", ArgumentValue: versionId ?? "" },
+  });
+}
+
+/**
+ * An undefined `versionId` selects the current version. Returns undefined if the ID is malformed.
+ */
+export function tryParseVersionId(versionId: string | undefined): VersionSelector | undefined {
+  if (versionId === undefined) return { type: "current" };
+  if (versionId === "null") return { type: "null" };
+  const sequence = Number.parseInt(versionId, 16);
+  const isValid = Number.isSafeInteger(sequence) && sequence > 0;
+  if (!isValid || formatVersionId({ sequence, isNull: false }) !== versionId) return undefined;
+  return { type: "sequence", sequence };
+}

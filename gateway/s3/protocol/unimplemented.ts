@@ -1,0 +1,148 @@
+/**
+ * Responses for S3 features that are not implemented.
+ *
+ * Tools such as Terraform read every bucket configuration, so reads return what AWS returns for a
+ * feature that is not configured. Writes and request headers that would enable such a feature are
+ * rejected: ignoring them could store in plaintext what the client wants encrypted, or overwrite an
+ * object that it wants to append to.
+ */
+
+import { S3Error, type S3ErrorCode } from "../s3-error.ts";
+import type { XmlNode } from "../xml/xml-writer.ts";
+import type { HttpRequest, Query } from "./request.ts";
+import type { Operation } from "./route.ts";
+
+type FixedError = readonly [code: S3ErrorCode, message?: string];
+
+const NO_OBJECT_LOCK: FixedError = [
+  "InvalidRequest",
+  "Bucket is missing Object Lock Configuration",
+];
+const NOT_IMPLEMENTED: FixedError = ["NotImplemented", "This operation is not implemented."];
+
+const ERRORS: Partial<Record<Operation, FixedError>> = {
+  AppendObject: NOT_IMPLEMENTED,
+  CreateBucketMetadataConfiguration: NOT_IMPLEMENTED,
+  CreateBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
+  DeleteBucketMetadataConfiguration: NOT_IMPLEMENTED,
+  DeleteBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
+  GetBucketEncryption: ["ServerSideEncryptionConfigurationNotFoundError"],
+  GetBucketMetadataConfiguration: NOT_IMPLEMENTED,
+  GetBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
+  GetBucketReplication: ["ReplicationConfigurationNotFoundError"],
+  GetBucketWebsite: ["NoSuchWebsiteConfiguration"],
+  GetObjectLegalHold: NO_OBJECT_LOCK,
+  GetObjectLockConfiguration: ["ObjectLockConfigurationNotFoundError"],
+  GetObjectRetention: NO_OBJECT_LOCK,
+  GetObjectTorrent: ["NoSuchKey", "The specified key does not have a torrent."],
+  PostBucketLogging: NOT_IMPLEMENTED,
+  PutBucketAbac: NOT_IMPLEMENTED,
+  PutBucketAccelerateConfiguration: NOT_IMPLEMENTED,
+  PutBucketAnalyticsConfiguration: NOT_IMPLEMENTED,
+  PutBucketEncryption: NOT_IMPLEMENTED,
+  PutBucketIntelligentTieringConfiguration: NOT_IMPLEMENTED,
+  PutBucketInventoryConfiguration: NOT_IMPLEMENTED,
+  PutBucketLogging: NOT_IMPLEMENTED,
+  PutBucketMetricsConfiguration: NOT_IMPLEMENTED,
+  PutBucketNotificationConfiguration: NOT_IMPLEMENTED,
+  PutBucketReplication: NOT_IMPLEMENTED,
+  PutBucketRequestPayment: NOT_IMPLEMENTED,
+  PutBucketWebsite: NOT_IMPLEMENTED,
+  PutObjectLegalHold: NO_OBJECT_LOCK,
+  PutObjectLockConfiguration: [
+    "InvalidBucketState",
+    "Object Lock configuration cannot be enabled on existing buckets",
+  ],
+  PutObjectRetention: NO_OBJECT_LOCK,
+  RenameObject: NOT_IMPLEMENTED,
+  RestoreObject: [
+    "InvalidObjectState",
+    "Restore is not allowed for the object's current storage class",
+  ],
+  SelectObjectContent: NOT_IMPLEMENTED,
+  UpdateObjectEncryption: NOT_IMPLEMENTED,
+};
+
+const DOCUMENTS: Partial<Record<Operation, XmlNode>> = {
+  GetBucketAbac: ["AbacStatus", [["Status", "Disabled"]]],
+  GetBucketAccelerateConfiguration: ["AccelerateConfiguration", []],
+  GetBucketLogging: ["BucketLoggingStatus", []],
+  GetBucketNotificationConfiguration: ["NotificationConfiguration", []],
+  GetBucketRequestPayment: ["RequestPaymentConfiguration", [["Payer", "BucketOwner"]]],
+};
+
+/** These operations get one configuration if the query has an `id`, and list them all otherwise. */
+const LISTS: Partial<Record<Operation, string>> = {
+  GetBucketAnalyticsConfiguration: "ListBucketAnalyticsConfigurationsResult",
+  GetBucketIntelligentTieringConfiguration: "ListIntelligentTieringConfigurationsResult",
+  GetBucketInventoryConfiguration: "ListInventoryConfigurationsResult",
+  GetBucketMetricsConfiguration: "ListMetricsConfigurationsResult",
+};
+
+const DELETIONS_BY_ID: readonly Operation[] = [
+  "DeleteBucketAnalyticsConfiguration",
+  "DeleteBucketIntelligentTieringConfiguration",
+  "DeleteBucketInventoryConfiguration",
+  "DeleteBucketMetricsConfiguration",
+];
+
+/** As on AWS, deleting these configurations succeeds even though they do not exist. */
+const DELETIONS: readonly Operation[] = [
+  "DeleteBucketEncryption",
+  "DeleteBucketReplication",
+  "DeleteBucketWebsite",
+];
+
+export type StubResponse =
+  | { readonly status: 200; readonly document: XmlNode }
+  | { readonly status: 204 };
+
+/**
+ * Returns undefined if the operation is implemented. The caller must already have checked that the
+ * bucket exists and that the request is authorized.
+ */
+export function stubResponse(operation: Operation, query: Query): StubResponse | undefined {
+  const error = ERRORS[operation];
+  if (error !== undefined) throw new S3Error(...error);
+  if (DELETIONS.includes(operation)) return { status: 204 };
+  const list = LISTS[operation];
+  if (DELETIONS_BY_ID.includes(operation) || (list !== undefined && query.get("id"))) {
+    throw new S3Error("NoSuchConfiguration");
+  }
+  const document = list === undefined ? DOCUMENTS[operation] : emptyList(list);
+  return document === undefined ? undefined : { status: 200, document };
+}
+
+function emptyList(root: string): XmlNode {
+  return [root, [["IsTruncated", "false"]]];
+}
+
+const ENCRYPTION = /^x-amz-(?:copy-source-)?server-side-encryption/;
+const OBJECT_LOCK = /^x-amz-object-lock-/;
+const OTHER_UNSUPPORTED_HEADERS: readonly string[] = [
+  "x-amz-bucket-object-lock-enabled",
+  "x-amz-confirm-remove-self-bucket-access",
+  "x-amz-write-offset-bytes",
+];
+
+export function rejectUnsupportedHeaders({ method, headers }: HttpRequest): void {
+  for (const name of Object.keys(headers)) {
+    // This runs on every request, so skip the regular expressions for most headers.
+    if (!name.startsWith("x-amz-") || headers[name]?.toLowerCase() === "false") continue;
+    if (OBJECT_LOCK.test(name)) {
+      throw new S3Error("InvalidRequest", "Bucket is missing Object Lock Configuration");
+    }
+    if (ENCRYPTION.test(name)) throw encryptionError(method, name);
+    if (OTHER_UNSUPPORTED_HEADERS.includes(name)) throw notImplemented(name);
+  }
+}
+
+function encryptionError(method: string, name: string): S3Error {
+  if (method !== "GET" && method !== "HEAD") return notImplemented(name);
+  const message = "The encryption parameters are not applicable to this object.";
+  return new S3Error("InvalidRequest", message, { details: { Header: name } });
+}
+
+function notImplemented(name: string): S3Error {
+  return new S3Error("NotImplemented", undefined, { details: { Header: name } });
+}

@@ -1,0 +1,80 @@
+/**
+ * Protocol-neutral errors of the object service, the store and the user cache. Each front end maps
+ * them to its own status codes; for S3, see s3/s3-error.ts.
+ */
+
+/** Base class of the errors that end a request in an expected way, in any layer. */
+export abstract class RequestError extends Error {
+  /** True if the request was rejected. After any other error, a write may still have committed. */
+  abstract get isClientError(): boolean;
+}
+
+/** Each code's class of error: "client" corresponds to HTTP 4xx and "server" to 5xx. */
+const SERVICE_ERRORS = {
+  BUCKET_NOT_FOUND: "client",
+  /** Another user owns a bucket with this name. */
+  BUCKET_EXISTS: "client",
+  BUCKET_ALREADY_OWNED: "client",
+  BUCKET_NOT_EMPTY: "client",
+  /** The bucket is being deleted, or a shard split prevents its deletion. */
+  BUCKET_BUSY: "client",
+  TOO_MANY_BUCKETS: "client",
+  SETTING_TOO_LARGE: "client",
+  KEY_NOT_FOUND: "client",
+  UPLOAD_NOT_FOUND: "client",
+  PART_NOT_FOUND: "client",
+  /** The upload stalled for so long that garbage collection reclaimed its uncommitted data. */
+  INTENT_EXPIRED: "client",
+  PRECONDITION_FAILED: "client",
+  /** A mutation was not applied because the state it was checked against has changed. */
+  CONFLICT: "client",
+  QUOTA_EXCEEDED: "client",
+  CLUSTER_FULL: "server",
+  /** The index shard of a key stayed busy for too long. */
+  INDEX_BUSY: "server",
+  STRIPE_TRUNCATED: "server",
+  USER_CACHE_STALE: "server",
+} as const;
+export type ServiceErrorCode = keyof typeof SERVICE_ERRORS;
+
+export interface ServiceErrorOptions extends ErrorOptions {
+  /** The name of the missing bucket. */
+  readonly bucket?: string;
+  /** The missing key. */
+  readonly key?: string;
+}
+
+export class ServiceError extends RequestError {
+  override readonly name = "ServiceError";
+  readonly code: ServiceErrorCode;
+  readonly bucket: string | undefined;
+  readonly key: string | undefined;
+
+  constructor(code: ServiceErrorCode, message: string, options: ServiceErrorOptions = {}) {
+    super(message, options);
+    this.code = code;
+    this.bucket = options.bucket;
+    this.key = options.key;
+  }
+
+  get isClientError(): boolean {
+    return SERVICE_ERRORS[this.code] === "client";
+  }
+}
+
+export function isServiceError(error: unknown, code: ServiceErrorCode): error is ServiceError {
+  return error instanceof ServiceError && error.code === code;
+}
+
+export const MAX_COMMIT_ATTEMPTS = 16;
+
+/** Optimistic concurrency: `attempt` must read and check its preconditions again on each call. */
+export async function retryOnConflict<T>(attempt: () => Promise<T>): Promise<T> {
+  for (let count = 1; ; count++) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!isServiceError(error, "CONFLICT") || count === MAX_COMMIT_ATTEMPTS) throw error;
+    }
+  }
+}

@@ -1,0 +1,235 @@
+/**
+ * Writes object data, charges it to the owner's quota, and reads it back for copies.
+ *
+ * A small body is stored inline in the index. A larger one is written as stripes (objects in the
+ * data pool). Before that, the gateway adds an intent to the index: a record of the uncommitted
+ * upload, with an upper bound on its stripe count. If the gateway crashes, garbage collection finds
+ * the stripes through that intent (invariant G4).
+ */
+import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { positionOfKey, rowKey } from "../../cluster/client/class/bucket-index/index-keys.ts";
+import {
+  type ObjectData,
+  STRIPE_BYTES,
+  stripeCount,
+} from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { isServiceError } from "../service-error.ts";
+import type { Bucket } from "../store/buckets.ts";
+import { toServiceError } from "../store/operation.ts";
+import type { Quotas, ReserveQuota } from "../store/quotas.ts";
+import { type ByteRange, readStripes, type StripePool, writeStripe } from "../store/stripes.ts";
+import type { User } from "../users/user.ts";
+
+export const MAX_INLINE_BYTES = 64 << 10;
+/** A slow upload renews its intent at this interval to keep it from expiring. */
+const INTENT_RENEW_MS = 5 * 60_000;
+
+export interface DataOptions {
+  readonly stripes: StripePool;
+  readonly quotas: Quotas;
+  readonly uploads: UploadBudget;
+  /** Finds the owner of a bucket, whose quota applies. */
+  readonly users: { byId(id: string): Pick<User, "id" | "quota"> | undefined };
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Returns an ID that is unique across all gateways. */
+  readonly newId: () => string;
+}
+
+/** A request body, or the source of a copy. */
+export interface ByteSource {
+  /** Returns exactly `size` bytes, fewer at the end of the data, and no chunks after that. */
+  next(size: number): Promise<readonly Uint8Array[]>;
+}
+
+/** The state of one write, from its quota reservation to its commit. */
+export interface PendingWrite {
+  readonly options: DataOptions;
+  readonly bucket: Bucket;
+  readonly key: string;
+  readonly reserve: ReserveQuota;
+  /** Stripe IDs for which this write has recorded an intent. */
+  readonly intents: string[];
+}
+
+/** Runs a write that adds `objects` objects, charged to the quota of the bucket's owner. */
+export function withQuota<T>(
+  { options, bucket, key }: Omit<PendingWrite, "reserve" | "intents">,
+  objects: number,
+  run: (write: PendingWrite) => Promise<T>,
+): Promise<T> {
+  const intents: string[] = [];
+  const written = options.quotas.withReservation(
+    () => options.users.byId(bucket.owner),
+    objects,
+    (reserve) => run({ options, bucket, key, reserve, intents }),
+  );
+  return written.catch(async (error: unknown) => {
+    if (isServiceError(error, "CLUSTER_FULL")) {
+      await abandonIntents({ options, bucket, key, intents });
+    }
+    throw toServiceError(error, key);
+  });
+}
+
+/**
+ * Marks the stripes of a rejected write for garbage collection. No client request can delete them,
+ * so they would keep the cluster full until their intents expire. Best effort.
+ */
+async function abandonIntents({ options, bucket, key, intents }: Omit<PendingWrite, "reserve">) {
+  if (intents.length === 0) return;
+  const position = positionOfKey(key);
+  const intentKeys = intents.map((id) => rowKey("i", position, utf8(id)));
+  await bucket.index
+    .callAt(indexClass.abandon, position, { bucket: bucket.id, intents: intentKeys })
+    .catch((error: unknown) =>
+      options.log.warn("failed to abandon the stripes of a rejected upload", { error }),
+    );
+}
+
+interface WrittenStripes {
+  readonly id: string;
+  readonly size: number;
+}
+
+/** Stores a whole object, inline if it is small. `size` is undefined if it is not known yet. */
+export async function storeBody(
+  write: PendingWrite,
+  source: ByteSource,
+  size: number | undefined,
+): Promise<ObjectData> {
+  await write.reserve(size ?? 0);
+  const first = await source.next(MAX_INLINE_BYTES + 1);
+  if (sizeOf(first) <= MAX_INLINE_BYTES) {
+    return { type: "inline", bytes: concatBytes(...first) };
+  }
+  const { id, size: stored } = await storeStripes(write, source, { first, size });
+  return { type: "striped", segments: [{ stripes: id, size: stored, part: 0 }] };
+}
+
+interface StripedBody {
+  /**
+   * Bytes that `storeBody` has already read. Undefined for a multipart part, whose quota has not
+   * been reserved yet.
+   */
+  readonly first?: readonly Uint8Array[];
+  readonly size: number | undefined;
+}
+
+export async function storeStripes(
+  write: PendingWrite,
+  source: ByteSource,
+  body: StripedBody,
+): Promise<WrittenStripes> {
+  if (body.first === undefined) await write.reserve(body.size ?? 0);
+  return await write.options.uploads.withUpload(() => writeStripes(write, source, body));
+}
+
+async function writeStripes(
+  { options, bucket, key, reserve, intents }: PendingWrite,
+  source: ByteSource,
+  { first = [], size }: StripedBody,
+): Promise<WrittenStripes> {
+  const { newId, stripes, clock, uploads } = options;
+  const id = newId();
+  let count = Math.max(1, stripeCount(size ?? STRIPE_BYTES));
+  const recordIntent = async (isRenewal: boolean): Promise<void> => {
+    await bucket.index.callByKey(indexClass.intend, key, { stripes: { id, count }, isRenewal });
+  };
+  await recordIntent(false);
+  intents.push(id);
+  let renewedMs = clock.nowMs();
+  let stored = 0;
+  let writing: Promise<void> = Promise.resolve();
+  for (;;) {
+    const taken = stored === 0 ? first : [];
+    const offset = stored % STRIPE_BYTES;
+    const chunkSize = Math.min(uploads.chunkBytes, STRIPE_BYTES - offset);
+    const data = [...taken, ...(await source.next(chunkSize - sizeOf(taken)))];
+    // The previous chunk was being written while this one was received.
+    await writing;
+    if (data.length === 0) return { id, size: stored };
+    const index = Math.floor(stored / STRIPE_BYTES);
+    if (index >= count || clock.nowMs() - renewedMs > INTENT_RENEW_MS) {
+      count = Math.max(count, 2 * index);
+      await recordIntent(true);
+      renewedMs = clock.nowMs();
+    }
+    stored += sizeOf(data);
+    if (size === undefined) await reserve(stored);
+    writing = writeStripe(stripes, { id, index, offset }, data);
+    // Avoids an unhandled rejection until the next iteration awaits the write.
+    writing.catch(() => {});
+  }
+}
+
+function sizeOf(chunks: readonly Uint8Array[]): number {
+  return chunks.reduce((sum, { byteLength }) => sum + byteLength, 0);
+}
+
+export interface Hasher {
+  update(bytes: Uint8Array): unknown;
+}
+
+/** Reads a range of a stored object as the body of a copy, and feeds it to `hashers`. */
+export class CopyReader implements ByteSource {
+  readonly #chunks: AsyncIterator<Uint8Array> | Iterator<Uint8Array>;
+  readonly #hashers: readonly Hasher[];
+  #buffered: Uint8Array[] = [];
+
+  constructor(pool: StripePool, data: ObjectData, range: ByteRange, hashers: readonly Hasher[]) {
+    this.#chunks =
+      data.type === "inline"
+        ? [data.bytes.subarray(range.offset, range.offset + range.length)].values()
+        : readStripes(pool, data.segments, range);
+    this.#hashers = hashers;
+  }
+
+  async next(size: number): Promise<readonly Uint8Array[]> {
+    let available = sizeOf(this.#buffered);
+    while (available < size) {
+      const { done, value } = await this.#chunks.next();
+      if (done) break;
+      for (const hasher of this.#hashers) hasher.update(value);
+      this.#buffered.push(value);
+      available += value.byteLength;
+    }
+    const bytes = concatBytes(...this.#buffered);
+    this.#buffered = bytes.byteLength > size ? [bytes.subarray(size)] : [];
+    return bytes.byteLength === 0 ? [] : [bytes.subarray(0, size)];
+  }
+}
+
+const MAX_BUFFERED_BYTES = 64 << 20;
+/** Minimum write size. It equals the OSDs' extent size, which avoids a read-modify-write. */
+export const MIN_CHUNK_BYTES = 256 << 10;
+
+/**
+ * Divides a memory budget among concurrent uploads. When there are many, each writes smaller
+ * chunks. Uploads never wait for memory, because a slow client could then stall all the others.
+ */
+export class UploadBudget {
+  #count = 0;
+
+  /** Counts `work` as an active upload while it runs. */
+  async withUpload<T>(work: () => Promise<T>): Promise<T> {
+    this.#count += 1;
+    try {
+      return await work();
+    } finally {
+      this.#count -= 1;
+    }
+  }
+
+  /**
+   * The current write size. An upload holds two chunks: one being written and one being received.
+   */
+  get chunkBytes(): number {
+    const share = MAX_BUFFERED_BYTES / (2 * Math.max(1, this.#count));
+    const extents = Math.max(1, Math.floor(share / MIN_CHUNK_BYTES));
+    return Math.min(STRIPE_BYTES, extents * MIN_CHUNK_BYTES);
+  }
+}

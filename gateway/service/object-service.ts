@@ -1,0 +1,292 @@
+/**
+ * Object operations that do not depend on the client protocol: look up, read, write, copy and
+ * delete. It corresponds to the layer below RGW's S3 and Swift front ends. Expected failures are
+ * ServiceErrors; errors thrown by the caller's callbacks pass through unchanged.
+ *
+ * A write stores its data first and then commits with one call to the bucket index (invariant G4).
+ * The service knows nothing about permissions, and stores ACLs and tags as opaque bytes. Instead,
+ * the caller passes a CommitGuard, which is run against the current bucket settings just before
+ * the commit. The index rejects the commit if those settings have changed since (invariant G1).
+ */
+import {
+  type IndexCondition,
+  indexClass,
+  type VersionSelector,
+} from "../../cluster/client/class/bucket-index/index-class.ts";
+import type {
+  IndexedVersion,
+  ObjectData,
+  VersionDetails,
+} from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { decode, encode, type TypeOf } from "../../cluster/wire/codec.ts";
+import { retryOnConflict } from "../service-error.ts";
+import type { Bucket, Buckets } from "../store/buckets.ts";
+import { isIndexError, toServiceError } from "../store/operation.ts";
+import type { ReadTracker } from "../store/read-tracker.ts";
+import { type ByteRange, readStripes } from "../store/stripes.ts";
+import {
+  type ByteSource,
+  CopyReader,
+  type DataOptions,
+  type Hasher,
+  storeBody,
+  storeStripes,
+  withQuota,
+} from "./object-data.ts";
+import { type ObjectMetadata, objectMetadata, partChecksum } from "./object-metadata.ts";
+
+export interface ObjectServiceOptions extends DataOptions {
+  readonly buckets: Buckets;
+  readonly readers: ReadTracker;
+}
+
+/** Authorizes a request again at commit time, which can be long after it was first authorized. */
+export interface CommitGuard {
+  /**
+   * The bucket that the request first resolved. The request never commits to a bucket that was
+   * re-created with the same name.
+   */
+  readonly boundBucket: Bucket;
+  /** Throws unless the request is still allowed. Called before each commit attempt. */
+  reauthorize(current: Bucket): void;
+}
+
+export interface FoundVersion {
+  readonly version: IndexedVersion;
+  readonly isCurrent: boolean;
+  /** Undefined for a delete marker. */
+  readonly content: VersionContent | undefined;
+}
+
+export interface VersionContent {
+  readonly data: ObjectData;
+  readonly metadata: ObjectMetadata;
+  /** The metadata, ACL and tags as the index stores them. */
+  readonly details: VersionDetails;
+}
+
+export interface ObjectBody {
+  readonly source: ByteSource;
+  /** Undefined if the length is not known in advance. */
+  readonly size: number | undefined;
+}
+
+/** Opens a range of a copy source. The bytes are also fed to `hashers` as they are read. */
+export type OpenRange = (range: ByteRange, hashers: readonly Hasher[]) => ObjectBody;
+
+export interface NewVersion {
+  readonly size: number;
+  readonly etag: string;
+  readonly storageClass: string;
+  readonly metadata: ObjectMetadata;
+  readonly tags: Uint8Array;
+  /** Evaluated by the index, atomically with the commit. */
+  readonly condition: IndexCondition | undefined;
+  /** Called for each commit attempt, because bucket settings affect the ACL. May throw to abort. */
+  resolveAcl(current: Bucket): { readonly owner: string; readonly acl: Uint8Array };
+}
+
+export interface NewPart {
+  readonly etag: string;
+  readonly checksum: TypeOf<typeof partChecksum>;
+}
+
+export interface Deletion {
+  readonly which: VersionSelector;
+  readonly condition: IndexCondition | undefined;
+  /** The owner of the delete marker, if one is created. */
+  readonly owner: string;
+}
+
+export class ObjectService {
+  readonly #options: ObjectServiceOptions;
+
+  constructor(options: ObjectServiceOptions) {
+    this.#options = options;
+  }
+
+  /** Returns undefined if the key or version does not exist. */
+  async lookUp(
+    bucket: Bucket,
+    key: string,
+    which: VersionSelector,
+  ): Promise<FoundVersion | undefined> {
+    try {
+      const found = await bucket.index.callByKey(indexClass.get, key, { which });
+      const { version, isCurrent, stored } = found;
+      const content = stored && {
+        data: stored.data,
+        details: stored.details,
+        metadata: decode(objectMetadata, stored.details.metadata),
+      };
+      return { version, isCurrent, content };
+    } catch (error) {
+      if (isIndexError(error, "NO_KEY", "NO_VERSION")) return undefined;
+      throw toServiceError(error, key);
+    }
+  }
+
+  /**
+   * Reads a byte range. `select` looks up the version, authorizes the read and chooses the range.
+   * The data is protected from garbage collection from before the lookup until the body ends
+   * (invariant G7), so the caller must start iterating over a streamed body.
+   */
+  async read<Selected extends { readonly data: ObjectData; readonly range: ByteRange }>(
+    select: () => Promise<Selected>,
+  ): Promise<{ selected: Selected; body: Uint8Array | AsyncIterable<Uint8Array> }> {
+    const { readers, stripes } = this.#options;
+    const read = readers.begin();
+    const selected = await select().catch((error: unknown) => {
+      readers.end(read);
+      throw error;
+    });
+    const { data, range } = selected;
+    readers.pin(read, data);
+    const body =
+      data.type === "inline"
+        ? data.bytes.subarray(range.offset, range.offset + range.length)
+        : readers.endAfter(read, readStripes(stripes, data.segments, range));
+    return { selected, body };
+  }
+
+  /**
+   * Runs a copy. `findSource` looks up and authorizes the source, which is then protected from
+   * garbage collection until `write` has finished. `write` opens a range of it and passes that to
+   * `put` or `putPart`. The bytes are always copied: no two versions share a stripe.
+   */
+  copy<Source extends { readonly data: ObjectData }, T>(
+    findSource: () => Promise<Source>,
+    write: (source: Source, open: OpenRange) => Promise<T>,
+  ): Promise<T> {
+    const { readers, stripes } = this.#options;
+    return readers.withRead(async (read) => {
+      const source = await findSource();
+      readers.pin(read, source.data);
+      return await write(source, (range, hashers) => ({
+        source: new CopyReader(stripes, source.data, range, hashers),
+        size: range.length,
+      }));
+    });
+  }
+
+  /**
+   * Stores a body and commits it as the current version of `key`. `describe` is called when the
+   * body has been read, and must verify it: nothing is committed if it throws.
+   */
+  put(
+    guard: CommitGuard,
+    key: string,
+    body: ObjectBody,
+    describe: () => NewVersion | Promise<NewVersion>,
+  ) {
+    const options = this.#options;
+    return withQuota({ options, bucket: guard.boundBucket, key }, 1, async (write) => {
+      const data = await storeBody(write, body.source, body.size);
+      const written = await describe();
+      await write.reserve(written.size);
+      const { version, modifiedMs, isLarge } = await this.commit(guard, (current) => {
+        const input = { data, ...toIndexEntry(written, current) };
+        return options.buckets.mutate(current, indexClass.put, key, input);
+      });
+      if (isLarge) this.#splitInBackground(write.bucket, key);
+      return { written, version, modifiedMs };
+    });
+  }
+
+  /** Like `put`, for one part of a multipart upload. Parts are never stored inline. */
+  putPart<Part extends NewPart>(
+    guard: CommitGuard,
+    {
+      key,
+      ...position
+    }: { readonly key: string; readonly upload: string; readonly number: number },
+    body: ObjectBody,
+    describe: () => Part | Promise<Part>,
+  ) {
+    const options = this.#options;
+    return withQuota({ options, bucket: guard.boundBucket, key }, 0, async (write) => {
+      const { id: stripes, size } = await storeStripes(write, body.source, { size: body.size });
+      const written = await describe();
+      const { etag, checksum } = written;
+      const part = { size, etag, checksum: encode(partChecksum, checksum), stripes };
+      await write.reserve(size);
+      const { modifiedMs } = await this.commit(guard, (current) =>
+        options.buckets.mutate(current, indexClass.putPart, key, { ...position, part }),
+      );
+      return { written, modifiedMs };
+    });
+  }
+
+  /** Commits the listed parts of a multipart upload as the current version of `key`. */
+  async completeUpload(
+    guard: CommitGuard,
+    key: string,
+    manifest: Pick<TypeOf<typeof indexClass.completeUpload.input>, "upload" | "parts">,
+    written: NewVersion,
+  ) {
+    const options = this.#options;
+    const bucket = guard.boundBucket;
+    const { version, isLarge } = await withQuota({ options, bucket, key }, 1, async (write) => {
+      // The parts already count towards the byte quota.
+      await write.reserve(0);
+      return await this.commit(guard, (current) => {
+        const input = { ...manifest, ...toIndexEntry(written, current) };
+        return options.buckets.mutate(current, indexClass.completeUpload, key, input);
+      });
+    });
+    if (isLarge) this.#splitInBackground(bucket, key);
+    return version;
+  }
+
+  /**
+   * Removes a version or creates a delete marker, and returns it along with the bucket settings
+   * that applied. `prepare` runs in each commit attempt and can make further permission checks.
+   */
+  delete(
+    guard: CommitGuard,
+    key: string,
+    prepare: (current: Bucket) => Deletion | Promise<Deletion>,
+  ) {
+    return this.commit(guard, async (bucket) => {
+      const { version } = await this.#options.buckets
+        .mutate(bucket, indexClass.remove, key, await prepare(bucket))
+        .catch((error: unknown) => {
+          throw toServiceError(error, key);
+        });
+      return { bucket, version };
+    });
+  }
+
+  /**
+   * Commits any mutation of the bucket or one of its keys. `apply` receives the current bucket
+   * settings; it must make any permission checks that the guard does not, and pass the same
+   * settings to `Buckets`. If the settings change in the meantime, the mutation fails with
+   * CONFLICT, and the guard and `apply` run again.
+   */
+  commit<T>(guard: CommitGuard, apply: (current: Bucket) => Promise<T>): Promise<T> {
+    return retryOnConflict(async () => {
+      const current = await this.#options.buckets.refresh(guard.boundBucket);
+      guard.reauthorize(current);
+      return await apply(current);
+    });
+  }
+
+  /** A split that fails is retried after the next write to the shard. */
+  #splitInBackground({ index, name }: Bucket, key: string): void {
+    index.split(key).catch((error: unknown) => {
+      this.#options.log.warn(`failed to split an index shard of bucket ${name}`, { error });
+    });
+  }
+}
+
+function toIndexEntry(version: NewVersion, current: Bucket) {
+  const { size, etag, storageClass, metadata, tags, condition } = version;
+  const { owner, acl } = version.resolveAcl(current);
+  const { algorithm, type } = metadata.checksum ?? {};
+  const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;
+  return {
+    summary: { size, etag, owner, storageClass, checksum },
+    details: { metadata: encode(objectMetadata, metadata), acl, tags },
+    condition,
+  };
+}

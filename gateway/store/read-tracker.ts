@@ -1,0 +1,204 @@
+/**
+ * Tracks reads in flight, so that garbage collection does not delete their stripes (invariant G7).
+ *
+ * Deleted data is always kept for a grace period, which covers short reads. While a gateway has a
+ * longer read, it records the start time of its oldest read on the OSDs once a minute, and the
+ * collector keeps everything that was deleted after that time. The record is a lease: it expires if
+ * the gateway crashes.
+ */
+
+import { decodeUtf8, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
+import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import type { ObjectData } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { Signal } from "../../cluster/zookeeper/recipe/reconciler.ts";
+import { callIndex, failureToError, type OsdClient } from "./operation.ts";
+
+const LONG_READ_MS = 5 * 60_000;
+const RENEW_INTERVAL_MS = 60_000;
+const LEASE_MS = 5 * 60_000;
+/** Allowance for clock skew between gateways. */
+const SKEW_MS = 60_000;
+/** A read delays garbage collection for at most this long. After that, the read may fail. */
+const MAX_HOLD_MS = 24 * 3_600_000;
+const MAX_GATEWAYS = 1_000;
+/** Name of the object that has one omap entry for each gateway with a long read. */
+const LONG_READS_OBJECT = "readers";
+
+const longRead = versioned(1, record({ sinceMs: u53, untilMs: u53 }));
+
+export interface LongReadStore {
+  readonly client: OsdClient;
+  readonly clock: Clock;
+  /** The index pool. */
+  readonly pool: PoolId;
+}
+
+export interface ReadTrackerOptions extends LongReadStore {
+  /** The unique name of this gateway. */
+  readonly name: string;
+  readonly log: Log;
+}
+
+/** A GET or a copy, from before its index lookup until its last stripe is read. */
+export interface Read {
+  readonly sinceMs: number;
+  /**
+   * Stripe ID of the version's first segment. The collector matches it against deferred deletes.
+   */
+  stripes: string | undefined;
+  /**
+   * Raised when the index lookup ends. Created only if `pinnedStripes` has to wait for the lookup.
+   */
+  lookedUp: Signal | undefined;
+}
+
+export class ReadTracker {
+  readonly #options: ReadTrackerOptions;
+  /** Reads whose index lookup is still in flight. */
+  readonly #lookups = new Set<Read>();
+  /** Reads of striped versions. */
+  readonly #running = new Set<Read>();
+  #timer: Timer | undefined;
+
+  constructor(options: ReadTrackerOptions) {
+    this.#options = options;
+  }
+
+  /** Call before the index lookup: the version may be deleted while the response is in flight. */
+  begin(): Read {
+    const read = this.#newRead();
+    this.#lookups.add(read);
+    return read;
+  }
+
+  /** Records the result of the lookup. A read of inline data needs no `end` afterwards. */
+  pin(read: Read, data: ObjectData): void {
+    if (data.type === "striped") {
+      read.stripes = data.segments[0]?.stripes;
+      this.#track(read);
+    }
+    this.#endLookup(read);
+  }
+
+  /** Starts a dummy read. If it lasts for several minutes, it is recorded like any long read. */
+  beginPlaceholder(): Read {
+    const read = this.#newRead();
+    this.#track(read);
+    return read;
+  }
+
+  end(read: Read): void {
+    this.#endLookup(read);
+    this.#running.delete(read);
+    if (this.#running.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+
+  /**
+   * Yields `chunks` and then ends the read. The caller must start iterating, or the read never
+   * ends.
+   */
+  async *endAfter(read: Read, chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    try {
+      yield* chunks;
+    } finally {
+      this.end(read);
+    }
+  }
+
+  /** Runs a copy as one read. */
+  async withRead<T>(work: (read: Read) => Promise<T>): Promise<T> {
+    const read = this.begin();
+    try {
+      return await work(read);
+    } finally {
+      this.end(read);
+    }
+  }
+
+  /** The stripes in use. Covers every read that began before this call. */
+  async pinnedStripes(): Promise<string[]> {
+    const lookups = [...this.#lookups].map((read) => {
+      read.lookedUp ??= new Signal();
+      return read.lookedUp.raised;
+    });
+    await Promise.all(lookups);
+    return [...new Set([...this.#running].flatMap(({ stripes }) => stripes ?? []))];
+  }
+
+  #newRead(): Read {
+    const sinceMs = Math.floor(this.#options.clock.wallMs());
+    return { sinceMs, stripes: undefined, lookedUp: undefined };
+  }
+
+  #track(read: Read): void {
+    this.#running.add(read);
+    this.#timer ??= this.#scheduleRenewal();
+  }
+
+  #endLookup(read: Read): void {
+    this.#lookups.delete(read);
+    read.lookedUp?.raise();
+  }
+
+  #scheduleRenewal(): Timer {
+    const { clock, log } = this.#options;
+    return clock.after(RENEW_INTERVAL_MS, () => {
+      this.#timer = this.#scheduleRenewal();
+      this.#recordOldestRead().catch((error) =>
+        log.warn("failed to record long-running reads", { error }),
+      );
+    });
+  }
+
+  async #recordOldestRead(): Promise<void> {
+    const { client, clock, pool, name } = this.#options;
+    const nowMs = Math.floor(clock.wallMs());
+    let sinceMs = nowMs;
+    for (const read of this.#running) sinceMs = Math.min(sinceMs, read.sinceMs);
+    if (nowMs - sinceMs < LONG_READ_MS) return;
+    const value = encode(longRead, { sinceMs, untilMs: nowMs + LEASE_MS });
+    const address = { pool, object: LONG_READS_OBJECT };
+    await callIndex(client, address, indexClass.setRowEvenIfFull, { key: utf8(name), value });
+  }
+}
+
+/** Returns the minimum age at which a deferred delete cannot affect any long read. */
+export async function minSafeAgeMs(store: LongReadStore): Promise<number> {
+  const ages = [...(await readLongReadAges(store)).values()];
+  return Math.min(Math.max(0, ...ages.map((ageMs) => ageMs + SKEW_MS)), MAX_HOLD_MS);
+}
+
+/** Returns the age of the oldest read of each gateway that holds a long-read lease. */
+export async function readLongReadAges({
+  client,
+  clock,
+  pool,
+}: LongReadStore): Promise<Map<string, number>> {
+  const address = { pool, object: LONG_READS_OBJECT };
+  const result = await client.operate(address, [
+    { type: "getRange", from: EMPTY_BYTES, limit: MAX_GATEWAYS },
+  ]);
+  if (result.type === "failed") {
+    if (result.failure.code === "NOT_FOUND") return new Map();
+    throw failureToError(result.failure, address);
+  }
+  const [found] = result.results;
+  const rows = found?.type === "rows" ? found.rows : [];
+  const nowMs = clock.wallMs();
+  const ages = new Map<string, number>();
+  const expired: Uint8Array[] = [];
+  for (const { key, value } of rows) {
+    const { sinceMs, untilMs } = decode(longRead, value);
+    if (untilMs < nowMs) expired.push(key);
+    else ages.set(decodeUtf8(key), nowMs - sinceMs);
+  }
+  if (expired.length > 0) await client.operate(address, [{ type: "removeRows", keys: expired }]);
+  return ages;
+}

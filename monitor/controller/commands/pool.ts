@@ -1,0 +1,370 @@
+/**
+ * The commands pool create, delete, rename and set.
+ *
+ * Pool IDs are never reused. The PGs of a new pool are listed in the map's `creating` table. An OSD
+ * may create an empty PG only if it is listed there (invariant C7).
+ */
+import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
+import { plural } from "../../../cluster/base/plural.ts";
+import { nextEpoch } from "../../../cluster/map/incremental.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { type PlacementPool, ruleIdOf } from "../../../cluster/map/pool.ts";
+import { type PoolInfo, type PoolSettings, placementPool } from "../../../cluster/map/pool-info.ts";
+import { MAX_POOL_SIZE } from "../../../cluster/map/validate.ts";
+import type { CommandOf } from "../../../cluster/message/command.ts";
+import { findIdByName } from "../../../crush/map/map-draft.ts";
+import { type CrushMap, RULE_TYPE } from "../../../crush/map/types.ts";
+import { STRING_HASH } from "../../../crush/mapper/hash.ts";
+import { edit, type Rejection, rejected } from "../edit/edit.ts";
+import type { CommandContext, CommandResult } from "./command-context.ts";
+import { formatChoices, isRejection, rejectUnconfirmed } from "./format.ts";
+
+const MAX_POOL_NAME_LENGTH = 128;
+
+export interface Pool {
+  readonly id: PoolId;
+  readonly info: PoolInfo;
+  readonly settings: PoolSettings;
+}
+
+export function findPool(map: OsdMap, name: string): Pool | Rejection {
+  for (const [id, settings] of map.poolSettings) {
+    const info = map.pools.get(id);
+    if (settings.name === name && info !== undefined) return { id, info, settings };
+  }
+  const names = [...map.poolSettings.values()].map((settings) => settings.name);
+  return rejected("NOT_FOUND", `pool "${name}" does not exist${formatChoices("pools", names)}`);
+}
+
+export function withSettings(map: OsdMap, id: PoolId, settings: PoolSettings): OsdMap {
+  return { ...map, poolSettings: new Map(map.poolSettings).set(id, settings) };
+}
+
+/** Checks that the name is valid and unused. */
+export function checkPoolName(map: OsdMap, name: string): Rejection | undefined {
+  if (!/^[\w.][\w.-]*$/.test(name) || name.length > MAX_POOL_NAME_LENGTH) {
+    const allowed = `up to ${MAX_POOL_NAME_LENGTH} letters, digits, "-", "_" and "."`;
+    return rejected("INVALID", `invalid pool name ${JSON.stringify(name)}: use ${allowed}`);
+  }
+  const isTaken = [...map.poolSettings.values()].some((settings) => settings.name === name);
+  return isTaken ? rejected("EXISTS", `pool "${name}" already exists`) : undefined;
+}
+
+/** The empty string is valid and means unset. */
+export function checkApplication(application: string): Rejection | undefined {
+  if (/^[\w.-]*$/.test(application) && application.length <= MAX_POOL_NAME_LENGTH) return undefined;
+  const found = JSON.stringify(application);
+  return rejected("INVALID", `invalid application name ${found}: use a name such as "s3"`);
+}
+
+/** Returns the named rule's ruleset, provided that the pool would then use exactly that rule. */
+export function findRuleset(
+  crush: CrushMap,
+  name: string,
+  pool: Omit<PlacementPool, "rule">,
+): number | Rejection {
+  const id = findIdByName(crush.ruleNames, name);
+  const rule = id === undefined ? undefined : crush.rules[id];
+  if (rule === undefined) {
+    const names = [...crush.ruleNames.values()];
+    return rejected(
+      "NOT_FOUND",
+      `CRUSH rule "${name}" does not exist${formatChoices("rules", names)}`,
+    );
+  }
+  const { ruleset } = rule;
+  if (ruleIdOf(crush, { ...pool, rule: ruleset }) === id) return ruleset;
+  const { minSize, maxSize } = rule;
+  const type =
+    Object.entries(RULE_TYPE).find(([, number]) => number === rule.type)?.[0] ?? rule.type;
+  return rejected(
+    "INVALID",
+    `rule "${name}" does not match a ${pool.type} pool of size ${pool.size}: it is for ${type} ` +
+      `pools of size ${minSize} to ${maxSize}, or an earlier rule in its ruleset takes precedence`,
+  );
+}
+
+/** The ruleset of the first matching rule, if any. */
+export function findFirstRuleset(
+  crush: CrushMap,
+  pool: Omit<PlacementPool, "rule">,
+): number | undefined {
+  return crush.rules.find(
+    (rule) => rule !== undefined && ruleIdOf(crush, { ...pool, rule: rule.ruleset }) !== undefined,
+  )?.ruleset;
+}
+
+export function toPlacementPool({ id, info, settings }: Pool): PlacementPool {
+  return placementPool(id, info, settings);
+}
+
+/** Half the size, rounded up, as in Ceph. */
+export function defaultMinSize(size: number): number {
+  return size - Math.floor(size / 2);
+}
+
+const DEFAULT_PG_NUM = 32;
+const MAX_PG_NUM = 65_536;
+/**
+ * The PGs-per-OSD limit is computed for at least this many OSDs, so that pools can be created
+ * during setup.
+ */
+const MIN_OSD_COUNT = 3;
+
+export function poolCreate(
+  pending: OsdMap,
+  command: CommandOf<"poolCreate">,
+  { settings: config }: CommandContext,
+): CommandResult {
+  const { name, application, confirm } = command;
+  const { pgNum = DEFAULT_PG_NUM, size = config.poolDefaultSize } = command;
+  const error =
+    checkPoolName(pending, name) ??
+    checkApplication(application) ??
+    checkSize(size, confirm) ??
+    checkPgNum(pending, { pgNum, size, pgsPerOsdMax: config.pgsPerOsdMax });
+  if (error !== undefined) return error;
+  const id = poolId(pending.poolIdMax + 1);
+  const created = nextEpoch(pending);
+  const info: PoolInfo = {
+    created,
+    type: "replicated",
+    pgNum,
+    pgpNum: pgNum,
+    hashpspool: true,
+    objectHash: STRING_HASH.rjenkins,
+    isQuotaFull: false,
+  };
+  const rule = chooseRuleset(pending, command.rule, { id, size, ...info });
+  if (typeof rule !== "number") return rule;
+  const settings: PoolSettings = {
+    name,
+    size,
+    minSize: command.minSize ?? defaultMinSize(size),
+    rule,
+    application,
+    nodelete: false,
+    quotaBytes: 0,
+    quotaObjects: 0,
+  };
+  const pgs = new Map(Array.from({ length: pgNum }, (_, seed) => [seed, created] as const));
+  const map: OsdMap = {
+    ...pending,
+    pools: new Map(pending.pools).set(id, info),
+    poolSettings: new Map(pending.poolSettings).set(id, settings),
+    poolIdMax: id,
+    creating: new Map(pending.creating).set(id, pgs),
+  };
+  const hint = formatPgNumHint(pgNum);
+  const description = `created pool "${name}" with ${plural(pgNum, "PG")} and size ${size}`;
+  return {
+    ...edit(map, hint === "" ? description : `${description} (${hint})`),
+    reply: { pool: id, advice: hint },
+  };
+}
+
+/** Size 1 requires confirmation. */
+function checkSize(size: number, confirm: boolean): Rejection | undefined {
+  if (size < 1 || size > MAX_POOL_SIZE) {
+    return rejected("INVALID", `pool size must be between 1 and ${MAX_POOL_SIZE}, got ${size}`);
+  }
+  if (size > 1 || confirm) return undefined;
+  return rejectUnconfirmed("with size 1, any disk failure loses data");
+}
+
+/** Average number of PG replicas per OSD that is marked in, including `extra` planned replicas. */
+export function pgsPerOsd(map: OsdMap, extra = 0): number {
+  let replicas = extra;
+  for (const [id, { pgNum }] of map.pools)
+    replicas += pgNum * (map.poolSettings.get(id)?.size ?? 0);
+  const inCount = [...map.reweights.values()].filter(({ weight }) => weight > 0).length;
+  return replicas / Math.max(inCount, MIN_OSD_COUNT);
+}
+
+interface PgNumRequest {
+  readonly pgNum: number;
+  readonly size: number;
+  readonly pgsPerOsdMax: number;
+}
+
+function checkPgNum(
+  pending: OsdMap,
+  { pgNum, size, pgsPerOsdMax }: PgNumRequest,
+): Rejection | undefined {
+  if (pgNum < 1 || pgNum > MAX_PG_NUM) {
+    return rejected("INVALID", `pg_num must be between 1 and ${MAX_PG_NUM}, got ${pgNum}`);
+  }
+  const perOsd = pgsPerOsd(pending, pgNum * size);
+  if (perOsd <= pgsPerOsdMax) return undefined;
+  const problem = `pg_num ${pgNum} with size ${size} would mean ${Math.ceil(perOsd)} PGs per OSD`;
+  return rejected("INVALID", `${problem} (max ${pgsPerOsdMax}); lower pg_num or add OSDs`);
+}
+
+/** Returns a hint if pg_num is not a power of two, which makes PGs unequal in size. */
+function formatPgNumHint(pgNum: number): string {
+  const power = 2 ** Math.round(Math.log2(pgNum));
+  return power === pgNum ? "" : `a power of two such as ${power} gives evenly sized PGs`;
+}
+
+function chooseRuleset(
+  { crush }: OsdMap,
+  name: string | undefined,
+  pool: Parameters<typeof findFirstRuleset>[1],
+): number | Rejection {
+  if (name !== undefined) return findRuleset(crush, name, pool);
+  const ruleset = findFirstRuleset(crush, pool);
+  if (ruleset !== undefined) return ruleset;
+  const problem = `no CRUSH rule matches a replicated pool of size ${pool.size}`;
+  return rejected("NOT_FOUND", `${problem}; create one with "kelp crush rule create-replicated"`);
+}
+
+type PoolSet = CommandOf<"poolSet">;
+
+export function poolRename(pending: OsdMap, { from, to }: CommandOf<"poolRename">): CommandResult {
+  const pool = findPool(pending, from);
+  if (isRejection(pool)) return pool;
+  if (from === to) return edit(pending, `pool "${from}" already has that name`);
+  const error = checkPoolName(pending, to);
+  if (error !== undefined) return error;
+  const settings = { ...pool.settings, name: to };
+  return edit(withSettings(pending, pool.id, settings), `renamed pool "${from}" to "${to}"`);
+}
+
+export function poolSet(
+  pending: OsdMap,
+  command: PoolSet,
+  { settings: config }: CommandContext,
+): CommandResult {
+  const pool = findPool(pending, command.name);
+  if (isRejection(pool)) return pool;
+  const given = SETTABLE.filter((field) => command[field] !== undefined);
+  if (given.length === 0) {
+    return rejected(
+      "INVALID",
+      `no setting specified; settings: ${SETTABLE.map(settingName).join(", ")}`,
+    );
+  }
+  const settings = settingsAfter(pending, pool, command);
+  if (isRejection(settings)) return settings;
+  const map = withSettings(pending, pool.id, settings);
+  if (settings.size > pool.settings.size && pgsPerOsd(map) > config.pgsPerOsdMax) {
+    const problem = `size ${settings.size} would mean ${Math.ceil(pgsPerOsd(map))} PGs per OSD`;
+    return rejected("INVALID", `${problem} (max ${config.pgsPerOsdMax})`);
+  }
+  const values = given.map((field) => `${settingName(field)} ${String(command[field])}`).join(", ");
+  return isSameSettings(settings, pool.settings)
+    ? edit(pending, `pool "${command.name}" already has ${values}`)
+    : edit(map, `set ${values} on pool "${command.name}"`);
+}
+
+const SETTABLE = [
+  "size",
+  "minSize",
+  "rule",
+  "application",
+  "nodelete",
+  "quotaBytes",
+  "quotaObjects",
+] as const satisfies readonly (keyof PoolSet)[];
+
+/** The snake_case name that the CLI uses. */
+function settingName(field: (typeof SETTABLE)[number]): string {
+  return field.replace(/[A-Z]/, (letter) => `_${letter.toLowerCase()}`);
+}
+
+function settingsAfter(pending: OsdMap, pool: Pool, command: PoolSet): PoolSettings | Rejection {
+  const { settings: current } = pool;
+  const { size = current.size, application = current.application, confirm } = command;
+  const { nodelete = current.nodelete, quotaBytes = current.quotaBytes } = command;
+  const { quotaObjects = current.quotaObjects } = command;
+  const error =
+    (size === current.size ? undefined : checkSize(size, confirm)) ??
+    checkApplication(application) ??
+    checkApplicationChange(current, application, confirm);
+  if (error !== undefined) return error;
+  const rule =
+    command.rule === undefined
+      ? current.rule
+      : findRuleset(pending.crush, command.rule, { ...toPlacementPool(pool), size });
+  if (typeof rule !== "number") return rule;
+  const minSize = command.minSize ?? minSizeAfter(current, size);
+  return { ...current, size, minSize, rule, application, nodelete, quotaBytes, quotaObjects };
+}
+
+/**
+ * If min_size has its default value, it is recomputed for the new size. A custom min_size is kept,
+ * but capped at the new size.
+ */
+function minSizeAfter(current: PoolSettings, size: number): number {
+  if (size === current.size) return current.minSize;
+  if (current.minSize === defaultMinSize(current.size)) return defaultMinSize(size);
+  return Math.min(current.minSize, size);
+}
+
+function checkApplicationChange(
+  { name, application: current }: PoolSettings,
+  application: string,
+  confirm: boolean,
+): Rejection | undefined {
+  if (current === "" || application === current || confirm) return undefined;
+  return rejectUnconfirmed(
+    `pool "${name}" is used by application "${current}", which may stop working`,
+  );
+}
+
+function isSameSettings(left: PoolSettings, right: PoolSettings): boolean {
+  return Object.entries(left).every(
+    ([field, value]) => right[field as keyof PoolSettings] === value,
+  );
+}
+
+export function poolDelete(
+  pending: OsdMap,
+  { name, nameAgain, confirm }: CommandOf<"poolDelete">,
+  { settings: config }: CommandContext,
+): CommandResult {
+  const pool = findPool(pending, name);
+  if (isRejection(pool)) return pool;
+  if (!config.poolDeleteAllowed) {
+    return rejected(
+      "FORBIDDEN",
+      "pool deletion is disabled; set pool-delete-allowed to true first",
+    );
+  }
+  if (pool.settings.nodelete) {
+    return rejected("FORBIDDEN", `pool "${name}" has the nodelete flag; unset it first`);
+  }
+  if (nameAgain !== name) {
+    const found = nameAgain === "" ? "missing" : `"${nameAgain}"`;
+    return rejected(
+      "INVALID",
+      `to delete pool "${name}", give its name twice; the second is ${found}`,
+    );
+  }
+  if (!confirm) return rejectUnconfirmed(`all data in pool "${name}" would be permanently lost`);
+  return edit(withoutPool(pending, pool.id), `deleted pool "${name}"`);
+}
+
+/** Also removes the pool's PG entries. `poolIdMax` stays, so the ID is never reused. */
+function withoutPool(map: OsdMap, id: PoolId): OsdMap {
+  return {
+    ...map,
+    pools: withoutKey(map.pools, id),
+    poolSettings: withoutKey(map.poolSettings, id),
+    pgUpmap: withoutKey(map.pgUpmap, id),
+    pgUpmapItems: withoutKey(map.pgUpmapItems, id),
+    pgTemp: withoutKey(map.pgTemp, id),
+    primaryTemp: withoutKey(map.primaryTemp, id),
+    creating: withoutKey(map.creating, id),
+    crush: map.crush.chooseArgs.has(id)
+      ? { ...map.crush, chooseArgs: withoutKey(map.crush.chooseArgs, id) }
+      : map.crush,
+  };
+}
+
+function withoutKey<K, V>(map: ReadonlyMap<K, V>, key: K): ReadonlyMap<K, V> {
+  if (!map.has(key)) return map;
+  const result = new Map(map);
+  result.delete(key);
+  return result;
+}

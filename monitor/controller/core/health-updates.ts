@@ -1,0 +1,128 @@
+/** Recomputes health at election and every second, logs the changes, and expires mutes. */
+import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
+import { healthChecks, sortChecks } from "../health/health.ts";
+import type { HealthInput } from "../health/health-input.ts";
+import { buildHealthReport, expireMutes } from "../health/mutes.ts";
+import { membershipHealth } from "../membership/membership.ts";
+import { recommendPgNum } from "../stats/pg-num-recommendation.ts";
+import { countPgsInState, findMinRequiredEpoch, type PgSummary } from "../stats/pg-stats.ts";
+import type { ControllerState, LeaderState } from "./controller-state.ts";
+import { baseMapOf } from "./pending-map.ts";
+
+/** The prefix of log lines about a single check. `kelp status` hides them as redundant. */
+export const HEALTH_CHECK_PREFIX = "health check ";
+
+/** Checks based on replica counts, which PGs do not report while peering. */
+const REPLICA_CHECKS: readonly string[] = ["PG_DEGRADED", "PG_UNDERSIZED", "OBJECT_MISPLACED"];
+
+export const NO_HEALTH: HealthReport = { status: "HEALTH_OK", checks: [] };
+
+export function updateHealth(
+  state: ControllerState,
+  leader: LeaderState,
+  summary: PgSummary,
+  nowMs: number,
+): void {
+  // Wait for the first monitor poll: an empty monitor list would look healthy and wrongly expire a
+  // MON_DOWN mute.
+  if (state.isAwaitingMonitors) return;
+  const current = healthChecks(buildHealthInput(state, leader, summary, nowMs));
+  const checks =
+    countPgsInState(summary, "peering") > 0 ? keepReplicaChecks(current, leader.health) : current;
+  const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));
+  const mutes = expireMutes(leader.mutes, checks, wallMs);
+  if (mutes !== leader.mutes) {
+    leader.mutes = mutes;
+    state.out.push({ type: "storeMutes", mutes });
+  }
+  const before = leader.health;
+  leader.health = buildHealthReport(checks, mutes);
+  const lines =
+    before === NO_HEALTH
+      ? [formatElectionLine(state, leader.health)]
+      : describeChanges(before, leader.health);
+  for (const line of lines) state.out.push({ type: "event", ...line, wallMs });
+}
+
+/**
+ * Keeps the previous REPLICA_CHECKS raised, so that peering does not look like a finished recovery.
+ */
+function keepReplicaChecks(
+  current: readonly HealthCheck[],
+  before: HealthReport,
+): readonly HealthCheck[] {
+  const codes = new Set(current.map(({ code }) => code));
+  const kept = before.checks.filter(
+    ({ code }) => REPLICA_CHECKS.includes(code) && !codes.has(code),
+  );
+  return sortChecks([...current, ...kept]);
+}
+
+/**
+ * Logs one health summary after an election. The previous leader already logged the individual
+ * checks.
+ */
+function formatElectionLine({ name }: ControllerState, { status, checks }: HealthReport): LogLine {
+  const codes = checks.length === 0 ? "" : ` (${checks.map(({ code }) => code).join(", ")})`;
+  return { level: "info", text: `${name} elected; health is ${status}${codes}` };
+}
+
+function buildHealthInput(
+  { settings, wallOffsetMs, monitors }: ControllerState,
+  leader: LeaderState,
+  pgs: PgSummary,
+  nowMs: number,
+): HealthInput {
+  const map = leader.pipeline.published;
+  return {
+    map,
+    nowMs,
+    wallOffsetMs,
+    pgStats: leader.pgs,
+    pgs,
+    osdStats: leader.osds,
+    // Pass the newest map. Failure detection has already observed the in-flight map, and would
+    // misread the OSD states of an older map as reboots.
+    membership: membershipHealth(leader.membership, baseMapOf(leader.pipeline), nowMs),
+    monitors,
+    pgNumRecommendations: recommendPgNum(leader.osds, map, pgs),
+    jobAlerts: leader.jobAlerts,
+    epochsKept: map.epoch - leader.oldest,
+    minRequiredEpoch: findMinRequiredEpoch(leader.pgs, map),
+    poolSizeDefault: settings.poolDefaultSize,
+  };
+}
+
+interface LogLine {
+  readonly level: "info" | "warn" | "error";
+  readonly text: string;
+}
+
+function* describeChanges(before: HealthReport, after: HealthReport): Generator<LogLine> {
+  const known = new Map(before.checks.map((check) => [check.code, check]));
+  for (const check of after.checks) {
+    const previous = known.get(check.code);
+    known.delete(check.code);
+    if (previous === undefined)
+      yield {
+        level: levelOf(check),
+        text: `${HEALTH_CHECK_PREFIX}failed: ${check.summary} (${check.code})`,
+      };
+    else if (previous.severity !== check.severity) {
+      yield {
+        level: levelOf(check),
+        text: `health is now ${check.severity}: ${check.summary} (${check.code})`,
+      };
+    }
+  }
+  for (const { code, summary } of known.values()) {
+    yield { level: "info", text: `${HEALTH_CHECK_PREFIX}cleared: ${code} (was: ${summary})` };
+  }
+  if (before.status !== after.status && after.status === "HEALTH_OK") {
+    yield { level: "info", text: "cluster is now healthy" };
+  }
+}
+
+function levelOf({ severity }: HealthCheck): LogLine["level"] {
+  return severity === "HEALTH_ERR" ? "error" : "warn";
+}

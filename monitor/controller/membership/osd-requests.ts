@@ -1,0 +1,172 @@
+/**
+ * Map changes requested by running OSDs: up_thru, pg_temp, PG creation, fullness and shutdown.
+ *
+ * Only the incarnation that is up in the map is accepted (invariant C5). Entries for PGs that no
+ * longer exist are skipped, since the sender may have an older map.
+ */
+
+import type { OsdId } from "../../../cluster/base/ids.ts";
+import { plural } from "../../../cluster/base/plural.ts";
+import { FULLNESS, type Fullness } from "../../../cluster/map/osd-info.ts";
+import type { FullRatios, OsdMap } from "../../../cluster/map/osd-map.ts";
+import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
+import type { OsdOrNone } from "../../../cluster/map/placement.ts";
+import type { OSD_REPORTS, OsdStat } from "../../../cluster/message/osd-report.ts";
+import type { TypeOf } from "../../../cluster/wire/codec.ts";
+import { NONE } from "../../../crush/map/types.ts";
+import { type EditResult, edit, type Rejection, rejected, routineEdit } from "../edit/edit.ts";
+import {
+  changesState,
+  type Deferral,
+  deferred,
+  downFields,
+  type PendingView,
+  withOsds,
+} from "../edit/osd-edits.ts";
+import type { Membership } from "./membership-state.ts";
+
+/**
+ * An OSD leaves a fullness level only once its utilization is this far below the level's ratio.
+ * Otherwise an OSD at a threshold would change the map with every report.
+ */
+const HYSTERESIS = 0.01;
+
+/** The fullness level for a utilization, with hysteresis on the way down. */
+export function fullnessAt(usedRatio: number, ratios: FullRatios, before: Fullness): Fullness {
+  const rankBefore = FULLNESS.indexOf(before);
+  let found: Fullness = "ok";
+  for (const [rank, level] of FULLNESS.entries()) {
+    if (level === "ok") continue;
+    const threshold = ratios[level] - (rank <= rankBefore ? HYSTERESIS : 0);
+    if (usedRatio >= threshold) found = level;
+  }
+  return found;
+}
+
+export type UpThruMessage = TypeOf<typeof OSD_REPORTS.upThru.body>;
+export type PgTempMessage = TypeOf<typeof OSD_REPORTS.pgTemp.body>;
+export type PgsCreatedMessage = TypeOf<typeof OSD_REPORTS.pgsCreated.body>;
+export type StoppingMessage = TypeOf<typeof OSD_REPORTS.stopping.body>;
+
+type OsdList = readonly OsdOrNone[];
+
+interface Sender {
+  readonly osd: OsdId;
+  readonly nonce: number;
+}
+
+export interface FullnessReport extends Sender {
+  readonly stat: Pick<OsdStat, "totalBytes" | "usedBytes">;
+}
+
+export function handleUpThru(pending: OsdMap, message: UpThruMessage): EditResult {
+  const { osd, epoch } = message;
+  const problem = checkIncarnation(pending, message);
+  if (problem !== undefined) return problem;
+  if (epoch > pending.epoch) {
+    return rejected("INVALID", `osd.${osd} requested up_thru ${epoch}, which is a future epoch`);
+  }
+  const current = pending.osds.get(osd)?.upThru ?? 0;
+  const map = epoch > current ? withOsds(pending, [[osd, { upThru: epoch }]]) : pending;
+  return routineEdit(map, `osd.${osd} up_thru ${epoch}`);
+}
+
+export function handlePgTemp({ base, pending }: PendingView, message: PgTempMessage): EditResult {
+  const { osd, entries } = message;
+  const problem = checkIncarnation(pending, message);
+  if (problem !== undefined) return problem;
+  const changes: (readonly [PgId, OsdList | undefined])[] = [];
+  for (const { pg, osds } of entries) {
+    if (!isValidPgTemp(pending, pg, osds)) continue;
+    const list = osds.length === 0 || isUpSet(base, pg, osds) ? undefined : osds;
+    if (!isSameList(pgEntry(pending.pgTemp, pg), list)) changes.push([pg, list]);
+  }
+  const map =
+    changes.length === 0 ? pending : { ...pending, pgTemp: updatePgTable(pending.pgTemp, changes) };
+  return routineEdit(map, `osd.${osd} updated pg_temp of ${plural(changes.length, "PG")}`);
+}
+
+export function handlePgsCreated(pending: OsdMap, message: PgsCreatedMessage): EditResult {
+  const { osd, pgs } = message;
+  const problem = checkIncarnation(pending, message);
+  if (problem !== undefined) return problem;
+  const created = pgs.filter((pg) => pgEntry(pending.creating, pg) !== undefined);
+  const removals = created.map((pg) => [pg, undefined] as const);
+  const map =
+    removals.length === 0
+      ? pending
+      : { ...pending, creating: updatePgTable(pending.creating, removals) };
+  return routineEdit(map, `osd.${osd} created ${plural(created.length, "PG")}`);
+}
+
+/** Marks the OSD down without failure reports, unless `nodown` is set. */
+export function handleStopping(
+  state: Membership,
+  view: PendingView,
+  message: StoppingMessage,
+): EditResult | Deferral {
+  const { pending } = view;
+  const { osd, nonce } = message;
+  const info = pending.osds.get(osd);
+  if (info?.nonce === nonce && !info.up) return edit(pending, `osd.${osd} is already down`);
+  const problem = checkIncarnation(pending, message);
+  if (problem !== undefined) return problem;
+  if (changesState(view, osd))
+    return deferred(`osd.${osd} already changes state in the pending epoch`);
+  if (pending.flags.has("nodown")) {
+    return rejected("FORBIDDEN", `cannot mark osd.${osd} down while nodown is set`);
+  }
+  if (info !== undefined) state.stopped.set(osd, info.upFrom);
+  return edit(
+    withOsds(pending, [[osd, downFields(pending)]]),
+    `osd.${osd} marked down: clean shutdown`,
+  );
+}
+
+export function handleFullness(pending: OsdMap, report: FullnessReport): EditResult {
+  const { osd, stat } = report;
+  const problem = checkIncarnation(pending, report);
+  if (problem !== undefined) return problem;
+  const before = pending.osds.get(osd)?.fullness ?? "ok";
+  // A total of 0 means that the disk size is unknown.
+  const fullness =
+    stat.totalBytes > 0
+      ? fullnessAt(stat.usedBytes / stat.totalBytes, pending.ratios, before)
+      : before;
+  return edit(withOsds(pending, [[osd, { fullness }]]), `osd.${osd} is ${fullness}`);
+}
+
+function checkIncarnation({ osds }: OsdMap, { osd, nonce }: Sender): Rejection | undefined {
+  const info = osds.get(osd);
+  if (info?.up === true && info.nonce === nonce) return undefined;
+  const status = info?.up === true ? "up as another process" : "not up";
+  return rejected("MISMATCH", `osd.${osd} is ${status} in the map; it must boot first`);
+}
+
+function isValidPgTemp(
+  { osds, pools, poolSettings }: OsdMap,
+  pg: PgId,
+  list: readonly OsdOrNone[],
+): boolean {
+  const pool = pools.get(pg.pool);
+  const size = poolSettings.get(pg.pool)?.size ?? 0;
+  if (pool === undefined || pg.seed >= pool.pgNum || list.length > size) return false;
+  // Only erasure-coded pools may have holes.
+  const named = pool.type === "erasure" ? list.filter((osd) => osd !== NONE) : list;
+  return new Set(named).size === named.length && named.every((osd) => osds.has(osd as OsdId));
+}
+
+/**
+ * Whether `list` equals the PG's up set in the base map. The sender cannot know the pending map,
+ * and if that changes the up set, the PG peers again anyway.
+ */
+function isUpSet(base: OsdMap, pg: PgId, list: readonly OsdOrNone[]): boolean {
+  return isSameList(placementOf(base).pgToUp(pg).osds, list);
+}
+
+function isSameList(left: OsdList | undefined, right: OsdList | undefined): boolean {
+  if (left === undefined || right === undefined) return left === right;
+  return left.length === right.length && left.every((osd, index) => osd === right[index]);
+}

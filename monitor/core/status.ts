@@ -1,0 +1,53 @@
+/** Log messages about a member's status: its leader, and why it is not serving clients. */
+import type { ConsensusState, LogEffect, NodeId } from "../paxos/state.ts";
+
+export function buildFollowingLog({ promise }: ConsensusState, leader: NodeId): LogEffect {
+  return logEffect("info", `following ${monitorName(leader)} in round ${promise.round}`);
+}
+
+export function buildServingLog(
+  { consensus, applied }: { readonly consensus: ConsensusState; readonly applied: number },
+  isServing: boolean,
+): LogEffect {
+  if (isServing) return logEffect("info", "serving clients");
+  return logEffect("warn", `not serving clients: ${whyNotServing(consensus, applied)}`);
+}
+
+export function whyNotServing(state: ConsensusState, applied: number): string {
+  const { memberState, leader, members, majority, catchUpSlot, rejoinTarget } = state;
+  switch (memberState) {
+    case "empty":
+      return `the store is empty; waiting for all members to bootstrap the ensemble${describeMissingPeers(state)}`;
+    case "forming":
+      return `bootstrapping the ensemble; waiting for the other members${describeMissingPeers(state)}`;
+    case "rejoining":
+      return rejoinTarget === undefined
+        ? `rejoining with an empty store; waiting for the other members${describeMissingPeers(state)}`
+        : `rejoining with an empty store; catching up to slot ${rejoinTarget.slot}`;
+    case "acceptor":
+      break;
+  }
+  if (leader === undefined) {
+    const needed = `a quorum needs ${majority} of the members ${members.join(", ")}`;
+    return members.length === 1
+      ? "leader election in progress"
+      : `no leader: ${needed}${describeMissingPeers(state)}`;
+  }
+  if (leader === state.self) return "elected leader; waiting for a quorum to confirm";
+  if (applied < catchUpSlot) return `catching up with the leader, ${monitorName(leader)}`;
+  return `no recent quorum confirmation from the leader, ${monitorName(leader)}`;
+}
+
+/** Lists the members that have not contacted this process since it started. */
+function describeMissingPeers({ others, peers }: ConsensusState): string {
+  const missing = others.filter((node) => (peers.get(node)?.incarnation ?? 0) === 0);
+  return missing.length === 0 ? "" : `; no contact yet with ${missing.map(monitorName).join(", ")}`;
+}
+
+function monitorName(node: NodeId): string {
+  return `mon.${node}`;
+}
+
+function logEffect(level: LogEffect["level"], message: string): LogEffect {
+  return { type: "log", level, message, fields: {} };
+}

@@ -1,0 +1,133 @@
+/** Collects the process and ensemble information that four-letter commands report. */
+import { readdir, stat } from "node:fs/promises";
+import { hostname, release } from "node:os";
+import { join } from "node:path";
+import type { HostPort, ZooCfg } from "../config/zoo-cfg.ts";
+import type { MonitorState } from "../core/monitor-state.ts";
+import type { LeaderInfo, ServerInfo } from "../zookeeper/four-letter-commands.ts";
+
+/** The ZooKeeper version whose behaviour Kelp implements. Some clients parse it. */
+const ZOOKEEPER_VERSION = "3.8.0";
+/** Cache lifetime of the disk usage and open file count, which cost system calls. */
+const SAMPLE_INTERVAL_MS = 10_000;
+
+export interface ServerInfoSources {
+  readonly state: MonitorState;
+  readonly cfg: ZooCfg;
+  readonly memberId: number;
+  readonly client: HostPort;
+  readonly version: string;
+  readonly clock: { nowMs(): number; wallMs(): number };
+  /** Undefined if unknown. */
+  readonly maxOpenFiles: number | undefined;
+  readonly rejectedCount: () => number;
+}
+
+interface Sample {
+  readonly dataBytes: number;
+  readonly openFileCount: number;
+}
+
+export class ServerInfoCollector {
+  readonly #sources: ServerInfoSources;
+  #sample: Sample = { dataBytes: 0, openFileCount: 0 };
+  #sampledMs = Number.NEGATIVE_INFINITY;
+  #leaderSinceMs = 0;
+  #leaderEpoch = 0;
+
+  constructor(sources: ServerInfoSources) {
+    this.#sources = sources;
+  }
+
+  collect(): ServerInfo {
+    const { cfg, memberId, client, version, clock } = this.#sources;
+    const nowMs = clock.nowMs();
+    if (nowMs - this.#sampledMs > SAMPLE_INTERVAL_MS) void this.#takeSample(nowMs);
+    return {
+      version: `${ZOOKEEPER_VERSION}-kelp-${version}, built on Node ${process.version}`,
+      mode: this.#mode(),
+      wallMs: clock.wallMs(),
+      environment: environment(version),
+      cfg,
+      memberId,
+      client,
+      dataBytes: this.#sample.dataBytes,
+      logBytes: this.#sources.state.replica.consensus.log.bytes,
+      openFileCount: this.#sample.openFileCount,
+      maxOpenFiles: this.#sources.maxOpenFiles ?? DEFAULT_MAX_OPEN_FILES,
+      rejectedCount: this.#sources.rejectedCount(),
+      leader: this.#leader(nowMs),
+    };
+  }
+
+  #mode(): ServerInfo["mode"] {
+    const { consensus } = this.#sources.state.replica;
+    if (consensus.members.length === 1) return "standalone";
+    return consensus.role.type === "leader" ? "leader" : "follower";
+  }
+
+  #leader(nowMs: number): LeaderInfo | undefined {
+    const { replica, leaderEpoch, tracker, syncs } = this.#sources.state;
+    const { role, log } = replica.consensus;
+    if (role.type !== "leader") return undefined;
+    if (this.#leaderEpoch !== leaderEpoch) {
+      this.#leaderEpoch = leaderEpoch;
+      this.#leaderSinceMs = nowMs;
+    }
+    const followers = [...role.followers.values()];
+    return {
+      sinceMs: this.#leaderSinceMs,
+      followerCount: followers.filter(({ match }) => match > 0).length,
+      syncedFollowerCount: followers.filter(({ match }) => match >= log.last).length,
+      pendingSyncCount: syncs.waiting.length + (syncs.confirming?.waiters.length ?? 0),
+      deadlines: tracker.deadlines(),
+      proposalSizes: replica.proposalSizes,
+    };
+  }
+
+  async #takeSample(nowMs: number): Promise<void> {
+    this.#sampledMs = nowMs;
+    const [dataBytes, openFileCount] = await Promise.all([
+      directorySize(this.#sources.cfg.storeDir),
+      readdir("/proc/self/fd").then(
+        (files) => files.length,
+        () => 0,
+      ),
+    ]);
+    this.#sample = { dataBytes, openFileCount };
+  }
+}
+
+/** Reported when the open file limit is unknown: Linux's default ceiling (fs.nr_open). */
+const DEFAULT_MAX_OPEN_FILES = 1_048_576;
+
+async function directorySize(directory: string): Promise<number> {
+  try {
+    const names = await readdir(directory);
+    const sizes = await Promise.all(
+      names.map((name) =>
+        stat(join(directory, name)).then(
+          ({ size }) => size,
+          () => 0,
+        ),
+      ),
+    );
+    return sizes.reduce((sum, size) => sum + size, 0);
+  } catch {
+    return 0;
+  }
+}
+
+function environment(version: string): readonly (readonly [string, string])[] {
+  return [
+    ["zookeeper.version", `${ZOOKEEPER_VERSION}-kelp-${version}`],
+    ["host.name", hostname()],
+    ["kelp.version", version],
+    ["node.version", process.version],
+    ["os.name", process.platform],
+    ["os.arch", process.arch],
+    ["os.version", release()],
+    ["user.dir", process.cwd()],
+    ["os.memory.used", `${process.memoryUsage().rss >> 20}MB`],
+  ];
+}

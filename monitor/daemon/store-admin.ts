@@ -1,0 +1,100 @@
+/** Startup checks of the monitor's store, and resetting it for `kelp monitor rejoin`. */
+
+import { rename, stat } from "node:fs/promises";
+import { dirname } from "node:path";
+import { decodeUtf8Lossy, trimTrailing } from "../../cluster/base/bytes.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { openLevelStore } from "../../cluster/kv/level-store.ts";
+import type { KvStore } from "../../cluster/kv/store.ts";
+import { type Identity, identityWrite } from "../paxos/keys.ts";
+import type { NodeId } from "../paxos/state.ts";
+import type { TreeSettings } from "../tree/settings.ts";
+
+export interface MembersOptions {
+  readonly store: KvStore;
+  readonly members: readonly NodeId[];
+  /** Disaster recovery: make this monitor the only member of its ensemble. */
+  readonly forceStandalone?: boolean | undefined;
+}
+
+/**
+ * Checks the configured members against the store, and throws CONFIG_INVALID without changing it if
+ * they differ. A monitor that counted quorums of another member set could commit writes that the
+ * rest of its ensemble never sees. Only ids are compared, so addresses may change.
+ */
+export async function verifyMembers(
+  identity: Identity | undefined,
+  storedSettings: TreeSettings,
+  { store, members: configured, forceStandalone = false }: MembersOptions,
+): Promise<void> {
+  const members = configured.toSorted((left, right) => left - right);
+  if (forceStandalone && (members.length > 1 || identity?.memberState !== "acceptor")) {
+    throw new ClusterError(
+      "CONFIG_INVALID",
+      "--force-standalone needs the store of a voting member and a zoo.cfg without other servers",
+    );
+  }
+  if (identity === undefined) return;
+  const stored = identity.members ?? parseMembers(storedSettings) ?? members;
+  if (stored.join() !== members.join() && !forceStandalone) {
+    throw new ClusterError(
+      "CONFIG_INVALID",
+      `the store belongs to an ensemble with members ${stored.join(", ")}, but zoo.cfg lists ` +
+        `${members.join(", ")}; correct the server lines or dataDir. Addresses can change, but ` +
+        'members cannot be added or removed (see "Changing members" in docs/reference/monitors.md)',
+    );
+  }
+  if (identity.members === undefined || forceStandalone) {
+    await store.batch([identityWrite({ ...identity, members })], { durable: true });
+  }
+}
+
+/**
+ * Reads the member ids from /zookeeper/config, for older stores whose identity record lacks them.
+ */
+function parseMembers({ config }: TreeSettings): NodeId[] | undefined {
+  const lines = [...decodeUtf8Lossy(config).matchAll(/^server\.(\d+)=/gm)];
+  return lines.length === 0 ? undefined : lines.map(([, id]) => Number(id));
+}
+
+// Moving a store out of the way (`kelp monitor rejoin`). The member then rejoins as if it had lost
+// its disk, and does not vote until it has caught up (invariant M1).
+
+/**
+ * Renames the store directory and returns its new path, or undefined if there is none. Throws
+ * STORE_LOCKED if it is in use.
+ */
+export async function setStoreAside(directory: string): Promise<string | undefined> {
+  const exists = await stat(directory).then(
+    () => true,
+    () => false,
+  );
+  if (!exists) return undefined;
+  await checkNotInUse(directory);
+  const aside = await findUnusedName(`${trimTrailing(directory, "/")}.set-aside`);
+  await rename(directory, aside);
+  await syncDirectory(dirname(directory));
+  return aside;
+}
+
+/** Only a locked store is an error. A corrupt one fails to open, but can still be moved. */
+async function checkNotInUse(directory: string): Promise<void> {
+  try {
+    const store = await openLevelStore({ directory });
+    await store.close();
+  } catch (error) {
+    if (isClusterError(error, "STORE_LOCKED")) throw error;
+  }
+}
+
+async function findUnusedName(stem: string): Promise<string> {
+  for (let number = 1; ; number++) {
+    const name = `${stem}-${number}`;
+    const isTaken = await stat(name).then(
+      () => true,
+      () => false,
+    );
+    if (!isTaken) return name;
+  }
+}

@@ -1,0 +1,155 @@
+/**
+ * Flow control and closing of client connections.
+ *
+ * Pending requests are limited per connection and in total. At a limit the server stops reading
+ * from the socket, and TCP backpressure throttles the client.
+ */
+import { type PendingRequest, requestBytes } from "./request-queue.ts";
+import type { Client, ServerState } from "./server-state.ts";
+
+/**
+ * Whether another request may be queued. A client with an empty queue may always queue one, unless
+ * the global byte limit is reached.
+ */
+export function canQueueRequest(
+  { limits, outstanding, requestBytes }: ServerState,
+  { requests }: Client,
+): boolean {
+  if (requestBytes >= limits.requestBytes) return false;
+  if (requests.length === 0) return true;
+  return (
+    requests.length < limits.requestsPerConnection &&
+    requests.bytes < limits.requestBytesPerConnection &&
+    outstanding < limits.requests
+  );
+}
+
+export function enqueueRequest(state: ServerState, client: Client, request: PendingRequest): void {
+  client.requests.push(request);
+  state.outstanding += 1;
+  state.requestBytes += requestBytes(request);
+}
+
+/** Replaces the client's backlog of unprocessed packets. */
+export function setBacklog(
+  state: ServerState,
+  client: Client,
+  packets: readonly Uint8Array[],
+): void {
+  const bytes = packets.reduce((sum, packet) => sum + packet.byteLength, 0);
+  state.backlogBytes += bytes - client.backlogBytes;
+  client.backlog = packets;
+  client.backlogBytes = bytes;
+}
+
+/**
+ * Pauses all connections at the global byte limit, and resumes them at half of it. Pausing only the
+ * active senders would let every other connection add one more packet. Runs at the end of each
+ * step.
+ */
+export function updateGlobalThrottle(state: ServerState, nowMs: number): void {
+  const { limits, requestBytes, backlogBytes } = state;
+  const held = requestBytes + backlogBytes;
+  if (!state.isThrottled && held >= limits.requestBytes) {
+    state.isThrottled = true;
+    for (const client of state.clients.values()) pauseClient(state, client);
+  } else if (state.isThrottled && held <= limits.requestBytes / 2) {
+    state.isThrottled = false;
+    for (const client of state.clients.values()) {
+      if (!client.isPaused || client.backlog.length > 0) continue;
+      touchSession(state, client, nowMs);
+      resumeClient(state, client);
+    }
+  }
+}
+
+export function dequeueRequest(state: ServerState, client: Client): void {
+  const { requests } = client;
+  const { bytes, forwardedBytes } = requests;
+  requests.shift();
+  state.requestBytes -= bytes - requests.bytes;
+  state.forwardedBytes -= forwardedBytes - requests.forwardedBytes;
+  state.outstanding -= 1;
+  state.hasFreedCapacity = true;
+}
+
+function clearRequests(state: ServerState, client: Client): void {
+  state.outstanding -= client.requests.length;
+  state.requestBytes -= client.requests.bytes;
+  state.forwardedBytes -= client.requests.forwardedBytes;
+  state.throttledWriters.delete(client);
+  state.hasFreedCapacity = true;
+  client.requests.clear();
+  setBacklog(state, client, []);
+  state.backlogged.delete(client);
+}
+
+export function pauseClient(state: ServerState, client: Client): void {
+  if (client.isPaused) return;
+  client.isPaused = true;
+  state.effects.push({ type: "pause", client: client.id });
+}
+
+/**
+ * Records session activity. For a paused client any progress counts, because its pings are stuck
+ * behind unprocessed requests.
+ */
+export function touchSession(state: ServerState, client: Client, nowMs: number): void {
+  client.lastActivityMs = nowMs;
+  if (client.isTouched || client.phase !== "open") return;
+  client.isTouched = true;
+  state.touched.push(client.session);
+}
+
+export function resumeClient(state: ServerState, client: Client): void {
+  if (!client.isPaused || client.ignoresInput || state.isThrottled) return;
+  client.isPaused = false;
+  state.effects.push({ type: "resume", client: client.id });
+}
+
+// Closing. A connection's watches and pending requests are dropped at once, but its session
+// remains, so the client can resume it on any server. After a graceful close the client stays in
+// the "ending" phase until the socket has closed.
+
+export interface CloseOptions {
+  /** `end` flushes pending output first; `destroy` discards it. */
+  readonly how: "end" | "destroy";
+  readonly reason: string;
+  readonly level?: "warn" | "info" | "debug";
+}
+
+export function closeClient(state: ServerState, client: Client, options: CloseOptions): void {
+  const wasEnding = client.phase === "ending";
+  if (wasEnding && options.how === "end") return;
+  releaseClient(state, client);
+  client.phase = "ending";
+  if (options.how === "destroy") removeClient(state, client);
+  state.closings.push({ client, how: options.how });
+  if (wasEnding) return;
+  state.effects.push({
+    type: "log",
+    level: options.level ?? "info",
+    message: `closing client connection: ${options.reason}`,
+    fields: { address: client.address, session: `0x${client.session.toString(16)}` },
+  });
+}
+
+/** Releases the connection's watches, requests and session binding. */
+export function releaseClient(state: ServerState, client: Client): void {
+  if (state.bySession.get(client.session) === client) state.bySession.delete(client.session);
+  state.watches.removeConnection(client.id);
+  clearRequests(state, client);
+  state.resending.delete(client);
+  client.connecting = undefined;
+  client.syncCount = 0;
+  client.expensiveReadCount = 0;
+  state.throttledReaders.delete(client);
+  client.ignoresInput = true;
+}
+
+/** Removes the connection from the server. */
+export function removeClient(state: ServerState, client: Client): void {
+  if (!state.clients.delete(client.id)) return;
+  state.unsentBytes -= client.unsentBytes;
+  client.unsentBytes = 0;
+}

@@ -1,0 +1,53 @@
+/**
+ * The interface through which the object store keeps the bytes of its extents.
+ *
+ * A blob is an immutable byte string, identified by a number. The caller allocates numbers in
+ * ascending order and never reuses one. It also keeps the checksums and knows which blobs are
+ * referenced, so an implementation needs neither to verify nor to garbage-collect. The division of
+ * work is that between BlueStore's metadata in RocksDB and its blobs on the block device.
+ *
+ * - A crash during `write` may leave any of its blobs absent or partial. The caller either writes
+ *   them again from its journal or deletes them as orphans (invariant R3).
+ * - After a failed write or delete, all later ones fail too (invariant R5).
+ * - Errors are ClusterErrors. A read that fails with STORE_FAILED or STORE_CORRUPT is treated as a
+ *   corrupt blob, which is repaired from a peer (invariant R4).
+ */
+
+export interface NumberedBlob {
+  readonly number: number;
+  readonly bytes: Uint8Array;
+}
+
+/** Blob numbers in [first, end). Empty if `end <= first`. */
+export interface BlobRange {
+  readonly first: number;
+  readonly end: number;
+}
+
+export interface BlobStore {
+  /** Returns undefined if the blob does not exist. The caller owns the returned bytes. */
+  read(number: number): Promise<Uint8Array | undefined>;
+  /**
+   * Resolves when all the blobs are durable. Their bytes must not change until then. Calls may
+   * overlap, and journal replay may write a blob again with the same bytes.
+   */
+  write(blobs: readonly NumberedBlob[]): Promise<void>;
+  /** Ignores blobs that do not exist. Unless `durable` is set, a crash may undo the deletes. */
+  delete(numbers: readonly number[], options: { readonly durable: boolean }): Promise<void>;
+  /** Lists the blobs in a range in ascending order. Listed blobs may be deleted while iterating. */
+  list(range: BlobRange): AsyncIterable<number>;
+  /** Returns the highest number of any blob, or 0 if the store is empty. */
+  lastNumber(): Promise<number>;
+  /** Waits for pending writes and deletes. Later calls fail with STORE_CLOSED. */
+  close(): Promise<void>;
+}
+
+/** A blob store in which deleted blobs take up disk space until their range is compacted. */
+export interface CompactableBlobStore extends BlobStore {
+  /** Estimates the disk space of a range, or of the whole store, including deleted blobs. */
+  diskBytes(range?: BlobRange): Promise<number>;
+  /** Measures the disk space that a range would take after compaction. */
+  liveBytes(range: BlobRange): Promise<number>;
+  /** Frees the space of deleted blobs. Temporarily needs up to `liveBytes` of free space. */
+  compact(range: BlobRange): Promise<void>;
+}

@@ -1,0 +1,77 @@
+/** OSD configuration settings. */
+import { type ConfigValues, defineConfig } from "../../cluster/config/config.ts";
+import { duration, integer, ratio, size } from "../../cluster/config/config-value.ts";
+
+export const osdConfig = defineConfig({
+  heartbeatGrace: duration({
+    about: "How long a peer may be silent before it is reported as failed.",
+    default: "5s",
+    min: "1s",
+    max: "10m",
+    runtime: true,
+  }),
+  pgLogEntries: integer({
+    about:
+      "Number of entries kept in each PG log. An OSD that missed more writes than this is backfilled instead of recovered from the log.",
+    default: 1_000,
+    min: 50,
+    max: 100_000,
+    runtime: true,
+  }),
+  backfillsMax: integer({
+    about: "Maximum concurrent backfills from an OSD, and separately onto it.",
+    default: 1,
+    min: 1,
+    max: 100,
+    runtime: true,
+  }),
+  recoveriesMax: integer({
+    about: "Maximum objects recovered concurrently per PG.",
+    default: 4,
+    min: 1,
+    max: 100,
+    runtime: true,
+  }),
+  backgroundShare: ratio({
+    about:
+      "Share of a busy OSD given to recovery, backfill, scrub and trimming. They also use any capacity that clients leave idle.",
+    default: 0.1,
+    min: 0.01,
+    max: 0.9,
+    runtime: true,
+  }),
+  recoveryBandwidthMin: size({
+    about:
+      "Bytes per second guaranteed to recovery and other background work, regardless of client load.",
+    default: "4MiB",
+    min: "64KiB",
+    runtime: true,
+  }),
+  scrubBandwidthMax: size({
+    about: "Maximum bytes per second read by scrubs, even on an idle OSD; 0 for no limit.",
+    default: "32MiB",
+    runtime: true,
+  }),
+  scrubInterval: duration({
+    about: "Time between scrubs of a PG; 0s disables them.",
+    default: "1d",
+    min: "0s",
+    max: "365d",
+    runtime: true,
+  }),
+  deepScrubInterval: duration({
+    about: "Time between deep scrubs, which also read object data; 0s disables them.",
+    default: "7d",
+    min: "0s",
+    max: "365d",
+    runtime: true,
+  }),
+  slowOperation: duration({
+    about: "Operations that take longer than this are reported as slow.",
+    default: "5s",
+    min: "10ms",
+    max: "10m",
+    runtime: true,
+  }),
+});
+export type OsdSettings = ConfigValues<typeof osdConfig>;

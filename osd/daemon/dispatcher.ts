@@ -1,0 +1,330 @@
+/**
+ * Routes client and peer messages from the OSD's data port to their PGs.
+ *
+ * Messages from a newer epoch wait for that map. Messages from an old interval or incarnation are
+ * rejected (invariant O5).
+ */
+import { ClusterError } from "../../cluster/base/error.ts";
+import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
+import { formatPgId } from "../../cluster/map/pg-id.ts";
+import { pgEntry } from "../../cluster/map/pg-table.ts";
+import { objectHashOf, pgOfHash } from "../../cluster/map/pool.ts";
+import { MAX_LIST_PAGE_SIZE, type Operate } from "../../cluster/message/osd-op.ts";
+import type {
+  InboundMessage,
+  OutboundMessage,
+  RequestContext,
+  TransportHandler,
+} from "../../cluster/net/transport.ts";
+import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
+import { IntervalEnded } from "../pg/backend/interval.ts";
+import type { PgHost } from "../pg/backend/pg-host.ts";
+import { checkBlocklist } from "../pg/client-operations.ts";
+import { respondWithoutPg } from "../pg/peer-queries.ts";
+import type { Pg } from "../pg/pg.ts";
+import type { Primary } from "../pg/primary.ts";
+import type { Reservations } from "../scheduler/reservations.ts";
+import { positionsOfPg } from "../store/position.ts";
+import type { LeaseTable } from "./leases.ts";
+import type { ClientOperation, OsdActivity } from "./osd-activity.ts";
+import type { MapTracker, PeerClient } from "./peer-client.ts";
+import type { PgRegistry } from "./pg-registry.ts";
+import { describePg } from "./pg-status.ts";
+
+type OsdResponse = OutboundMessage<OsdMessage>;
+/** A message from another OSD about one PG. */
+type PgMessage = Extract<OsdMessage, { readonly since: Epoch }>;
+
+export interface DispatcherOptions {
+  readonly host: PgHost;
+  readonly maps: MapTracker;
+  readonly peers: PeerClient;
+  readonly pgs: PgRegistry;
+  readonly leases: LeaseTable;
+  readonly activity: OsdActivity;
+  /** Remote reservations: those that this OSD grants to other primaries. */
+  readonly reservations: Readonly<Record<"backfill" | "scrub", Reservations>>;
+}
+
+export class Dispatcher implements TransportHandler<OsdMessage> {
+  readonly #options: DispatcherOptions;
+
+  constructor(options: DispatcherOptions) {
+    this.#options = options;
+  }
+
+  receive({ from, message, payload }: InboundMessage<OsdMessage>): void | Promise<void> {
+    if (!("since" in message)) return;
+    const { maps } = this.#options;
+    const waiting = maps.waitForEpoch(message.sender.epoch);
+    if (waiting === undefined) this.#deliver(from, message, payload);
+    else return waiting.then(() => this.#deliver(from, message, payload));
+  }
+
+  async handleRequest(
+    { from, message, payload }: InboundMessage<OsdMessage>,
+    context: RequestContext,
+  ): Promise<OsdResponse> {
+    const { maps } = this.#options;
+    switch (message.type) {
+      case "operate":
+        return await this.#operateTracked({ from, message, payload }, context);
+      case "listObjects":
+        return await this.#list(message, context);
+      case "describePg":
+        return { message: await this.#describe(message, context) };
+      case "pgCommand":
+        return await this.#runCommand(message, context);
+      case "lease": {
+        await maps.waitForEpoch(message.sender.epoch, context);
+        const osd = this.#options.peers.identify(from, message.sender);
+        return { message: osd === undefined ? this.#staleResponse() : this.#grantLease(osd) };
+      }
+      default:
+        if ("since" in message)
+          return await this.#handlePeerRequest({ from, message, payload }, context);
+        throw new ClusterError(
+          "REMOTE_FAILED",
+          `unexpected ${message.type} request on the data port`,
+        );
+    }
+  }
+
+  #deliver(
+    from: InboundMessage<OsdMessage>["from"],
+    message: PgMessage,
+    payload: Uint8Array,
+  ): void {
+    const { peers, pgs } = this.#options;
+    const osd = peers.identify(from, message.sender);
+    const pg = pgs.get(message.pg);
+    if (osd === undefined || pg === undefined) return;
+    if (!pg.isCurrent(message.since)) return;
+    pg.receive(osd, message, payload);
+  }
+
+  #grantLease(osd: OsdId): OsdMessage {
+    const { host, leases, maps, pgs } = this.#options;
+    leases.grant(osd, host.clock.nowMs());
+    return { type: "leased", epoch: maps.map.epoch, saved: pgs.savedEpoch };
+  }
+
+  async #handlePeerRequest(
+    { from, message, payload }: InboundMessage<OsdMessage> & { readonly message: PgMessage },
+    context: RequestContext,
+  ): Promise<OsdResponse> {
+    const { maps, peers, pgs, reservations } = this.#options;
+    await maps.waitForEpoch(message.sender.epoch, context);
+    const osd = peers.identify(from, message.sender);
+    if (osd === undefined) return { message: this.#staleResponse() };
+    const pg = await this.#resolvePg(osd, message);
+    if (pg === undefined) return { message: respondWithoutPg(message) ?? this.#staleResponse() };
+    if (!pg.isCurrent(message.since)) return { message: this.#staleResponse() };
+    const holder = `${osd} ${pg.local.name}`;
+    if (message.type === "reserve") {
+      const isNeeded = (): boolean => pg.isCurrent(message.since);
+      const isGranted = await reservations[message.kind].acquire(
+        holder,
+        isNeeded,
+        message.isUrgent,
+      );
+      return { message: { type: "reserved", isGranted } };
+    }
+    if (message.type === "release") {
+      reservations[message.kind].release(holder);
+      return { message: { type: "done" } };
+    }
+    const response = await pg.handleRequest(osd, message, payload);
+    // Discard the response if the interval ended while the request was handled.
+    return pg.isCurrent(message.since) && pgs.get(message.pg) === pg
+      ? response
+      : { message: this.#staleResponse() };
+  }
+
+  /**
+   * Returns the PG once its interval has started. A notify or activate message can create an
+   * unknown PG.
+   */
+  async #resolvePg(osd: OsdId, message: PgMessage): Promise<Pg | undefined> {
+    const { pgs, host } = this.#options;
+    const known = pgs.get(message.pg);
+    if (known !== undefined) await pgs.untilStarted(known);
+    if (known?.knowsInterval) return known;
+    if (message.type !== "notify" && message.type !== "activate") return undefined;
+    const { sender, since, info } = message;
+    const primary = pgs.primaryOf(message.pg);
+    const isValidSource = message.type === "notify" ? primary === host.self : primary === osd;
+    if (!isValidSource) return undefined;
+    return pgs.createFromPeer(message.pg, { since, known: { epoch: sender.epoch, info } });
+  }
+
+  /** Executes a client operation, recording it in the statistics and the slow-operation list. */
+  async #operateTracked(
+    received: InboundMessage<OsdMessage> & { readonly message: Operate },
+    context: RequestContext,
+  ): Promise<OsdResponse> {
+    const { host, activity } = this.#options;
+    const { from, message } = received;
+    const kind = host.planner.isMutation(message.steps) ? "write" : "read";
+    const operation = activity.begin(
+      kind,
+      () => `${kind} of ${message.object} in ${formatPgId(message.pg)} for ${from}`,
+    );
+    let bytes = 0;
+    try {
+      const response = await this.#operate(received, operation, context);
+      bytes =
+        kind === "write"
+          ? payloadBytes(received.payload) + methodInputBytes(message)
+          : payloadBytes(response.payload) + methodOutputBytes(response.message);
+      return response;
+    } finally {
+      operation.end(bytes);
+    }
+  }
+
+  async #operate(
+    { from, message, payload }: InboundMessage<OsdMessage> & { readonly message: Operate },
+    operation: ClientOperation,
+    context: RequestContext,
+  ): Promise<OsdResponse> {
+    const { maps } = this.#options;
+    const { pg, object } = message;
+    const waiting = maps.waitForEpoch(message.epoch, context);
+    if (waiting !== undefined) await waiting;
+    const pool = maps.map.pools.get(pg.pool);
+    if (pool === undefined) return this.#retarget();
+    const hash = objectHashOf(pool, object);
+    if (pgOfHash(pool, hash) !== pg.seed) {
+      // The PG may have been correct in the client's older map.
+      if (message.epoch < maps.map.epoch) return this.#retarget();
+      const detail = `object ${JSON.stringify(object)} does not belong to PG ${formatPgId(pg)}`;
+      return { message: { type: "failed", code: "INVALID", step: 0, detail } };
+    }
+    const blocked = checkBlocklist(maps.map, from);
+    if (blocked !== undefined) return { message: { type: "failed", ...blocked } };
+    operation.step("waiting for PG");
+    return await this.#withActivePrimary(message, context, async (primary) => {
+      operation.step("executing");
+      return await primary.operate({ client: from, operation: message, hash, payload });
+    });
+  }
+
+  async #list(
+    { pg: id, epoch, cursor, limit }: OsdMessageOf<"listObjects">,
+    context: RequestContext,
+  ): Promise<OsdResponse> {
+    await this.#options.maps.waitForEpoch(epoch, context);
+    return await this.#withActivePrimary({ pg: id, epoch }, context, async (primary) => {
+      const { from, until } = positionsOfPg(id, primary.interval.mapping.pgNum);
+      const pageSize = Math.max(1, Math.min(limit, MAX_LIST_PAGE_SIZE));
+      const start = cursor !== undefined && Buffer.compare(cursor, from) > 0 ? cursor : from;
+      return { message: await primary.list({ from: start, until }, pageSize) };
+    });
+  }
+
+  async #describe(
+    { pg: id, epoch }: OsdMessageOf<"describePg">,
+    context: RequestContext,
+  ): Promise<OsdMessage> {
+    const { maps, pgs } = this.#options;
+    await maps.waitForEpoch(epoch, context);
+    const primary = await this.#findPrimary({ pg: id, epoch }, context);
+    const pg = pgs.get(id);
+    if (primary === undefined || pg === undefined) return this.#retarget().message;
+    const isCreating = pgEntry(maps.map.creating, id) !== undefined;
+    const description = describePg({ local: pg.local, primary, isCreating });
+    return { type: "describedPg", json: JSON.stringify(description) };
+  }
+
+  async #runCommand(
+    { pg: id, epoch, order }: OsdMessageOf<"pgCommand">,
+    context: RequestContext,
+  ): Promise<OsdResponse> {
+    await this.#options.maps.waitForEpoch(epoch, context);
+    return await this.#withActivePrimary({ pg: id, epoch }, context, async (primary) => ({
+      message: { type: "pgCommandDone", text: await primary.runCommand(order) },
+    }));
+  }
+
+  /**
+   * Runs `handle` once the PG is active. Tells the client to recompute its target and resend if
+   * this OSD is not the primary or the interval has changed.
+   */
+  async #withActivePrimary(
+    target: Pick<Operate, "pg" | "epoch">,
+    context: RequestContext,
+    handle: (primary: Primary) => Promise<OsdResponse>,
+  ): Promise<OsdResponse> {
+    try {
+      const primary = await this.#findActivePrimary(target, context);
+      return primary === undefined ? this.#retarget() : await handle(primary);
+    } catch (error) {
+      if (!(error instanceof IntervalEnded)) throw error;
+      this.#options.host.log.debug("interval ended; asking the client to retarget", {
+        pg: formatPgId(target.pg),
+      });
+      return this.#retarget();
+    }
+  }
+
+  /**
+   * Returns undefined unless this OSD is the primary in the interval that the client targeted.
+   * Waits if that interval has not started yet, because a rejected operation could be overtaken by
+   * the client's next operation.
+   */
+  async #findPrimary(
+    { pg: id, epoch }: Pick<Operate, "pg" | "epoch">,
+    context: RequestContext,
+  ): Promise<Primary | undefined> {
+    const { host, pgs } = this.#options;
+    for (;;) {
+      const pg = pgs.get(id);
+      if (pg !== undefined && epoch < pg.local.sameIntervalSince) return undefined;
+      if (pg?.primary !== undefined) return pg.primary;
+      if (pgs.primaryOf(id) !== host.self || context.signal.aborted) return undefined;
+      await pgs.nextChange(context.signal);
+    }
+  }
+
+  /**
+   * Like `#findPrimary`, but waits until the PG is active. Returns undefined if the request is
+   * aborted: a PG can be down for days, and abandoned requests would use up the connection's
+   * request limit.
+   */
+  async #findActivePrimary(
+    target: Pick<Operate, "pg" | "epoch">,
+    context: RequestContext,
+  ): Promise<Primary | undefined> {
+    const primary = await this.#findPrimary(target, context);
+    if (primary === undefined || primary.phase === "active") return primary;
+    await primary.untilActive(context.signal);
+    return context.signal.aborted ? undefined : primary;
+  }
+
+  #retarget(): OsdResponse & { readonly message: OsdMessageOf<"retarget"> } {
+    return { message: { type: "retarget", epoch: this.#options.maps.map.epoch } };
+  }
+
+  #staleResponse(): OsdMessage {
+    return { type: "staleInterval", epoch: this.#options.maps.map.epoch };
+  }
+}
+
+function payloadBytes(payload: OsdResponse["payload"] = []): number {
+  const parts = payload instanceof Uint8Array ? [payload] : payload;
+  return parts.reduce((size, part) => size + part.byteLength, 0);
+}
+
+/** Small S3 objects are carried in the input of bucket index methods, not in the payload. */
+function methodInputBytes({ steps }: Operate): number {
+  return steps.reduce((size, step) => size + (step.type === "call" ? step.input.byteLength : 0), 0);
+}
+
+function methodOutputBytes(response: OsdMessage): number {
+  if (response.type !== "operated") return 0;
+  return response.results.reduce(
+    (size, result) => size + (result.type === "output" ? result.output.byteLength : 0),
+    0,
+  );
+}

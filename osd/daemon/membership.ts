@@ -1,0 +1,355 @@
+/**
+ * An OSD's cluster membership, independent of the data that it stores.
+ *
+ * Registers with the coordinator, subscribes to the map, sends boot requests, exchanges heartbeats
+ * and reports failed peers. The OSD may serve only while the map shows this incarnation up
+ * (invariant C5).
+ */
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { type Epoch, epoch, type OsdId, peerName } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { MapSubscription } from "../../cluster/coordination/map-subscription.ts";
+import { PATHS } from "../../cluster/coordination/paths.ts";
+import { probe } from "../../cluster/coordination/probe.ts";
+import { registerDaemon } from "../../cluster/coordination/registration.ts";
+import { MemoryStore } from "../../cluster/kv/memory-store.ts";
+import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
+import { osdIdOfPeer } from "../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { ControllerMessage } from "../../cluster/message/controller.ts";
+import type { FailedCheck } from "../../cluster/message/osd-report.ts";
+import type { StreamNetwork } from "../../cluster/net/stream.ts";
+import type {
+  Connectivity,
+  InboundMessage,
+  Transport,
+  TransportHandler,
+} from "../../cluster/net/transport.ts";
+import { LONG_TICK_SLACK_MS } from "../../cluster/runtime/core.ts";
+import { Loop } from "../../cluster/runtime/loop.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import {
+  createHeartbeats,
+  type HeartbeatEffect,
+  type HeartbeatEvent,
+  type HeartbeatState,
+  REPORT_REPEAT_MS,
+  stepHeartbeats,
+  unreachableDurationMs,
+} from "../heartbeat/heartbeats.ts";
+import { checkPeers, findUnreachablePort, peersToCheck } from "./boot-check.ts";
+
+const QUEUE_CAPACITY = 4_096;
+/** Minimum delay between boot attempts. */
+const BOOT_PAUSE_MS = 500;
+/** Delay between boot attempts per checked peer, because each attempt repeats the checks. */
+const BOOT_PAUSE_PER_PEER_MS = 100;
+const REPORT_TIMEOUT_MS = 5_000;
+
+export interface OsdMembershipOptions {
+  readonly osd: OsdId;
+  /** UUID of the OSD's store. */
+  readonly uuid: string;
+  /** Random number that identifies this incarnation. */
+  readonly nonce: number;
+  readonly host: string;
+  /** Empty if the OSD has no device class. */
+  readonly deviceClass: string;
+  readonly bytes: number;
+  readonly version: string;
+  readonly address: string;
+  readonly heartbeatAddress: string;
+  readonly graceMs: number;
+  readonly client: ZooKeeperClient;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly network: StreamNetwork;
+  readonly attach: (handler: TransportHandler<ControllerMessage>) => Transport<ControllerMessage>;
+  /** Connectivity checks on the data transport, which must have a route to every up OSD. */
+  readonly connectivity: Connectivity;
+  /** Returns the OSDs that share a PG with this one in the map last passed to `onMap`. */
+  readonly pgPeers: () => ReadonlySet<OsdId>;
+  /** The map that the OSD persisted before it stopped. */
+  readonly storedMap?: OsdMap | undefined;
+  /**
+   * Called for each epoch in order. `record` is the incremental, or undefined if the preceding
+   * epochs have been trimmed.
+   */
+  readonly onMap: (map: OsdMap, record: EpochRecord | undefined) => void;
+  /** Reports a fatal error and terminates the process. */
+  readonly fail: (error: unknown) => void;
+}
+
+export class OsdMembership {
+  readonly controller: ControllerClient;
+  readonly #options: OsdMembershipOptions;
+  readonly #transport: Transport<ControllerMessage>;
+  readonly #subscription: MapSubscription;
+  readonly #registration: Registration;
+  readonly #heartbeats: Loop<HeartbeatState, HeartbeatEvent, HeartbeatEffect>;
+  readonly #pinging = new Set<OsdId>();
+  readonly #heartbeatState: HeartbeatState;
+  /** The heartbeat peers when this OSD was last up. They are checked first before a boot. */
+  #formerPeers: readonly OsdId[] = [];
+  #isBooting = false;
+  #isClosed = false;
+  #bootTimer: Timer | undefined;
+  #notUpReason: string | undefined;
+
+  constructor(options: OsdMembershipOptions) {
+    const { osd, uuid, nonce, host, version, client, clock, log, fail } = options;
+    this.#options = options;
+    this.#heartbeatState = createHeartbeats(osd, options.graceMs);
+    this.#transport = options.attach({
+      receive: () => {},
+      handleRequest: async (received) => ({ message: await this.#respond(received) }),
+    });
+    this.controller = new ControllerClient({
+      client,
+      transport: this.#transport,
+      path: PATHS.controller,
+      clock,
+    });
+    this.#heartbeats = new Loop<HeartbeatState, HeartbeatEvent, HeartbeatEffect>({
+      state: this.#heartbeatState,
+      step: stepHeartbeats,
+      perform: (effect) => this.#perform(effect),
+      store: new MemoryStore(),
+      clock,
+      fail,
+      queueCapacity: QUEUE_CAPACITY,
+      tickSlackMs: LONG_TICK_SLACK_MS,
+    });
+    this.#heartbeats.start();
+    this.#registration = registerDaemon({
+      client,
+      kind: "osd",
+      name: `${osd}`,
+      daemon: { address: options.address, nonce, host, version, uuid },
+      onBlocked: (by) =>
+        log.warn(
+          `osd.${osd} is registered with a different store UUID; waiting for that registration to end`,
+          {
+            uuid: by?.uuid ?? "",
+          },
+        ),
+      onFailure: (error) => this.#fail(error),
+    });
+    this.#subscription = new MapSubscription({
+      client,
+      log,
+      ...(options.storedMap !== undefined && { known: options.storedMap }),
+      onMap: (map, record) => this.#mapChanged(map, record),
+      onFailure: (error) => this.#fail(error),
+    });
+    // If the stored map is still the newest, no map change will trigger the boot.
+    this.#bootTimer = clock.after(BOOT_PAUSE_MS, () => this.#maybeBoot());
+  }
+
+  get map(): OsdMap | undefined {
+    return this.#subscription.map;
+  }
+
+  /** Whether the newest map shows this incarnation up. */
+  get isUp(): boolean {
+    const info = this.map?.osds.get(this.#options.osd);
+    return info?.up === true && info.nonce === this.#options.nonce;
+  }
+
+  setGrace(graceMs: number): void {
+    this.#submit({ type: "graceChanged", graceMs });
+  }
+
+  /**
+   * Asks the controller to mark the OSD down, which avoids the failure detection delay, then stops.
+   */
+  async close(): Promise<void> {
+    if (this.#isClosed) return;
+    const { osd, nonce } = this.#options;
+    if (this.isUp) {
+      const stopping = { type: "stopping", osd, nonce } as const;
+      await this.controller.request(stopping, { timeoutMs: REPORT_TIMEOUT_MS }).catch(() => {});
+    }
+    this.#isClosed = true;
+    this.#bootTimer?.cancel();
+    this.#heartbeats.stop();
+    await Promise.all([this.#registration.stop(), this.#subscription.stop()]);
+  }
+
+  async #respond({ from, message }: InboundMessage<ControllerMessage>): Promise<ControllerMessage> {
+    const { nonce, clock, connectivity } = this.#options;
+    switch (message.type) {
+      case "probe": {
+        const peer = osdIdOfPeer(from);
+        const unreachableMs =
+          peer === undefined
+            ? undefined
+            : unreachableDurationMs(this.#heartbeatState, peer, clock.nowMs());
+        return { type: "probed", nonce, records: this.#recordsSince(message.epoch), unreachableMs };
+      }
+      case "connectBack": {
+        const failedPort = await findUnreachablePort(connectivity, from, message);
+        return { type: "connectedBack", failedPort };
+      }
+      default:
+        throw new ClusterError("REMOTE_FAILED", `unexpected ${message.type} on the heartbeat port`);
+    }
+  }
+
+  /** Returns the incremental maps that a peer at epoch `since` is missing. */
+  #recordsSince(since: Epoch): Uint8Array[] {
+    const { map } = this;
+    return map === undefined || map.epoch <= since ? [] : this.#subscription.recordsSince(since);
+  }
+
+  #mapChanged(map: OsdMap, record: EpochRecord | undefined): void {
+    if (this.#isClosed) return;
+    if (map.osds.get(this.#options.osd)?.downAt === map.epoch) {
+      this.#formerPeers = [...this.#heartbeatState.peers.keys()];
+    }
+    if (this.isUp) this.#notUpReason = undefined;
+    this.#options.onMap(map, record);
+    this.#submit({ type: "mapChanged", map, pgPeers: this.#options.pgPeers() });
+    this.#maybeBoot();
+  }
+
+  #maybeBoot(): void {
+    if (this.#isClosed || this.isUp || this.#isBooting || this.map === undefined) return;
+    this.#isBooting = true;
+    this.#boot().catch((error: unknown) => this.#fail(error));
+  }
+
+  async #boot(): Promise<void> {
+    // After a restart, missed epochs are applied in one batch. Only the last has current addresses.
+    await Promise.resolve();
+    const map = assertDefined(this.map, "the map that triggered the boot");
+    const { osd, log, clock } = this.#options;
+    const peers = peersToCheck(map, osd, this.#formerPeers);
+    const failedChecks = await checkPeers({ ...this.#options, transport: this.#transport }, peers);
+    if (this.#isClosed) return;
+    const reason = await this.#requestBoot(map, failedChecks);
+    this.#isBooting = false;
+    if (this.#isClosed || this.isUp) return;
+    // Log each reason only once, because it may persist for hours.
+    if (reason !== undefined && reason !== this.#notUpReason)
+      log.info(`osd.${osd} is not up yet: ${reason}`);
+    this.#notUpReason = reason;
+    this.#bootTimer?.cancel();
+    const pauseMs = Math.max(BOOT_PAUSE_MS, peers.size * BOOT_PAUSE_PER_PEER_MS);
+    this.#bootTimer = clock.after(pauseMs, () => this.#maybeBoot());
+  }
+
+  /**
+   * Sends a boot request. Returns the reason to retry, if there is one, and throws on permanent
+   * errors.
+   */
+  async #requestBoot(
+    map: OsdMap,
+    failedChecks: readonly FailedCheck[],
+  ): Promise<string | undefined> {
+    const options = this.#options;
+    const { osd, nonce } = options;
+    const info = map.osds.get(osd);
+    try {
+      const response = await this.controller.request({
+        type: "boot",
+        osd,
+        uuid: options.uuid,
+        nonce,
+        address: options.address,
+        heartbeatAddress: options.heartbeatAddress,
+        host: options.host,
+        deviceClass: options.deviceClass,
+        bytes: options.bytes,
+        version: options.version,
+        epoch: map.epoch,
+        cleanFrom: epoch(0),
+        cleanTo: epoch(0),
+        wasWronglyDown: info?.nonce === nonce && !info.up,
+        failedChecks,
+      });
+      if (response.type !== "refused") return undefined;
+      if (response.code === "LATER") return response.message;
+      throw new ClusterError("CONFIG_INVALID", response.message);
+    } catch (error) {
+      if (isClusterError(error, "TIMEOUT")) return error.message;
+      throw error;
+    }
+  }
+
+  #perform(effect: HeartbeatEffect): void {
+    const reporter = this.#options.osd;
+    switch (effect.type) {
+      case "ping":
+        void this.#ping(effect.peer, effect.sentMs);
+        return;
+      case "reportFailure": {
+        const { osd, upFrom, kind, silentMs } = effect;
+        this.#report({ type: "failure", reporter, osd, upFrom, kind, silentMs }, REPORT_REPEAT_MS);
+        return;
+      }
+      case "reportAlive":
+        this.#report(
+          { type: "alive", reporter, osd: effect.osd, upFrom: effect.upFrom },
+          REPORT_TIMEOUT_MS,
+        );
+        return;
+    }
+  }
+
+  /**
+   * Keeps at most one ping in flight per peer, because the ping timeout exceeds the ping period.
+   */
+  async #ping(peer: OsdId, sentMs: number): Promise<void> {
+    const info = this.map?.osds.get(peer);
+    if (this.map === undefined || info === undefined || this.#pinging.has(peer)) return;
+    const { heartbeatAddress: address, nonce, upFrom } = info;
+    if (address === "") return;
+    this.#pinging.add(peer);
+    const { network, clock, connectivity } = this.#options;
+    const transport = this.#transport;
+    const name = peerName(`osd.${peer}`);
+    let unreachableMs: number | undefined;
+    const outcome = await probe({
+      peer: name,
+      address,
+      nonce,
+      epoch: this.map.epoch,
+      onResponse: (response) => {
+        unreachableMs = response.unreachableMs;
+        this.#subscription.offer(response.records);
+      },
+      network,
+      clock,
+      transport,
+    });
+    this.#pinging.delete(peer);
+    if (outcome === "ok") {
+      const lastDataReceivedMs = connectivity.keepConnected(name);
+      this.#submit({ type: "pong", peer, upFrom, sentMs, lastDataReceivedMs, unreachableMs });
+    }
+    if (outcome === "refused") this.#submit({ type: "refused", peer, upFrom });
+  }
+
+  /** Best effort: a failure report is repeated for as long as the failure lasts. */
+  #report(message: ControllerMessage, timeoutMs: number): void {
+    if (!this.isUp) return;
+    this.controller.request(message, { timeoutMs }).catch((error: unknown) => {
+      if (!isClusterError(error) && !isZooKeeperError(error)) this.#fail(error);
+    });
+  }
+
+  #submit(event: HeartbeatEvent): void {
+    // If the queue is full the event is dropped; the next ping or map replaces it.
+    if (!this.#isClosed) this.#heartbeats.submit(event);
+  }
+
+  #fail(error: unknown): void {
+    if (!this.#isClosed) this.#options.fail(error);
+  }
+}

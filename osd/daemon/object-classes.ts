@@ -1,0 +1,6 @@
+import { bucketIndexMethods } from "../class/bucket-index/bucket-index.ts";
+import { lockMethods } from "../class/lock.ts";
+import type { ClassRegistry } from "../class/object-class.ts";
+
+/** The object classes that every OSD process serves. */
+export const OBJECT_CLASSES: ClassRegistry = new Map([...lockMethods, ...bucketIndexMethods]);

@@ -1,0 +1,219 @@
+/**
+ * The PGs of an OSD, which advance through map epochs together.
+ *
+ * A new epoch ends intervals immediately, but new intervals start only after the epoch and the PGs'
+ * changes are durable. A restarted OSD therefore resumes from an epoch that all its PGs have
+ * processed (invariant C7).
+ */
+import { assert } from "../../cluster/base/assert.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
+import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
+import { isSamePgMapping, mayMovePgs, pgMappingOf } from "../../cluster/map/pg-interval.ts";
+import { pgEntries } from "../../cluster/map/pg-table.ts";
+import type { PgHost } from "../pg/backend/pg-host.ts";
+import { Pg } from "../pg/pg.ts";
+import { LocalPg } from "../pg/state/local-pg.ts";
+import { NOTHING_BACKFILLED, type PgInfo } from "../pg/state/pg-info.ts";
+import { GRANT_MS } from "./leases.ts";
+import type { MapStore } from "./map-store.ts";
+
+export interface PgRegistryOptions {
+  readonly host: PgHost;
+  readonly clock: Clock;
+  readonly mapStore: MapStore;
+  /** The PGs loaded from the store. All of them have processed `map`. */
+  readonly localPgs: readonly LocalPg[];
+  readonly map: OsdMap;
+  /** Whether a map shows this incarnation up. PGs are inactive otherwise (invariant C5). */
+  readonly isUpIn: (map: OsdMap) => boolean;
+}
+
+/** A PG's history as reported by a peer whose map was at `epoch`. */
+export interface PeerHistory {
+  readonly epoch: Epoch;
+  readonly info: Pick<PgInfo, "history" | "pastIntervals">;
+}
+
+/**
+ * Number of maps kept for validating a peer's PG history. A history from an older epoch is ignored.
+ */
+const RECENT_MAPS = 64;
+
+export class PgRegistry {
+  readonly #options: PgRegistryOptions;
+  readonly #pgs = new Map<string, Pg>();
+  /** PGs whose next interval starts once the given epoch is durable. */
+  readonly #pendingStarts = new Map<Pg, Epoch>();
+  #map: OsdMap;
+  #saving: Promise<void> = Promise.resolve();
+  readonly #changed = new Waiters();
+  #savedEpoch: Epoch;
+  /** Oldest first. */
+  readonly #recent: OsdMap[] = [];
+
+  constructor(options: PgRegistryOptions) {
+    const { host, clock, map, localPgs } = options;
+    this.#options = options;
+    this.#map = map;
+    this.#savedEpoch = map.epoch;
+    // Leases granted before the restart are unknown, so assume that one was granted just now
+    // (invariant O2).
+    const leaseEndMs = clock.nowMs() + GRANT_MS;
+    for (const local of localPgs) {
+      const known = { mapping: pgMappingOf(map, local.pg), leaseEndMs };
+      this.#pgs.set(local.name, new Pg(host, local, known));
+    }
+  }
+
+  /** The newest durable epoch, from which a restart would resume. */
+  get savedEpoch(): Epoch {
+    return this.#savedEpoch;
+  }
+
+  get(pg: PgId): Pg | undefined {
+    return this.#pgs.get(formatPgId(pg));
+  }
+
+  [Symbol.iterator](): IterableIterator<Pg> {
+    return this.#pgs.values();
+  }
+
+  primaryOf(pg: PgId): OsdId | undefined {
+    return pgMappingOf(this.#map, pg)?.acting.primary;
+  }
+
+  /**
+   * Resolves after the next map is durable and its intervals have started, or when `signal` is
+   * aborted.
+   */
+  nextChange(signal?: AbortSignal): Promise<void> {
+    return this.#changed.wait(signal);
+  }
+
+  advanceMap(map: OsdMap, record: EpochRecord | undefined): void {
+    const { host, mapStore, isUpIn } = this.#options;
+    const before = this.#map;
+    const wasUp = isUpIn(before);
+    this.#map = map;
+    this.#recent.push(map);
+    if (this.#recent.length > RECENT_MAPS) this.#recent.shift();
+    const saved: Promise<void>[] = [];
+    const hasGap = record === undefined && before.epoch > 0;
+    if (hasGap) saved.push(...this.#resetAfterMapGap());
+    else if (mayMovePgs(before, map)) {
+      for (const pg of this.#pgs.values()) {
+        const ended = pg.advanceMap(before, map);
+        if (ended === undefined) continue;
+        saved.push(ended);
+        this.#pendingStarts.set(pg, map.epoch);
+      }
+    }
+    saved.push(...this.#create(map));
+    const isUp = isUpIn(map);
+    if (!isUp) for (const pg of this.#pgs.values()) pg.endInterval();
+    else if (!wasUp) for (const pg of this.#pgs.values()) this.#pendingStarts.set(pg, map.epoch);
+    const rows = mapStore.writesFor(map, before.epoch === 0 ? undefined : record);
+    this.#saving = this.#saving
+      .then(() => Promise.all(saved))
+      .then(() => host.store.commit({ sequencer: "map", rows }))
+      .then(
+        () => this.#startIntervals(map.epoch),
+        (error: unknown) => host.fail(error),
+      );
+  }
+
+  /**
+   * Creates a PG, or revives one after a map gap, from a peer's history (invariant C7). Returns
+   * undefined if the interval may have ended since the peer's epoch; the peer will retry.
+   */
+  createFromPeer(
+    pg: PgId,
+    { since, known }: { readonly since: Epoch; readonly known: PeerHistory },
+  ): Pg | undefined {
+    if (!this.#isUnchangedSince(pg, known.epoch)) return undefined;
+    const { history, pastIntervals } = known.info;
+    const existing = this.get(pg);
+    const local = existing?.local ?? new LocalPg(pg);
+    local.updateInfo({
+      sameIntervalSince: since,
+      history,
+      pastIntervals,
+      lastBackfill: NOTHING_BACKFILLED,
+    });
+    const created = existing ?? this.#register(local);
+    created.startInterval();
+    return created;
+  }
+
+  /** Waits for the PG's pending interval to start. Returns undefined if none is pending. */
+  untilStarted(pg: Pg): Promise<void> | undefined {
+    return this.#pendingStarts.has(pg) ? this.#saving : undefined;
+  }
+
+  unregister(pg: PgId): void {
+    this.#pgs.delete(formatPgId(pg));
+  }
+
+  /** Resolves when the effects of all maps so far are durable. */
+  saved(): Promise<void> {
+    return this.#saving;
+  }
+
+  #register(local: LocalPg): Pg {
+    assert(!this.#pgs.has(local.name), "a PG must be registered only once");
+    const known = { mapping: pgMappingOf(this.#map, local.pg), leaseEndMs: 0 };
+    const pg = new Pg(this.#options.host, local, known);
+    this.#pgs.set(local.name, pg);
+    return pg;
+  }
+
+  /** Creates the PGs that the map lists as creating and for which this OSD is the primary. */
+  *#create(map: OsdMap): Generator<Promise<void>> {
+    const { host, isUpIn } = this.#options;
+    if (!isUpIn(map)) return;
+    for (const [pg] of pgEntries(map.creating)) {
+      if (this.get(pg) !== undefined) continue;
+      if (pgMappingOf(map, pg)?.acting.primary !== host.self) continue;
+      const local = new LocalPg(pg);
+      local.updateInfo({ sameIntervalSince: map.epoch });
+      const created = this.#register(local);
+      this.#pendingStarts.set(created, map.epoch);
+      yield created.save();
+    }
+  }
+
+  /**
+   * Resets all PGs after a gap in the map history. Epochs are trimmed only when no PG needs them,
+   * so each PG must have become clean on other OSDs during the gap, and its local state is obsolete
+   * (invariant C7).
+   */
+  *#resetAfterMapGap(): Generator<Promise<void>> {
+    for (const pg of this.#pgs.values()) {
+      yield pg.resetAfterMapGap(this.#map);
+      this.#pendingStarts.set(pg, this.#map.epoch);
+    }
+  }
+
+  /** Whether the PG's mapping is known to be unchanged since the given epoch. */
+  #isUnchangedSince(pg: PgId, since: Epoch): boolean {
+    const maps = this.#recent.filter((map) => map.epoch >= since);
+    if (maps[0]?.epoch !== since) return false;
+    const mapping = pgMappingOf(this.#map, pg);
+    return maps.every((map) => isSamePgMapping(pgMappingOf(map, pg), mapping));
+  }
+
+  #startIntervals(saved: Epoch): void {
+    this.#savedEpoch = saved;
+    if (!this.#options.isUpIn(this.#map)) return;
+    for (const [pg, epoch] of this.#pendingStarts) {
+      if (epoch > saved) continue;
+      this.#pendingStarts.delete(pg);
+      if (this.#pgs.get(pg.local.name) === pg) pg.startInterval();
+    }
+    this.#changed.wakeAll();
+  }
+}

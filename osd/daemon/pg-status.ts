@@ -1,0 +1,190 @@
+/**
+ * PG status as seen by the primary: statistics for the controller, and the output of
+ * `kelp pg query`.
+ */
+
+import { utf8Size } from "../../cluster/base/bytes.ts";
+import type { Epoch } from "../../cluster/base/ids.ts";
+import { isSameList, membersOf } from "../../cluster/map/pg-interval.ts";
+import { formatPgState, type PgStateName, pgState } from "../../cluster/map/pg-state.ts";
+import { formatVersion } from "../../cluster/message/object-version.ts";
+import type { PgStat } from "../../cluster/message/osd-report.ts";
+import type { ScrubbedObject } from "../message/peer-messages.ts";
+import type { PgPeer } from "../pg/backend/pg-peer.ts";
+import type { Primary } from "../pg/primary.ts";
+import type { LocalPg } from "../pg/state/local-pg.ts";
+import { positionsOfPg } from "../store/position.ts";
+
+export interface PrimaryPg {
+  readonly local: LocalPg;
+  readonly primary: Primary;
+  readonly isCreating: boolean;
+}
+
+export function buildPgStat(pg: PrimaryPg): Omit<PgStat, "sequence"> {
+  const { local, primary } = pg;
+  const { up, acting } = primary.interval.mapping;
+  const { counts, history } = local.info;
+  const redundancy = countDegradedAndMisplaced(pg);
+  return {
+    pg: local.pg,
+    state: pgState(...listStates(pg, redundancy)),
+    up: membersOf(up),
+    acting: membersOf(acting),
+    lastClean: lastClean(pg, history.lastIntervalClean),
+    objects: Math.max(0, counts.objects),
+    bytes: Math.max(0, counts.bytes),
+    ...redundancy,
+    unfound: primary.unfoundCount,
+    scrubErrors: primary.scrubScheduler?.errorCount ?? 0,
+  };
+}
+
+/** A PG that is still being created needs no maps from before its current interval. */
+function lastClean({ isCreating, primary }: PrimaryPg, clean: Epoch): Epoch {
+  return isCreating ? primary.interval.since : clean;
+}
+
+function listStates(
+  { primary, isCreating }: PrimaryPg,
+  { degraded, misplaced }: RedundancyCounts,
+): PgStateName[] {
+  const { acting, up, size } = primary.interval.mapping;
+  const { phase, blocker, recoveryState } = primary;
+  const states: PgStateName[] = [phase];
+  if (isCreating) states.push("creating");
+  if (blocker !== undefined) states.push(blocker.type);
+  if (phase === "peering" || phase === "activating") return states;
+  if (primary.isClean) states.push("clean");
+  if (membersOf(acting).length < size) states.push("undersized");
+  if (degraded > 0) states.push("degraded");
+  if (misplaced > 0) states.push("misplaced");
+  if (!isSameList(membersOf(acting), membersOf(up))) states.push("remapped");
+  if (recoveryState === "recovery") states.push("recovering");
+  if (recoveryState === "backfill") states.push("backfilling");
+  if (recoveryState === "backfill_wait") states.push("backfill_wait");
+  if (primary.isRecoveryTooFull) states.push("recovery_toofull");
+  if (primary.isBackfillTooFull) states.push("backfill_toofull");
+  if (primary.unfoundCount > 0) {
+    states.push(backfillTargets(primary).length > 0 ? "backfill_unfound" : "recovery_unfound");
+  }
+  const { scrubScheduler } = primary;
+  if ((scrubScheduler?.errorCount ?? 0) > 0) states.push("inconsistent");
+  if (scrubScheduler?.running !== undefined) states.push("scrubbing");
+  if (scrubScheduler?.running?.isDeep) states.push("deep");
+  if (scrubScheduler?.running?.trustPrimary) states.push("repair");
+  return states;
+}
+
+/**
+ * Returns the backfill targets, including finished ones that have not joined the acting set yet.
+ */
+function backfillTargets({ interval, peers }: Primary): PgPeer[] {
+  const acting = membersOf(interval.mapping.acting);
+  return peers.filter(({ osd }) => !acting.includes(osd));
+}
+
+/** Degraded copies do not exist yet. Misplaced copies exist, but on the wrong OSD. */
+type RedundancyCounts = Pick<PgStat, "degraded" | "misplaced">;
+
+function countDegradedAndMisplaced({ local, primary }: PrimaryPg): RedundancyCounts {
+  const { acting, size } = primary.interval.mapping;
+  const objects = Math.max(0, local.info.counts.objects);
+  let degraded = local.missing.size;
+  for (const { missing } of primary.peers) degraded += missing.size;
+  const remaining = backfillTargets(primary)
+    .map((peer) => objects * fractionToBackfill(local, primary, peer))
+    .sort((left, right) => left - right);
+  const vacancies = Math.max(0, size - membersOf(acting).length);
+  // Backfill that fills a vacancy in the acting set counts as degraded, the rest as misplaced.
+  const fillingVacancies = remaining.slice(0, vacancies);
+  degraded += fillingVacancies.reduce(
+    (sum, count) => sum + count,
+    (vacancies - fillingVacancies.length) * objects,
+  );
+  const misplaced = remaining.slice(vacancies).reduce((sum, count) => sum + count, 0);
+  return { degraded: Math.ceil(degraded), misplaced: Math.ceil(misplaced) };
+}
+
+/**
+ * Estimates the fraction left to backfill from the position of `lastBackfill` in the PG's range.
+ */
+function fractionToBackfill(
+  { pg }: LocalPg,
+  { interval }: Primary,
+  { lastBackfill }: PgPeer,
+): number {
+  if (lastBackfill === undefined) return 0;
+  const { from, until } = positionsOfPg(pg, interval.mapping.pgNum);
+  const start = hashPrefix(from);
+  const end = until === undefined ? 2 ** 32 : hashPrefix(until);
+  const reached = lastBackfill.byteLength === 0 ? start : hashPrefix(lastBackfill);
+  return Math.min(1, Math.max(0, (end - reached) / (end - start)));
+}
+
+function hashPrefix(position: Uint8Array): number {
+  return Buffer.from(position).readUInt32BE();
+}
+
+/** Size limit of each of the two object lists, so that the description fits in one message. */
+const MAX_LIST_BYTES = 1 << 20;
+
+/** Builds the JSON output of `kelp pg query`. */
+export function describePg(pg: PrimaryPg): object {
+  const { local, primary } = pg;
+  const { info } = local;
+  const stat = buildPgStat(pg);
+  const { blocker, scrubScheduler } = primary;
+  return {
+    pg: local.name,
+    state: formatPgState(stat.state),
+    up: stat.up,
+    acting: stat.acting,
+    intervalSince: info.sameIntervalSince,
+    lastStarted: info.history.lastIntervalStarted,
+    lastClean: info.history.lastIntervalClean,
+    objects: stat.objects,
+    bytes: stat.bytes,
+    log: { from: formatVersion(info.logTail), to: formatVersion(info.lastUpdate) },
+    // The equivalent of Ceph's blocked_by.
+    waitsFor: blocker?.type === "down" ? [...blocker.blockedBy].map((osd) => `osd.${osd}`) : [],
+    missing: local.missing.size,
+    members: primary.peers.map(({ osd, isComplete, missing }) => ({
+      osd,
+      isFilled: isComplete, // Backfill has finished.
+      missing: missing.size,
+    })),
+    unfound: truncateList(primary.unfound),
+    pastIntervals: info.pastIntervals,
+    lastScrub: info.scrubbed,
+    inconsistent: truncateList(
+      (scrubScheduler?.last?.inconsistent ?? []).map(({ object, copies }) => ({
+        object,
+        copies: Array.from(copies, ([osd, found]) => ({ osd, ...describeCopy(found) })),
+      })),
+    ),
+  };
+}
+
+/** Returns the longest prefix that fits in MAX_LIST_BYTES. */
+function truncateList<T>(objects: readonly T[]): readonly T[] {
+  let bytes = 0;
+  const end = objects.findIndex((object) => {
+    bytes += utf8Size(JSON.stringify(object)) + 1;
+    return bytes > MAX_LIST_BYTES;
+  });
+  return end < 0 ? objects : objects.slice(0, end);
+}
+
+function describeCopy(found: ScrubbedObject | undefined): object {
+  if (found === undefined) return { state: "absent" };
+  if (found.isCorrupt) return { state: "damaged" };
+  const { version, size, digest, data } = found;
+  return {
+    state: "there", // The copy is present.
+    version: formatVersion(version),
+    size,
+    digest: digest.toString(16),
+    ...(data !== undefined && { data: data.toString(16) }),
+  };
+}

@@ -1,0 +1,310 @@
+/**
+ * An object's omap while an operation is planned: the stored entries ("rows"), minus the removed
+ * ranges, overlaid with the individual sets and removals. An `ObjectChange` is applied in the same
+ * order.
+ */
+import { compareBytes, EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
+import { OrderedMap } from "../../cluster/kv/ordered-map.ts";
+import {
+  MAX_OMAP_KEY_SIZE,
+  MAX_OMAP_VALUE_SIZE,
+  MAX_OPERATION_BYTES,
+  MAX_OPERATION_STEPS,
+  type OmapEntry,
+} from "../../cluster/message/osd-op.ts";
+import { MESSAGE_LIMITS } from "../../cluster/net/transport.ts";
+import type { TypeOf } from "../../cluster/wire/codec.ts";
+import type { ObjectStore, OpenObject } from "../store/object-store.ts";
+import {
+  MAX_CHANGED_OMAP_ENTRIES,
+  type ObjectChange,
+  type rowRange,
+} from "../types/object-change.ts";
+import { checkLimit, fail } from "./step-failure.ts";
+
+/** Omap keys in [from, until). An undefined `until` is unbounded. */
+export type OmapRange = TypeOf<typeof rowRange>;
+
+export function isEmptyRange({ from, until }: OmapRange): boolean {
+  return until !== undefined && compareBytes(from, until) >= 0;
+}
+
+/** Adds a range to a sorted list of disjoint ranges, merging those that overlap or touch. */
+export function addRange(ranges: readonly OmapRange[], added: OmapRange): readonly OmapRange[] {
+  const before = ranges.filter(({ until }) => compareEnds(until, added.from) < 0);
+  const after = ranges.filter(({ from }) => compareEnds(added.until, from) < 0);
+  const joined = [...ranges.slice(before.length, ranges.length - after.length), added];
+  const from = joined.map((range) => range.from).reduce((a, b) => (compareBytes(a, b) < 0 ? a : b));
+  const until = joined
+    .map((range) => range.until)
+    .reduce((a, b) => (compareEnds(a, b) > 0 ? a : b));
+  return [...before, { from, until }, ...after];
+}
+
+/** Returns the range that contains the key, or else the first range after it. */
+export function findRangeAtOrAfter(
+  ranges: readonly OmapRange[],
+  key: Uint8Array,
+): OmapRange | undefined {
+  return ranges.find(({ until }) => compareEnds(until, key) > 0);
+}
+
+export function isInRanges(ranges: readonly OmapRange[], key: Uint8Array): boolean {
+  const range = findRangeAtOrAfter(ranges, key);
+  return range !== undefined && compareBytes(range.from, key) <= 0;
+}
+
+export function compareEnds(left: Uint8Array | undefined, right: Uint8Array | undefined): number {
+  if (left === undefined || right === undefined) {
+    return Number(left === undefined) - Number(right === undefined);
+  }
+  return compareBytes(left, right);
+}
+
+/** Maximum omap lookups per operation, including misses. */
+const MAX_READ_ROWS = MAX_CHANGED_OMAP_ENTRIES;
+/** Maximum size of an omap change. It must fit in a replication message with its log entry. */
+const MAX_CHANGED_ROWS_SIZE = (MESSAGE_LIMITS.maxControlSize / 4) * 3;
+/** A range read stops at this size, but always returns at least one entry. */
+export const MAX_RANGE_SIZE = MESSAGE_LIMITS.maxControlSize / 4;
+/**
+ * Omap entries per store read. Store reads have no byte limit, so the page size starts low and
+ * grows if the entries are small.
+ */
+const PAGE_ROWS = 256;
+const MAX_PAGE_ROWS = 1_024;
+/** Encoding overhead of an omap entry in a message. */
+const ROW_OVERHEAD = 9;
+/** Upper bound on the overhead of a delete in the store's batch. */
+const DELETE_OVERHEAD = 64;
+/** Maximum key bytes in range removals: enough for 10,000 multipart parts of the longest key. */
+const MAX_REMOVED_KEY_BYTES = 24 << 20;
+
+type OmapChange = ObjectChange["rows"][number];
+const NO_ROW: Pick<OmapChange, "value"> = { value: undefined };
+
+export interface RangeQuery extends OmapRange {
+  readonly limit: number;
+}
+
+export interface OmapPage {
+  readonly rows: readonly OmapEntry[];
+  /** False if the range has more entries. */
+  readonly isComplete: boolean;
+}
+
+export type OmapReader = Pick<ObjectStore, "getRows" | "getRange">;
+
+export class OmapDraft {
+  readonly #object: OpenObject;
+  readonly #store: OmapReader;
+  /** The object is new or was removed, so stored entries are ignored. */
+  #isFresh: boolean;
+  #removed: readonly OmapRange[] = [];
+  #changed = new OrderedMap<OmapChange>();
+  #readCount = 0;
+  #readSize = 0;
+  #changedSize = 0;
+  #hasStoreFailed = false;
+
+  constructor(object: OpenObject, store: OmapReader) {
+    this.#object = object;
+    this.#store = store;
+    this.#isFresh = object.head === undefined;
+  }
+
+  /** Returns one value per key, undefined for a missing key. */
+  async getRows(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> {
+    for (const key of keys) checkKey(key);
+    const drafted = keys.map((key) => this.#lookUpDraft(key));
+    const unchanged = keys.filter((_, index) => drafted[index] === undefined);
+    const stored: (Uint8Array | undefined)[] = [];
+    while (stored.length < unchanged.length) {
+      const page = unchanged.slice(stored.length, stored.length + PAGE_ROWS);
+      let values: readonly (Uint8Array | undefined)[];
+      try {
+        values = await this.#store.getRows(this.#object, page);
+      } catch (error) {
+        this.#hasStoreFailed = true;
+        throw error;
+      }
+      for (const value of values) this.#countRead(value);
+      stored.push(...values);
+    }
+    let next = 0;
+    return drafted.map((row) => (row === undefined ? stored[next++] : row.value));
+  }
+
+  async getRange({ from, until, limit: maxRows }: RangeQuery): Promise<OmapPage> {
+    checkRange({ from, until });
+    const rows: OmapEntry[] = [];
+    let size = 0;
+    let at: Uint8Array | undefined = from;
+    while (at !== undefined && !isEmptyRange({ from: at, until })) {
+      // Read one extra entry to detect the end of the range, and one more per uncommitted change,
+      // because each may delete a stored entry.
+      const wanted = maxRows - rows.length + 1 + this.#changed.size;
+      const fitting = rows.length === 0 ? PAGE_ROWS : (rows.length * MAX_RANGE_SIZE) / size;
+      const pageRows = Math.max(PAGE_ROWS, Math.min(Math.floor(fitting), MAX_PAGE_ROWS));
+      const page = await this.#readPage({ from: at, until }, Math.min(wanted, pageRows));
+      for (const row of page.rows) {
+        size += omapEntrySize(row);
+        const isFull = rows.length === maxRows || (size > MAX_RANGE_SIZE && rows.length > 0);
+        if (isFull) return { rows, isComplete: false };
+        rows.push(row);
+      }
+      at = page.end;
+    }
+    return { rows, isComplete: true };
+  }
+
+  set(key: Uint8Array, value: Uint8Array | undefined): void {
+    checkKey(key);
+    if (value !== undefined)
+      checkLimit("omap value too large", value.byteLength, MAX_OMAP_VALUE_SIZE);
+    this.#countChange(omapEntrySize({ key, value: value ?? EMPTY_BYTES }));
+    this.#changed.set(key, { key, value });
+    checkLimit(
+      "omap change too large",
+      this.#changed.size,
+      MAX_CHANGED_OMAP_ENTRIES,
+      "omap entries",
+    );
+  }
+
+  removeRange(range: OmapRange): void {
+    checkRange(range);
+    if (isEmptyRange(range)) return;
+    const { from, until } = range;
+    this.#countChange(from.byteLength + (until?.byteLength ?? 0) + ROW_OVERHEAD);
+    const within = until === undefined ? { gte: from } : { gte: from, lt: until };
+    for (const [key] of this.#changed.entries(within)) this.#changed.delete(key);
+    if (this.#isFresh) return;
+    this.#removed = addRange(this.#removed, range);
+    checkLimit("omap removal too large", this.#removed.length, MAX_OPERATION_STEPS, "ranges");
+  }
+
+  /** Whether a store read has failed. Distinguishes store errors from bugs in class methods. */
+  get hasStoreFailed(): boolean {
+    return this.#hasStoreFailed;
+  }
+
+  get removesRanges(): boolean {
+    return this.#removed.length > 0;
+  }
+
+  /** Limits range removals, which the store expands into one batch. Clearing the omap is exempt. */
+  async checkRemovalSize(): Promise<void> {
+    let size = 0;
+    for (const { from, until } of this.#removed) {
+      let at = from.byteLength === 0 && until === undefined ? undefined : from;
+      while (at !== undefined) {
+        const range = { from: at, until, limit: PAGE_ROWS };
+        const page = await this.#store.getRange(this.#object, range);
+        for (const { key } of page) size += key.byteLength + DELETE_OVERHEAD;
+        checkLimit("omap removal too large", size, MAX_REMOVED_KEY_BYTES);
+        const last = page.length < PAGE_ROWS ? undefined : page.at(-1);
+        at = last && successorOf(last.key);
+      }
+    }
+  }
+
+  /** Discards all entries. Called when the object is removed. */
+  clear(): void {
+    this.#isFresh = true;
+    this.#removed = [];
+    this.#changed = new OrderedMap();
+  }
+
+  finish(): Pick<ObjectChange, "removedRanges" | "rows"> {
+    const rows =
+      this.#changed.size === 0 ? [] : Array.from(this.#changed.entries({}), ([, row]) => row);
+    return { removedRanges: this.#removed, rows };
+  }
+
+  /** Returns the draft's value for a key, or undefined if the stored value applies. */
+  #lookUpDraft(key: Uint8Array): Pick<OmapChange, "value"> | undefined {
+    const changed = this.#changed.size === 0 ? undefined : this.#changed.get(key);
+    if (changed !== undefined) return changed;
+    return this.#isFresh || isInRanges(this.#removed, key) ? NO_ROW : undefined;
+  }
+
+  /**
+   * Reads the next page of a range. `end` is where to continue, or undefined after the last page.
+   */
+  async #readPage(
+    { from, until }: OmapRange,
+    maxRows: number,
+  ): Promise<{ readonly rows: readonly OmapEntry[]; readonly end: Uint8Array | undefined }> {
+    const removed = this.#isFresh ? { from } : findRangeAtOrAfter(this.#removed, from);
+    let end: Uint8Array | undefined;
+    let stored: readonly OmapEntry[] = [];
+    if (removed !== undefined && compareBytes(removed.from, from) <= 0) end = removed.until;
+    else {
+      end = removed?.from;
+      const storedUntil = compareEnds(end, until) < 0 ? end : until;
+      const range = { from, until: storedUntil, limit: maxRows };
+      try {
+        stored = await this.#store.getRange(this.#object, range);
+      } catch (error) {
+        this.#hasStoreFailed = true;
+        throw error;
+      }
+      const fetchedCount = stored.length;
+      stored = truncateToResponse(stored);
+      for (const { value } of stored) this.#countRead(value);
+      const last = stored.at(-1);
+      const hasMore = fetchedCount >= maxRows || stored.length < fetchedCount;
+      if (last !== undefined && hasMore) end = successorOf(last.key);
+    }
+    if (compareEnds(end, until) >= 0) end = undefined;
+    return { rows: this.#mergeChanges(stored, { from, until: end ?? until }), end };
+  }
+
+  #mergeChanges(stored: readonly OmapEntry[], { from, until }: OmapRange): readonly OmapEntry[] {
+    if (this.#changed.size === 0) return stored;
+    const within = until === undefined ? { gte: from } : { gte: from, lt: until };
+    const changed = Array.from(this.#changed.entries(within), ([, row]) => row);
+    if (changed.length === 0) return stored;
+    return [...stored.filter(({ key }) => this.#changed.get(key) === undefined), ...changed]
+      .filter((row): row is OmapEntry => row.value !== undefined)
+      .sort((left, right) => compareBytes(left.key, right.key));
+  }
+
+  #countRead(value: Uint8Array | undefined): void {
+    this.#readCount += 1;
+    this.#readSize += value?.byteLength ?? 0;
+    checkLimit("omap read too large", this.#readCount, MAX_READ_ROWS, "omap entries");
+    checkLimit("omap read too large", this.#readSize, MAX_OPERATION_BYTES);
+  }
+
+  #countChange(size: number): void {
+    this.#changedSize += size;
+    checkLimit("omap change too large", this.#changedSize, MAX_CHANGED_ROWS_SIZE);
+  }
+}
+
+export function omapEntrySize({ key, value }: OmapEntry): number {
+  return key.byteLength + value.byteLength + ROW_OVERHEAD;
+}
+
+/** Drops the entries after the one that fills the response, so that they do not count as read. */
+function truncateToResponse(rows: readonly OmapEntry[]): readonly OmapEntry[] {
+  let size = 0;
+  const last = rows.findIndex((row) => {
+    size += omapEntrySize(row);
+    return size > MAX_RANGE_SIZE;
+  });
+  return last < 0 ? rows : rows.slice(0, last + 1);
+}
+
+function checkKey(key: Uint8Array): void {
+  checkLimit("omap key too long", key.byteLength, MAX_OMAP_KEY_SIZE);
+}
+
+/** A bound may be one byte longer than a key, to express the successor of the longest key. */
+function checkRange({ from, until }: OmapRange): void {
+  const size = Math.max(from.byteLength, until?.byteLength ?? 0);
+  if (size > MAX_OMAP_KEY_SIZE + 1)
+    fail("INVALID", `omap range bound too long: ${size} bytes (limit ${MAX_OMAP_KEY_SIZE + 1})`);
+}

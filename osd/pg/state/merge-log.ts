@@ -1,0 +1,68 @@
+/**
+ * Merges the authoritative log into the local PG log (Ceph's PGLog::merge_log).
+ *
+ * Divergent entries are rewound and new entries appended. No object data is transferred: each
+ * affected object is either listed for removal or added to the missing set for recovery.
+ */
+import { assert } from "../../../cluster/base/assert.ts";
+import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
+import type { LogEntry, ObjectRef } from "../../types/log-entry.ts";
+import type { MissingSet } from "./missing-set.ts";
+import type { PgLog } from "./pg-log.ts";
+
+export interface MergeResult {
+  /** Local entries that are not in the authoritative log. */
+  readonly divergent: readonly LogEntry[];
+  /** Objects to remove from the store. */
+  readonly removed: readonly ObjectRef[];
+  /** Objects whose missing-set entry may have changed. */
+  readonly touched: ReadonlySet<string>;
+}
+
+export interface AuthoritativeLog {
+  /** The newest version that the two logs share. */
+  readonly base: ObjectVersion;
+  readonly entries: readonly LogEntry[];
+}
+
+/** Objects for which `isBackfilled` is false are skipped, because backfill will handle them. */
+export function mergeLog(
+  { log, missing }: { readonly log: PgLog; readonly missing: MissingSet },
+  { base, entries }: AuthoritativeLog,
+  isBackfilled: (object: ObjectRef) => boolean,
+): MergeResult {
+  const removed = new Map<string, ObjectRef>();
+  const touched = new Set<string>();
+  const divergent = log.rewindTo(base);
+  for (const entry of divergent) {
+    const { object, hash, prior } = entry;
+    // The object's first divergent entry names the version to restore.
+    if (touched.has(object) || !isBackfilled(entry)) continue;
+    touched.add(object);
+    if (isZeroVersion(prior)) {
+      missing.delete(object);
+      removed.set(object, { object, hash });
+    } else missing.set({ object, hash, need: prior, have: undefined, rows: [] });
+  }
+  for (const entry of entries) {
+    log.append(entry);
+    if (!isBackfilled(entry)) continue;
+    const { object, hash } = entry;
+    touched.add(object);
+    if (entry.isRemoval) {
+      missing.delete(object);
+      removed.set(object, { object, hash });
+    } else missing.addEntry(entry);
+  }
+  for (const object of touched) {
+    assert(
+      missing.has(object) || removed.has(object),
+      "every affected object must be recovered or removed",
+    );
+  }
+  return { divergent, removed: [...removed.values()], touched };
+}
+
+function isZeroVersion(version: ObjectVersion): boolean {
+  return version.number === VERSION_ZERO.number;
+}

@@ -1,0 +1,91 @@
+/**
+ * Key layout of PG metadata in the object store:
+ *
+ *   | "p" | u64 pool | u32 seed | kind | ...
+ *
+ *   kind 0  info
+ *   kind 1  log entry       | u64 number
+ *   kind 2  missing object  | name in UTF-8
+ *   kind 3  duplicate       | client in UTF-8 | 0 | u64 number
+ *
+ * Integers are big-endian, so a scan returns log entries in order.
+ */
+import { concatBytes, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
+import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
+import type { KeyRange } from "../../../cluster/kv/store.ts";
+import type { PgId } from "../../../cluster/map/pg-id.ts";
+import type { RequestId } from "../../types/log-entry.ts";
+
+export const PG_KEY_KINDS = { info: 0, entry: 1, missing: 2, duplicate: 3 } as const;
+export type PgKeyKind = (typeof PG_KEY_KINDS)[keyof typeof PG_KEY_KINDS];
+
+const TAG = 0x70;
+const PREFIX_SIZE = 14;
+
+function pgKeyPrefix({ pool, seed }: PgId): Uint8Array {
+  const key = Buffer.alloc(PREFIX_SIZE - 1);
+  key[0] = TAG;
+  key.writeBigUInt64BE(BigInt(pool), 1);
+  key.writeUInt32BE(seed, 9);
+  return key;
+}
+
+export class PgKeys {
+  readonly info: Uint8Array;
+  readonly #prefix: Uint8Array;
+
+  constructor(pg: PgId) {
+    this.#prefix = pgKeyPrefix(pg);
+    this.info = this.#key(PG_KEY_KINDS.info);
+  }
+
+  /** Covers all metadata of this PG. */
+  get range(): KeyRange {
+    return prefixRange(this.#prefix);
+  }
+
+  entry(number: number): Uint8Array {
+    return this.#key(PG_KEY_KINDS.entry, numberBytes(number));
+  }
+
+  missing(object: string): Uint8Array {
+    return this.#key(PG_KEY_KINDS.missing, utf8(object));
+  }
+
+  duplicate({ client, number }: RequestId): Uint8Array {
+    return this.#key(
+      PG_KEY_KINDS.duplicate,
+      concatBytes(utf8(client), Uint8Array.of(0), numberBytes(number)),
+    );
+  }
+
+  #key(kind: PgKeyKind, rest?: Uint8Array): Uint8Array {
+    const tail = rest ?? new Uint8Array(0);
+    return concatBytes(this.#prefix, Uint8Array.of(kind), tail);
+  }
+}
+
+/** Covers the metadata of all PGs. */
+export const ALL_PG_KEYS: KeyRange = prefixRange(Uint8Array.of(TAG));
+
+export interface ParsedPgKey {
+  readonly pg: PgId;
+  readonly kind: number;
+}
+
+export function parsePgKey(key: Uint8Array): ParsedPgKey {
+  const view = Buffer.from(key.buffer, key.byteOffset, key.byteLength);
+  const pool: PoolId = poolId(Number(view.readBigUInt64BE(1)));
+  return { pg: { pool, seed: view.readUInt32BE(9) }, kind: view.readUInt8(PREFIX_SIZE - 1) };
+}
+
+function prefixRange(prefix: Uint8Array): KeyRange {
+  const end = prefixEnd(prefix);
+  return { gte: prefix, ...(end !== undefined && { lt: end }) };
+}
+
+function numberBytes(number: number): Uint8Array {
+  const bytes = Buffer.alloc(8);
+  bytes.writeBigUInt64BE(BigInt(number));
+  return bytes;
+}

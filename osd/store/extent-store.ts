@@ -1,0 +1,147 @@
+/**
+ * Reads and writes extents on a blob store, adding checksums (invariant R4), caching and
+ * read-modify-write. Extents are immutable, so reads take no locks. An extent that has not been
+ * written yet is served from memory.
+ */
+
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { freshXxh64 } from "../../cluster/wire/checksum.ts";
+import type { BlobStore, NumberedBlob } from "../blob/blob-store.ts";
+import {
+  applyPartialWrite,
+  EXTENT_BYTES,
+  type Extent,
+  type ExtentSlice,
+  type PartialExtentWrite,
+  setExtentBytes,
+} from "./object-data.ts";
+
+/** Size of one blob store write. Further writes queue up while one is being synced. */
+const BATCH_BYTES = 1 << 20;
+/** Extents up to this size are cached with their object's head after a read. */
+const MAX_CACHED_BYTES = 16 << 10;
+
+export class ExtentStore {
+  readonly #blobs: BlobStore;
+  /**
+   * The last large extent read. It is kept because operation planning reads an extent just before
+   * partially overwriting it.
+   */
+  #lastRead: { readonly extent: Extent; readonly bytes: Uint8Array } | undefined;
+
+  constructor(blobs: BlobStore) {
+    this.#blobs = blobs;
+  }
+
+  /**
+   * Returns undefined if the extent is missing or corrupt. Set `bypassCache` only for an extent
+   * that has been written.
+   */
+  async read(extent: Extent, bypassCache = false): Promise<Uint8Array | undefined> {
+    await extent.patching;
+    if (extent.bytes !== undefined && !bypassCache) return extent.bytes;
+    // Retry once, because corruption on the read path may be transient.
+    const bytes = (await this.#readOnce(extent)) ?? (await this.#readOnce(extent));
+    if (bytes === undefined) return undefined;
+    if (bytes.byteLength <= MAX_CACHED_BYTES) extent.bytes = bytes;
+    else this.#lastRead = { extent, bytes };
+    return bytes;
+  }
+
+  /**
+   * Reads object data in [offset, end). Returns a list of buffers, because concatenating them costs
+   * as much as the read.
+   */
+  async readRange(
+    extentMap: readonly (ExtentSlice | undefined)[],
+    offset: number,
+    end: number,
+    bypassCache = false,
+  ): Promise<readonly Uint8Array[] | "corrupt"> {
+    const first = Math.floor(offset / EXTENT_BYTES);
+    const wanted = extentMap.slice(first, Math.ceil(end / EXTENT_BYTES));
+    const found = await Promise.all(
+      wanted.map((slice) =>
+        slice === undefined ? EMPTY_BYTES : this.read(slice.extent, bypassCache),
+      ),
+    );
+    const parts: Uint8Array[] = [];
+    let at = offset;
+    for (const [index, extent] of found.entries()) {
+      if (extent === undefined) return "corrupt";
+      const start = (first + index) * EXTENT_BYTES;
+      const until = Math.min(start + EXTENT_BYTES, end);
+      const part = extent.subarray(at - start, Math.min(wanted[index]?.length ?? 0, until - start));
+      if (part.byteLength > 0) parts.push(part);
+      at += part.byteLength;
+      // Holes and the unwritten tail of a chunk read as zeros.
+      if (at < until) parts.push(new Uint8Array(until - at));
+      at = until;
+    }
+    return parts;
+  }
+
+  /**
+   * Resolves when the extents are durable. An extent whose read-modify-write failed has no bytes
+   * and is skipped, so reading it reports corruption.
+   */
+  async write(extents: readonly Extent[]): Promise<void> {
+    const written: Promise<void>[] = [];
+    let batch: NumberedBlob[] = [];
+    let bytes = 0;
+    const flush = (): void => {
+      written.push(this.#blobs.write(batch));
+      batch = [];
+      bytes = 0;
+    };
+    for (const { patching } of extents) if (patching !== undefined) await patching;
+    for (const extent of extents) {
+      if (!hasBytes(extent)) continue;
+      batch.push(extent);
+      bytes += extent.bytes.byteLength;
+      if (bytes >= BATCH_BYTES) flush();
+    }
+    if (batch.length > 0) flush();
+    await Promise.all(written);
+    // Drop the bytes: they are slices of network messages and would keep those messages in memory.
+    for (const extent of extents) extent.bytes = undefined;
+  }
+
+  /**
+   * Starts a read-modify-write, which readers of the new extent wait for. If the old extent is
+   * corrupt, so is the new one.
+   */
+  startPartialWrite(patch: PartialExtentWrite, onCorrupt: () => void): void {
+    const { extent, old } = patch;
+    const cached = this.#lastRead?.extent === old.extent ? this.#lastRead.bytes : undefined;
+    const reading = cached === undefined ? this.read(old.extent) : Promise.resolve(cached);
+    extent.patching = reading.then((oldBytes) => {
+      if (oldBytes === undefined) onCorrupt();
+      else setExtentBytes(extent, applyPartialWrite(patch, oldBytes));
+      extent.patching = undefined;
+    });
+  }
+
+  close(): Promise<void> {
+    return this.#blobs.close();
+  }
+
+  async #readOnce({ number, checksum }: Extent): Promise<Uint8Array | undefined> {
+    try {
+      const bytes = await this.#blobs.read(number);
+      if (bytes === undefined) return undefined;
+      return freshXxh64(bytes) === checksum ? bytes : undefined;
+    } catch (error) {
+      // Treat an I/O error as corruption, so that the object is repaired from a peer.
+      if (isClusterError(error, "STORE_FAILED") || isClusterError(error, "STORE_CORRUPT")) {
+        return undefined;
+      }
+      throw error;
+    }
+  }
+}
+
+function hasBytes(extent: Extent): extent is Extent & NumberedBlob {
+  return extent.bytes !== undefined;
+}

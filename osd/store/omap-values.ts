@@ -1,0 +1,167 @@
+/**
+ * Encoding of omap values. A large value is stored in an extent that the entry references, because
+ * omap entries are written in random key order and LevelDB compaction rewrites each about ten
+ * times.
+ *
+ *   | u8 0 | value |
+ *   | u8 1 | u53 extent number | u64 xxh64 |
+ */
+import { isClusterError } from "../../cluster/base/error.ts";
+import type { KvStore, Write } from "../../cluster/kv/store.ts";
+import { xxh64 } from "../../cluster/wire/checksum.ts";
+import { decode, encode, record, u53, u64 } from "../../cluster/wire/codec.ts";
+import type { ExtentStore } from "./extent-store.ts";
+import { isOmapKey } from "./meta-keys.ts";
+import type { Extent } from "./object-data.ts";
+
+export const MAX_INLINE_VALUE_BYTES = 1 << 10;
+/** Values up to this size are cached: reading one from disk would dominate the request's cost. */
+const MAX_CACHED_VALUE_BYTES = 16 << 10;
+const INLINE = 0;
+const IN_EXTENT = 1;
+const extentReference = record({ number: u53, checksum: u64 });
+
+export interface StoredValue {
+  readonly stored: Uint8Array;
+  /** The extent that holds the value, unless it is inline. */
+  readonly extent: Extent | undefined;
+}
+
+export function encodeOmapValue(value: Uint8Array, allocateExtent: () => number): StoredValue {
+  if (value.byteLength <= MAX_INLINE_VALUE_BYTES) {
+    return { stored: prependTag(INLINE, value), extent: undefined };
+  }
+  const checksum = xxh64(value);
+  const extent = { number: allocateExtent(), checksum, bytes: value, patching: undefined };
+  return { stored: prependTag(IN_EXTENT, encode(extentReference, extent)), extent };
+}
+
+function prependTag(tag: number, bytes: Uint8Array): Uint8Array {
+  const stored = new Uint8Array(1 + bytes.byteLength);
+  stored[0] = tag;
+  stored.set(bytes, 1);
+  return stored;
+}
+
+/** Returns the extent that a stored value references, or undefined if the value is inline. */
+export function referencedExtent(stored: Uint8Array): Extent | undefined {
+  if (stored[0] === INLINE) return undefined;
+  const { number, checksum } = decode(extentReference, stored.subarray(1));
+  return { number, checksum, bytes: undefined, patching: undefined };
+}
+
+export class OmapValues {
+  readonly #extents: ExtentStore;
+  readonly #cache: ValueCache;
+  /** Extents of unapplied transactions, by number. */
+  readonly #pending = new Map<number, Extent>();
+
+  constructor(extents: ExtentStore, cacheBytes: number) {
+    this.#extents = extents;
+    this.#cache = new ValueCache(cacheBytes);
+  }
+
+  add(extent: Extent): void {
+    this.#pending.set(extent.number, extent);
+  }
+
+  /** Call when the extent's transaction has been applied. */
+  dropApplied(extent: Extent): void {
+    this.#pending.delete(extent.number);
+  }
+
+  /** Reads a value without using the cache. Returns undefined if it is corrupt. */
+  read(extent: Extent): Promise<Uint8Array | undefined> {
+    return this.#extents.read(this.#pending.get(extent.number) ?? extent);
+  }
+
+  /**
+   * Reads through the cache. Do not use it for scans: scrub must read from disk, and a scan would
+   * evict the cached values.
+   */
+  readCached(extent: Extent): Uint8Array | Promise<Uint8Array | undefined> {
+    // Do not cache a pending value: it is a slice of a network message and would keep that message
+    // in memory.
+    if (this.#pending.has(extent.number)) return this.read(extent);
+    return this.#cache.get(extent.number) ?? this.#readAndCache(extent);
+  }
+
+  async #readAndCache(extent: Extent): Promise<Uint8Array | undefined> {
+    const value = await this.read(extent);
+    if (value !== undefined) this.#cache.add(extent.number, value);
+    return value;
+  }
+}
+
+/**
+ * LRU cache of omap values by extent number. Extents are immutable, so it needs no invalidation.
+ */
+class ValueCache {
+  /** Least recently used first. */
+  readonly #values = new Map<number, Uint8Array>();
+  readonly #maxBytes: number;
+  #bytes = 0;
+
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  get(number: number): Uint8Array | undefined {
+    const value = this.#values.get(number);
+    if (value === undefined) return undefined;
+    this.#values.delete(number);
+    this.#values.set(number, value);
+    return value;
+  }
+
+  add(number: number, value: Uint8Array): void {
+    if (value.byteLength > MAX_CACHED_VALUE_BYTES || this.#values.has(number)) return;
+    this.#values.set(number, value);
+    this.#bytes += value.byteLength;
+    for (const [oldest, { byteLength }] of this.#values) {
+      if (this.#bytes <= this.#maxBytes) return;
+      this.#values.delete(oldest);
+      this.#bytes -= byteLength;
+    }
+  }
+}
+
+/** Finds the omap value extents that applying `writes` in order will leave unreferenced. */
+export async function findReplacedExtents(
+  meta: KvStore,
+  writes: readonly Write[],
+): Promise<number[]> {
+  const omapWrites = writes.filter(({ key }) => isOmapKey(key));
+  if (omapWrites.length === 0) return [];
+  const found = await readIgnoringCorruption(
+    meta,
+    omapWrites.map(({ key }) => key),
+  );
+  const replaced: number[] = [];
+  const newer = new Map<string, Uint8Array | undefined>();
+  for (const [index, write] of omapWrites.entries()) {
+    const { buffer, byteOffset, byteLength } = write.key;
+    const id = Buffer.from(buffer, byteOffset, byteLength).toString("latin1");
+    const old = newer.has(id) ? newer.get(id) : found[index];
+    const extent = old && referencedExtent(old);
+    if (extent !== undefined) replaced.push(extent.number);
+    newer.set(id, write.type === "put" ? write.value : undefined);
+  }
+  return replaced;
+}
+
+/**
+ * Reads omap entries, treating corrupt or unreadable ones as absent. This can leak their extents,
+ * which fsck finds.
+ */
+async function readIgnoringCorruption(
+  meta: KvStore,
+  keys: readonly Uint8Array[],
+): Promise<(Uint8Array | undefined)[]> {
+  const onCorrupt = (error: unknown): undefined => {
+    if (isClusterError(error, "STORE_CORRUPT") || isClusterError(error, "STORE_FAILED")) return;
+    throw error;
+  };
+  const all = await meta.getMany(keys).catch(onCorrupt);
+  return all ?? Promise.all(keys.map((key) => meta.get(key).catch(onCorrupt)));
+}

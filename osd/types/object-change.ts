@@ -1,0 +1,49 @@
+/**
+ * The effect of an operation on one object, as replicated to every member of the PG.
+ *
+ * It describes the result, not the request, so replicas apply it without evaluating steps,
+ * conditions or object classes. It is applied in this order:
+ *
+ * 1. Truncate the data to `keepBytes`, apply `writes`, and set the size. Gaps read as zeros.
+ * 2. Set or remove `attributes`.
+ * 3. Remove the omap ranges in `removedRanges`.
+ * 4. Set or remove the omap entries in `rows`.
+ */
+import { objectVersion } from "../../cluster/message/object-version.ts";
+import {
+  MAX_ATTRIBUTES,
+  MAX_OMAP_ENTRIES,
+  MAX_OPERATION_STEPS,
+} from "../../cluster/message/osd-op.ts";
+import {
+  bool,
+  bytes,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u53,
+} from "../../cluster/wire/codec.ts";
+
+/** Maximum omap entries per change, including those that class methods set. */
+export const MAX_CHANGED_OMAP_ENTRIES = 4 * MAX_OMAP_ENTRIES;
+
+export const rowRange = record({ from: bytes, until: optional(bytes) });
+
+export const objectChange = record({
+  version: objectVersion,
+  /** If false, the object is removed and the remaining fields are ignored. */
+  exists: bool,
+  /** Discard the object's data, attributes and omap first. */
+  isFresh: bool,
+  keepBytes: u53,
+  size: u53,
+  /** Ascending and non-overlapping. Their bytes are concatenated in the payload. */
+  writes: list(record({ offset: u53, length: u53 }), { max: MAX_OPERATION_STEPS }),
+  /** An undefined value removes the attribute. */
+  attributes: list(record({ name: str, value: optional(bytes) }), { max: 2 * MAX_ATTRIBUTES }),
+  removedRanges: list(rowRange, { max: MAX_OPERATION_STEPS }),
+  rows: list(record({ key: bytes, value: optional(bytes) }), { max: MAX_CHANGED_OMAP_ENTRIES }),
+});
+export type ObjectChange = TypeOf<typeof objectChange>;

@@ -1,0 +1,367 @@
+/**
+ * The cluster under test: the real processes that `kelp up` starts, with its supervisor. Given root
+ * privileges, each host gets its own network namespace and each OSD its own tmpfs.
+ */
+
+import { randomUUID } from "node:crypto";
+import { rm, symlink } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { readLatestMap } from "../../cli/connect/latest-map.ts";
+import { createCliMessenger } from "../../cli/connect/messenger.ts";
+import {
+  type Daemon,
+  listDaemons,
+  osdDaemon,
+  SESSION_MS,
+} from "../../cli/data-directory/daemons.ts";
+import { writeLayout } from "../../cli/data-directory/data-directory.ts";
+import { connectStringOf, keyPath, type Layout, withOsd } from "../../cli/data-directory/layout.ts";
+import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
+import { LocalCluster, whyNotReady } from "../../cli/local-cluster/local-cluster.ts";
+import { prepareDirectory } from "../../cli/local-cluster/prepare-directory.ts";
+import { Supervisor } from "../../cli/local-cluster/supervisor.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { osdId } from "../../cluster/base/ids.ts";
+import { setCentralConfig } from "../../cluster/coordination/central-config.ts";
+import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { readClusterKey } from "../../cluster/coordination/key-file.ts";
+import { PATHS } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { Command } from "../../cluster/message/command.ts";
+import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
+import type { ClusterStatus } from "../../cluster/message/query.ts";
+import type { Messenger } from "../../cluster/net/messenger.ts";
+import { tcpNetwork } from "../../cluster/net/tcp.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
+import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
+import { checkNamespaceSupport, type NetHost, NetHosts } from "../support/cluster/net-hosts.ts";
+import { KELP_SCRIPT } from "../support/kelp-script.ts";
+import { groupIdOf } from "./fault.ts";
+import type { Topology } from "./schedule.ts";
+import { withTimeout } from "./timeout.ts";
+
+const HOSTS = 4;
+const GATEWAYS = 2;
+/** A tmpfs uses memory only for its contents. This size leaves ample space for compaction. */
+const DISK_BYTES = 4 * 2 ** 30;
+const COMMAND_TIMEOUT_MS = 60_000;
+const POLL_MS = 200;
+/** Timeouts here are generous, so that a busy machine does not cause false failures. */
+const START_TIMEOUT_MS = 240_000;
+
+export interface ChaosClusterOptions {
+  readonly directory: string;
+  readonly print: (text: string) => void;
+}
+
+export class ChaosCluster {
+  readonly directory: string;
+  readonly supervisor: Supervisor;
+  /** Undefined if network namespaces are unavailable. */
+  readonly net: NetHosts | undefined;
+  readonly disks = new Map<number, SmallDisk>();
+  readonly #key: Uint8Array;
+  readonly #hasDisks = canMountTmpfs();
+  readonly #session: ZooKeeperClient;
+  readonly #messenger: Messenger<ControllerMessage>;
+  readonly #controller: ControllerClient;
+  #layout: Layout;
+  #ready: ConnectionInfo | undefined;
+
+  private constructor(
+    { directory, print }: ChaosClusterOptions,
+    resources: {
+      readonly layout: Layout;
+      readonly key: Uint8Array;
+      readonly net: NetHosts | undefined;
+    },
+  ) {
+    this.directory = directory;
+    this.#layout = resources.layout;
+    this.#key = resources.key;
+    this.net = resources.net;
+    this.supervisor = new Supervisor({
+      program: resources.net === undefined ? [process.execPath, KELP_SCRIPT] : ["ip"],
+      logDirectory: join(directory, "log"),
+      clock: realClock,
+      notify: print,
+    });
+    // Registered after the supervisor's exit handler, which kills the daemons first.
+    process.once("exit", this.#removeDisks);
+    this.#session = this.openSession();
+    this.#messenger = createCliMessenger<ControllerMessage>(resources.key, {
+      registry: controllerRegistry,
+      handler: {
+        receive: () => {},
+        handleRequest: async () => ({ message: { type: "notController" } }),
+      },
+    });
+    this.#controller = new ControllerClient({
+      client: this.#session,
+      transport: this.#messenger,
+      path: PATHS.controller,
+      clock: realClock,
+    });
+  }
+
+  /** Resolves when S3 is available and every PG is active and clean. */
+  static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
+    const { directory, print } = options;
+    const wanted = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS };
+    const settled = await prepareDirectory(directory, wanted, print);
+    const net = checkNamespaceSupport() === undefined ? new NetHosts(HOSTS) : undefined;
+    const layout = net === undefined ? settled : assignAddresses(settled, net);
+    const key = await readClusterKey(keyPath(directory));
+    const cluster = new ChaosCluster(options, { layout, key, net });
+    try {
+      await withTimeout(START_TIMEOUT_MS, cluster.#startDaemons(print));
+      return cluster;
+    } catch (error) {
+      await cluster.close();
+      throw error;
+    }
+  }
+
+  get ready(): ConnectionInfo {
+    return assertDefined(this.#ready, "the started cluster");
+  }
+
+  /** The `host:port` address of each gateway. */
+  get gateways(): readonly string[] {
+    const { ports, addresses } = this.#layout;
+    return Array.from({ length: GATEWAYS }, (_, index) => {
+      const name = `gateway.${index + 1}`;
+      return `${addresses?.[name] ?? "127.0.0.1"}:${ports[name]}`;
+    });
+  }
+
+  get topology(): Topology {
+    return {
+      osds: this.#layout.osds.map(({ id }) => id),
+      monitors: this.#layout.monitors,
+      gateways: GATEWAYS,
+      hosts: HOSTS,
+      hasDisks: this.#hasDisks,
+      hasNetworks: this.net !== undefined,
+    };
+  }
+
+  /** All daemons that should be running. */
+  get daemons(): readonly Daemon[] {
+    return listDaemons(this.#layout, this.directory).map((daemon) => this.#inNamespace(daemon));
+  }
+
+  /** Opens a ZooKeeper session with the monitors. */
+  openSession(): ZooKeeperClient {
+    return openCoordinator({
+      coordinator: connectStringOf(this.#layout),
+      key: this.#key,
+      clock: realClock,
+      network: tcpNetwork,
+      sessionTimeoutMs: SESSION_MS,
+    });
+  }
+
+  async status(timeoutMs = COMMAND_TIMEOUT_MS): Promise<ClusterStatus> {
+    const response = await this.#controller.request({ type: "queryStatus" }, { timeoutMs });
+    if (response.type === "status") return response.status;
+    throw new Error(`expected a status response, got ${response.type}`);
+  }
+
+  async map(): Promise<OsdMap> {
+    await this.status(); // Waits for the monitors if an earlier fault took them down.
+    return await readLatestMap(this.#session);
+  }
+
+  netHostOf(daemon: string): NetHost {
+    return assertDefined(this.net, "network namespaces").host(hostOf(this.#layout, daemon) + 1);
+  }
+
+  /**
+   * Describes what is unhealthy. Returns undefined if all daemons run, all PGs are clean and health
+   * is HEALTH_OK.
+   */
+  whyUnhealthy(status: ClusterStatus): string | undefined {
+    const { health } = status;
+    const stoppedDaemon = this.daemons.find(({ name }) => !this.supervisor.isRunning(name));
+    if (stoppedDaemon !== undefined) return `${stoppedDaemon.name} is not running`;
+    const missing = whyNotReady(status, { osds: this.#layout.osds.length, requireClean: true });
+    if (missing !== undefined || health.status === "HEALTH_OK") return missing;
+    return health.checks.map(({ code, summary }) => `${code}: ${summary}`).join("; ");
+  }
+
+  /** Adds an OSD to the host that has the fewest. Resolves with its ID once it is up. */
+  async addOsd(): Promise<number> {
+    const grown = withOsd(this.#layout, this.#emptiestHost());
+    const osd = assertDefined(grown.osds.at(-1), "the new OSD");
+    await this.#setLayout(this.net === undefined ? grown : assignAddresses(grown, this.net));
+    await this.#attachDisk(osd.id);
+    this.supervisor.run(this.#inNamespace(osdDaemon(osd, this.#layout, this.directory)));
+    await this.supervisor.waitUntilReady(`osd.${osd.id}`);
+    return osd.id;
+  }
+
+  /** Marks an OSD out, waits until it is safe to destroy, then purges it. */
+  async removeOsd(id: number): Promise<void> {
+    const osd = osdId(id);
+    await this.sendCommand({ type: "osdOut", osds: [osd] });
+    await this.#retryCommand({ type: "osdSafeToDestroy", osds: [osd] });
+    await this.supervisor.kill(`osd.${id}`);
+    await this.#retryCommand({ type: "osdPurge", osd, confirm: true });
+    await this.#setLayout({
+      ...this.#layout,
+      osds: this.#layout.osds.filter((each) => each.id !== id),
+    });
+  }
+
+  /** Waits until stopping the OSD would leave all PGs available. */
+  async waitUntilOkToStop(id: number): Promise<void> {
+    await this.#retryCommand({ type: "osdOkToStop", osds: [osdId(id)] });
+  }
+
+  async close(): Promise<void> {
+    await this.#messenger.close(0);
+    // Closing the session can hang if the monitors are down.
+    await Promise.race([this.#session.close(), delay(SESSION_MS)]);
+    await this.supervisor.close();
+    this.#removeDisks();
+    this.net?.remove();
+  }
+
+  async sendCommand(command: Command): Promise<void> {
+    const message = { type: "command", requestId: randomUUID(), author: "chaos", command } as const;
+    const response = await this.#controller.request(message, { timeoutMs: COMMAND_TIMEOUT_MS });
+    if (response.type === "commandDone") return;
+    const reason = response.type === "refused" ? response.message : response.type;
+    throw new CommandRejectedError(`${command.type}: ${reason}`);
+  }
+
+  /** Retries a command for as long as the controller rejects it, up to a deadline. */
+  async #retryCommand(command: Command): Promise<void> {
+    const endMs = performance.now() + 4 * COMMAND_TIMEOUT_MS;
+    for (;;) {
+      try {
+        return await this.sendCommand(command);
+      } catch (error) {
+        if (!(error instanceof CommandRejectedError) || performance.now() > endMs) throw error;
+      }
+      await delay(POLL_MS);
+    }
+  }
+
+  async #startDaemons(print: (text: string) => void): Promise<void> {
+    await writeLayout(this.directory, this.#layout);
+    for (const { id } of this.#layout.osds) await this.#attachDisk(id);
+    const starter = new LocalCluster({
+      directory: this.directory,
+      layout: this.#layout,
+      key: this.#key,
+      notify: print,
+      agent: { register: () => {} },
+      supervisor: {
+        run: (daemon) => this.supervisor.run(this.#inNamespace(daemon)),
+        waitUntilReady: (name) => this.supervisor.waitUntilReady(name),
+      },
+    });
+    try {
+      this.#ready = await starter.start();
+    } finally {
+      await starter.close();
+    }
+    // OSDs fail here far more often than in production, so limit flap damping and adaptive grace
+    // periods.
+    for (const [name, text] of [
+      ["markdown-count-max", "1000"],
+      ["heartbeat-grace-max", "5s"],
+      ["readmission-delay-max", "10s"],
+    ] as const) {
+      await setCentralConfig(
+        this.#session,
+        { controller: controllerConfig },
+        { who: "controller", name, text },
+      );
+    }
+  }
+
+  /** Includes hosts that have no OSDs left, because replicas need three hosts. */
+  #emptiestHost(): string {
+    const { osds } = this.#layout;
+    const countOn = (name: string): number => osds.filter(({ host }) => host === name).length;
+    const hosts = Array.from({ length: HOSTS }, (_, index) => `h${index}`);
+    return assertDefined(
+      hosts.toSorted((one, other) => countOn(one) - countOn(other))[0],
+      "a host",
+    );
+  }
+
+  async #setLayout(layout: Layout): Promise<void> {
+    await writeLayout(this.directory, layout);
+    this.#layout = layout;
+  }
+
+  readonly #removeDisks = (): void => {
+    process.off("exit", this.#removeDisks);
+    for (const disk of this.disks.values()) disk.unmount();
+    this.disks.clear();
+  };
+
+  async #attachDisk(id: number): Promise<void> {
+    if (!this.#hasDisks) return;
+    const disk = SmallDisk.mount(DISK_BYTES);
+    this.disks.set(id, disk);
+    const target = join(this.directory, `osd.${id}`);
+    await rm(target, { force: true });
+    await symlink(disk.directory, target);
+  }
+
+  /**
+   * Runs a daemon in its host's namespace. `ip netns exec` execs the daemon, so signals reach it
+   * directly.
+   */
+  #inNamespace(daemon: Daemon): Daemon {
+    if (this.net === undefined) return daemon;
+    const { namespace } = this.netHostOf(daemon.name);
+    const [kind, id] = daemon.name.split(".");
+    const group =
+      kind === "osd" ? ["setpriv", "--keep-groups", `--regid=${groupIdOf(Number(id))}`] : [];
+    const words = [
+      "netns",
+      "exec",
+      namespace,
+      ...group,
+      process.execPath,
+      KELP_SCRIPT,
+      ...daemon.args,
+    ];
+    return { ...daemon, args: words };
+  }
+}
+
+class CommandRejectedError extends Error {}
+
+/**
+ * Returns a zero-based host index. Monitors fill hosts from the first and gateways from the last.
+ */
+function hostOf({ osds }: Layout, daemon: string): number {
+  const [kind, id] = daemon.split(".");
+  if (kind === "mon") return Number(id) - 1;
+  if (kind === "gateway") return HOSTS - Number(id);
+  const target = osds.find((osd) => osd.id === Number(id));
+  return Number(assertDefined(target, daemon).host.slice(1));
+}
+
+function assignAddresses(layout: Layout, net: NetHosts): Layout {
+  const names = [
+    ...Array.from({ length: layout.monitors }, (_, index) => `mon.${index + 1}`),
+    ...Array.from({ length: layout.gateways }, (_, index) => `gateway.${index + 1}`),
+    ...layout.osds.map(({ id }) => `osd.${id}`),
+  ];
+  const addresses = names.map(
+    (name) => [name, net.host(hostOf(layout, name) + 1).address] as const,
+  );
+  return { ...layout, addresses: Object.fromEntries(addresses) };
+}

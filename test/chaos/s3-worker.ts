@@ -1,0 +1,195 @@
+/** An S3 client that runs random operations on a few keys and records them in the history. */
+import { createHash } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
+import { type Prng, randomChance, randomExponential, randomPick } from "../../cluster/base/prng.ts";
+import type { ClientResponse } from "../gateway/s3/handlers/s3-caller.ts";
+import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
+import type { Attempt, Method, OperationLog } from "./history.ts";
+import { type ChosenKey, chooseKey, keysUntil, prefixOf } from "./key-names.ts";
+import { createBody, identifyWrite } from "./object-body.ts";
+import { CONNECT_TIMEOUT_ERROR, type S3Client } from "./s3-client.ts";
+
+export const BUCKET = "chaos";
+/**
+ * Covers inline and striped objects. Large ones are rare, because garbage collection is delayed.
+ */
+const SIZES = [300, 300, 300, 300, 3_000, 3_000, 20_000, 20_000, 60_000, 100_000, 100_000, 600_000];
+const THINK_MS_MEAN = 40;
+const RETRY_MS = 100;
+
+export interface S3WorkerOptions {
+  readonly name: string;
+  readonly client: S3Client;
+  readonly log: OperationLog;
+  readonly prng: Prng;
+  readonly nowMs: () => number;
+  /** Write IDs by ETag, for interpreting listings. Shared by all clients. */
+  readonly writes: Map<string, string>;
+}
+
+interface Condition {
+  /** The write ID that the condition requires, or undefined if the key must be absent. */
+  readonly expected: string | undefined;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+export class S3Worker {
+  readonly #options: S3WorkerOptions;
+  /** The last write ID and ETag seen for each key. */
+  readonly #seen = new Map<string, { readonly write: string; readonly etag: string }>();
+  #count = 0;
+
+  constructor(options: S3WorkerOptions) {
+    this.#options = options;
+  }
+
+  async run(isOver: () => boolean): Promise<void> {
+    const { prng, nowMs } = this.#options;
+    while (!isOver()) {
+      await this.#runRandomOperation(chooseKey(prng, nowMs()), isOver);
+      await delay(randomExponential(prng, THINK_MS_MEAN));
+    }
+  }
+
+  /** Reads and lists every key, retrying until each request succeeds. */
+  async audit(): Promise<void> {
+    const keys = keysUntil(this.#options.nowMs());
+    for (const key of keys) while (!(await this.#read(key, "audit"))) await delay(RETRY_MS);
+    for (const prefix of new Set(keys.map(prefixOf))) {
+      while (!(await this.#list(prefix))) await delay(RETRY_MS);
+    }
+  }
+
+  async #runRandomOperation(
+    { name, isOld, mayDelete }: ChosenKey,
+    isOver: () => boolean,
+  ): Promise<void> {
+    const { prng } = this.#options;
+    if (isOld || randomChance(prng, 0.35)) await this.#read(name, "get");
+    else if (randomChance(prng, 0.1)) await this.#list(prefixOf(name));
+    // Writes and deletes are retried until they succeed.
+    else if (mayDelete && randomChance(prng, 0.25)) {
+      while (!(await this.#delete(name)) && !isOver()) await delay(RETRY_MS);
+    } else {
+      while (!(await this.#put(name)) && !isOver()) await delay(RETRY_MS);
+    }
+  }
+
+  async #put(key: string): Promise<boolean> {
+    const { name, prng, writes } = this.#options;
+    const write = `${name}.${++this.#count}`;
+    const body = createBody(write, randomPick(prng, SIZES));
+    const etag = `"${createHash("md5").update(body).digest("hex")}"`;
+    writes.set(etag, write);
+    const condition = this.#randomCondition(key);
+    const operation: RegisterOperation =
+      condition === undefined
+        ? { type: "write", value: write }
+        : { type: "compareAndSet", expected: condition.expected, value: write };
+    return await this.#perform(key, "put", operation, async () => {
+      const path = `/${BUCKET}/${key}`;
+      const { status, outcome } = await this.#send("PUT", path, body, condition?.headers);
+      if (status === 200) {
+        this.#seen.set(key, { write, etag });
+        return condition === undefined ? { type: "written" } : { type: "compared", swapped: true };
+      }
+      const isRejected = outcome === "412 PreconditionFailed" || outcome === "404 NoSuchKey";
+      return condition !== undefined && isRejected
+        ? { type: "compared", swapped: false }
+        : undefined;
+    });
+  }
+
+  #randomCondition(key: string): Condition | undefined {
+    const { prng } = this.#options;
+    if (randomChance(prng, 0.7)) return undefined;
+    const seen = this.#seen.get(key);
+    if (seen === undefined || randomChance(prng, 0.4)) {
+      return { expected: undefined, headers: { "if-none-match": "*" } };
+    }
+    return { expected: seen.write, headers: { "if-match": seen.etag } };
+  }
+
+  #delete(key: string): Promise<boolean> {
+    return this.#perform(key, "delete", { type: "write", value: undefined }, async () => {
+      const { status } = await this.#send("DELETE", `/${BUCKET}/${key}`);
+      return status === 204 ? { type: "written" } : undefined;
+    });
+  }
+
+  #read(key: string, method: Method): Promise<boolean> {
+    return this.#perform(key, method, { type: "read" }, async () => {
+      const { status, outcome, bytes, etag } = await this.#send("GET", `/${BUCKET}/${key}`);
+      if (outcome === "404 NoSuchKey") return { type: "read", value: undefined };
+      if (status !== 200) return undefined;
+      const write = identifyWrite(bytes);
+      if (write !== undefined) this.#seen.set(key, { write, etag });
+      const torn = `${bytes.byteLength} bytes that match no write: ${preview(bytes)}`;
+      return { type: "read", value: write ?? torn };
+    });
+  }
+
+  /** Records a listing as a read of every key of the generation, including the absent ones. */
+  async #list(prefix: string): Promise<boolean> {
+    const { log, name, writes, nowMs } = this.#options;
+    const call = log.invoke();
+    const { response, wasSent } = await this.#attempt(() =>
+      this.#send("GET", `/${BUCKET}?list-type=2&prefix=${prefix}`),
+    );
+    const hasResponse = response?.status === 200;
+    const etags = response?.all("ETag") ?? [];
+    const found = new Map(response?.all("Key").map((key, index) => [key, etags[index] ?? ""]));
+    const keys = keysUntil(nowMs()).filter((key) => key.startsWith(prefix));
+    for (const key of new Set([...keys, ...found.keys()])) {
+      const etag = found.get(key);
+      const value = etag === undefined ? undefined : (writes.get(etag) ?? `unknown ETag ${etag}`);
+      const outcome = hasResponse ? ({ type: "read", value } as const) : undefined;
+      const target = { store: "s3", client: name, key, method: "list" } as const;
+      log.complete(call, { ...target, operation: { type: "read" }, outcome, wasSent });
+    }
+    return hasResponse;
+  }
+
+  /** Runs and records an operation. Returns false if its outcome is unknown. */
+  async #perform(
+    key: string,
+    method: Method,
+    operation: RegisterOperation,
+    send: () => Promise<RegisterOutcome | undefined>,
+  ): Promise<boolean> {
+    const { log, name } = this.#options;
+    const call = log.invoke();
+    const { response: outcome, wasSent } = await this.#attempt(send);
+    const target = { store: "s3", client: name, key, method } as const;
+    log.complete(call, { ...target, operation, outcome, wasSent });
+    return outcome !== undefined;
+  }
+
+  async #send(...request: Parameters<S3Client["send"]>): Promise<ClientResponse> {
+    const response = await this.#options.client.send(...request);
+    if (response.status >= 400 && !EXPECTED.has(response.outcome)) {
+      this.#options.log.countFailure(`${request[0]}: ${response.outcome}`);
+    }
+    return response;
+  }
+
+  async #attempt<T>(send: () => Promise<T>): Promise<Attempt<T>> {
+    try {
+      return { response: await send(), wasSent: true };
+    } catch (error) {
+      if (!(error instanceof Error)) throw error;
+      const { code } = error as NodeJS.ErrnoException;
+      this.#options.log.countFailure(typeof code === "string" ? code : error.name);
+      return {
+        response: undefined,
+        wasSent: code !== "ECONNREFUSED" && error.name !== CONNECT_TIMEOUT_ERROR,
+      };
+    }
+  }
+}
+
+const EXPECTED = new Set(["404 NoSuchKey", "412 PreconditionFailed"]);
+
+function preview(bytes: Uint8Array): string {
+  return Buffer.from(bytes.subarray(0, 60)).toString("latin1");
+}

@@ -1,0 +1,109 @@
+/** Runs `kelp bench placement` as a process. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { buildMap } from "../../../../cli/placement-bench/topology.ts";
+import { printText } from "../../../../crush/format/text-printer.ts";
+import { type RunResult, runKelp } from "../../../support/run-kelp.ts";
+import { unwrap } from "../../kelp-command.ts";
+
+const TINY = ["--racks", "2", "--hosts", "2", "--osds", "2", "--pgs", "64", "--replicas", "2"];
+
+const placement = (...args: readonly string[]): RunResult =>
+  runKelp(["bench", "placement", ...args]);
+
+describe("kelp bench placement", () => {
+  let directory = "";
+  beforeAll(() => {
+    directory = mkdtempSync(join(tmpdir(), "kelp-bench-test-"));
+  });
+  afterAll(() => rmSync(directory, { recursive: true }));
+
+  function mapFile(): string {
+    const file = join(directory, "map.txt");
+    const map = buildMap({
+      racks: 1,
+      hosts: 3,
+      osds: 2,
+      weights: "equal",
+      domain: "host",
+      seed: 1,
+    });
+    writeFileSync(file, printText(map));
+    return file;
+  }
+
+  test("prints tables on stdout and plain progress lines on stderr", () => {
+    const { status, out, err } = placement(...TINY);
+    expect(status).toBe(0);
+    expect(out).toContain("2 racks x 2 hosts x 2 OSDs, equal weights");
+    expect(out).toMatch(/^host removed /m);
+    expect(out.split("\n").filter((line) => line.length > 80)).toEqual([]);
+    expect(err).toMatch(/^placement +0 % {2}straw2: mapping$/m);
+    expect(err).not.toContain("\r");
+  });
+
+  test("prints JSON and writes an HTML report", () => {
+    const html = join(directory, "report.html");
+    const { status, out } = placement(...TINY, "--json", "--html", html);
+    expect(status).toBe(0);
+    const report = JSON.parse(out);
+    expect(report).toMatchObject({ deviceCount: 8, pgCount: 64, replicas: 2, domain: "host" });
+    expect(report.schemes.length).toBeGreaterThanOrEqual(8);
+    expect(readFileSync(html, "utf8")).toMatch(/^<!doctype html>/);
+  });
+
+  test("measures a map file with a rule given by name or ID", () => {
+    const args = ["--map", mapFile(), "--pgs", "64", "--json"];
+    const report = JSON.parse(placement(...args, "--rule", "placement").out);
+    expect(report).toMatchObject({ deviceCount: 6, pgCount: 64, replicas: 3 });
+    expect(report.cluster).toContain("map.txt, rule placement");
+    const byId = JSON.parse(placement(...args, "--rule", "0").out);
+    expect(byId.changes).toEqual(report.changes);
+  });
+
+  test.each([
+    [["--racks", "0"], 2, "Expected an integer from 1"],
+    [["--pgs", "1e6"], 2, "Expected an integer from 1"],
+    [["--weights", "odd"], 2, "Allowed choices are equal, uneven"],
+    [["--map", "x", "--hosts", "4"], 2, "cannot be used with"],
+    [["--rule", "data"], 2, "--rule requires --map"],
+    [["--racks", "1000", "--hosts", "1000"], 2, "too many"],
+    [["--map", "/nowhere/at/all"], 1, "/nowhere/at/all: ENOENT"],
+    [[...TINY, "--html", "/nowhere/at/all"], 1, "/nowhere/at/all: ENOENT"],
+  ])("%j exits with %d", (args, expected, message) => {
+    const { status, out, err } = placement(...args);
+    expect({ status, out }).toEqual({ status: expected, out: "" });
+    expect(unwrap(err)).toContain(message);
+  });
+
+  test("defaults to the first supported rule and explains an unsupported one", () => {
+    const file = join(directory, "two-rules.txt");
+    const rule = (name: string, id: number, steps: string) =>
+      `rule ${name} { id ${id} type replicated min_size 1 max_size 10 ${steps} }`;
+    const take = "step take a step choose firstn 1 type osd step emit";
+    const text = [
+      "device 0 osd.0\ndevice 1 osd.1\ntype 0 osd\ntype 1 root",
+      "root a { id -1 alg straw2 hash 0 item osd.0 weight 1.0 item osd.1 weight 1.0 }",
+      rule("twice", 0, `${take} ${take}`),
+      rule("once", 1, "step take a step choose firstn 0 type osd step emit"),
+    ].join("\n");
+    writeFileSync(file, `${text}\n`);
+    const args = ["--map", file, "--pgs", "16", "--replicas", "1", "--json"];
+    const { status, out } = placement(...args);
+    expect(status).toBe(0);
+    expect(JSON.parse(out).cluster).toBe(`${file}, rule once`);
+    const refused = placement(...args, "--rule", "twice");
+    expect(refused.status).toBe(1);
+    expect(unwrap(refused.err)).toMatch(
+      /rule "twice" cannot be measured.*rules are twice, once\n$/,
+    );
+  });
+
+  test("lists the map's rules if --rule is unknown", () => {
+    const { status, err } = placement("--map", mapFile(), "--rule", "other");
+    expect(status).toBe(2);
+    expect(err).toContain('no rule "other"; rules: placement');
+  });
+});

@@ -1,0 +1,38 @@
+import { describe, expect, test } from "vitest";
+import { compareWithCrushtool, parseTimes } from "../../../../cli/commands/bench/crushtool.ts";
+import { createCluster } from "../../../../cli/placement-bench/cluster.ts";
+import { buildMap, RULE_ID } from "../../../../cli/placement-bench/topology.ts";
+import { interopTool } from "../../../support/interop.ts";
+
+describe("parseTimes", () => {
+  test.each([
+    ["0m0.001s 0m0.002s\n0m1.250s 0m0.010s\n", 1.25],
+    ["0m0.000000s 0m0.000000s\n2m3.500000s 0m0.010000s\n", 123.5],
+  ])("parses %j as %d s of child user time", (text, seconds) => {
+    expect(parseTimes(text)).toBe(seconds);
+  });
+
+  test("rejects other output", () => {
+    expect(() => parseTimes("real 1.2")).toThrow("cannot parse");
+  });
+});
+
+interopTool({ command: "crushtool", debianPackage: "ceph-base" })(
+  "comparison with crushtool",
+  () => {
+    test("measures the time per mapping of both implementations", () => {
+      const topology = { racks: 2, hosts: 3, osds: 3, weights: "equal", domain: "host" } as const;
+      const cluster = createCluster(buildMap({ ...topology, seed: 1 }), {
+        ruleId: RULE_ID,
+        replicas: 3,
+      });
+      const run = { mappingCount: 100_000, roundCount: 1 };
+      const turns: number[] = [];
+      const figures = compareWithCrushtool(cluster, run, (turn) => turns.push(turn));
+      expect(figures).toMatchObject({ name: "crushtool", turnCount: 1 });
+      expect(figures.peerNs.median).toBeGreaterThan(0);
+      expect(figures.scalar.ns.median).toBeGreaterThan(0);
+      expect(turns).toEqual([0]);
+    });
+  },
+);

@@ -1,0 +1,154 @@
+import { execFile } from "node:child_process";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import {
+  CreateBucketCommand,
+  GetObjectCommand,
+  PutObjectCommand,
+  S3Client,
+} from "@aws-sdk/client-s3";
+import { beforeEach, describe, expect, test } from "vitest";
+import { writeLayout } from "../../../../cli/data-directory/data-directory.ts";
+import { newLayout } from "../../../../cli/data-directory/layout.ts";
+import type { ConnectionInfo } from "../../../../cli/local-cluster/banner.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { sendFourLetterWord } from "../../../../cluster/coordination/four-letter-word.ts";
+import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
+import { spawnKelp } from "../../../support/cluster/daemon.ts";
+import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
+import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { runInProcess } from "../../kelp-command.ts";
+
+let directory: string;
+beforeEach(() => {
+  directory = temporaryDirectory();
+});
+
+describe("kelp up refuses to start", () => {
+  const up = (...args: string[]) => runInProcess(["up", "--dir", directory, ...args]);
+
+  test.each([
+    [["--monitors", "2"], /1, 3 or 5/],
+    [["--port", "70000"], /--port must be at most 65000, got 70000/],
+    [["--osds", "0"], /--osds/],
+  ])("with %o", async (args, why) => {
+    expect(await up(...args)).toMatchObject({ exitCode: 2, err: expect.stringMatching(why) });
+  });
+
+  test("in a directory with unrelated files", async () => {
+    await writeFile(join(directory, "thesis.txt"), "");
+    expect((await up()).err).toMatch(/thesis\.txt.*use an empty directory/);
+  });
+
+  test("with fewer OSDs than the existing cluster has", async () => {
+    await writeLayout(directory, newLayout("x", {}));
+    const { exitCode, err } = await up("--osds", "2");
+    expect([exitCode, err]).toEqual([3, expect.stringMatching(/it has 4 OSDs[\s\S]*--fresh/)]);
+  });
+});
+
+/** Lists the processes whose command line mentions the data directory. */
+async function processes(): Promise<string[]> {
+  const text = await new Promise<string>((resolve, reject) => {
+    execFile("ps", ["-eo", "pid,args"], (error, out) => (error ? reject(error) : resolve(out)));
+  });
+  return text.split("\n").filter((line) => line.includes(directory));
+}
+
+/** Returns the last PID that appears in a daemon's log. */
+async function pidIn(log: string): Promise<number> {
+  const text = await readFile(join(directory, "log", log), "utf8");
+  const pids = [...text.matchAll(/"pid":(\d+)/g)].map(([, pid]) => Number(pid));
+  // Never default to 0: signalling PID 0 would hit the test runner's process group.
+  return assertDefined(pids.at(-1), `a process in ${log}`);
+}
+
+/** Also works for the admin API, which uses the same signatures. */
+function clientOf({ accessKey, secretKey }: ConnectionInfo["s3"], endpoint: string): S3Client {
+  const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+  return new S3Client({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
+}
+
+async function textOf(
+  client: S3Client,
+  location: { Bucket: string; Key: string },
+): Promise<string> {
+  const { Body } = await client.send(new GetObjectCommand(location));
+  return (await Body?.transformToString()) ?? "";
+}
+
+const OBJECT = { Bucket: "photos", Key: "one" };
+
+test("starts a cluster, serves S3, restarts a crashed OSD and leaves no processes behind", async () => {
+  const up = spawnKelp(["up", "--json", "--port", "0", "--dir", directory]);
+  try {
+    const { s3, admin, dir, zookeeper }: ConnectionInfo = JSON.parse(await up.waitForLine(/^\{/));
+    expect(dir).toBe(directory);
+    for (const monitor of zookeeper.split(",")) {
+      const options = { ...DEFAULT_MACHINE, timeoutMs: 10_000 };
+      expect(await sendFourLetterWord(monitor, "ruok", options)).toEqual({ text: "imok" });
+    }
+    const client = clientOf(s3, s3.endpoint);
+    await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
+    await client.send(new PutObjectCommand({ ...OBJECT, Body: "a picture" }));
+    const operator = clientOf(s3, admin);
+    const health = await textOf(operator, { Bucket: "v1", Key: "health" });
+    expect(JSON.parse(health)).toMatchObject({ status: expect.stringMatching(/^HEALTH_/) });
+    operator.destroy();
+    const killed = await pidIn("osd.1.log");
+    process.kill(killed, "SIGKILL");
+    await expect.poll(() => pidIn("osd.1.log"), { timeout: 10_000 }).not.toBe(killed);
+    expect(await textOf(client, OBJECT)).toBe("a picture");
+    client.destroy();
+    expect(await processes()).toHaveLength(9);
+    const order = spawnKelp(["osd", "kill", "2", "--dir", directory]);
+    await order.waitForLine(/osd\.2 killed/);
+    expect((await processes()).filter((line) => line.includes("osd.2"))).toEqual([]);
+  } finally {
+    await up.kill("SIGINT");
+  }
+  expect(up.exitCode).toBe(0);
+  expect(await processes()).toEqual([]);
+}, 60_000);
+
+test("data survives kelp down and kelp up", async () => {
+  const kelp = async (...args: string[]): Promise<string> => {
+    const all = [KELP_SCRIPT, ...args, "--dir", directory];
+    return (await promisify(execFile)(process.execPath, all)).stdout;
+  };
+  const up = async (...args: string[]): Promise<ConnectionInfo> =>
+    JSON.parse(await kelp("up", "--detach", "--json", ...args));
+  try {
+    const { s3 } = await up("--port", "0", "--monitors", "1", "--osds", "1");
+    const client = clientOf(s3, s3.endpoint);
+    await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
+    await client.send(new PutObjectCommand({ ...OBJECT, Body: "a picture" }));
+    await kelp("down");
+    expect(await processes()).toEqual([]);
+    expect((await up()).s3).toEqual(s3);
+    expect(await textOf(client, OBJECT)).toBe("a picture");
+    client.destroy();
+  } finally {
+    await kelp("down");
+  }
+}, 60_000);
+
+test("shuts down gracefully on repeated SIGHUP", async () => {
+  const small = ["--port", "0", "--monitors", "1", "--osds", "1"];
+  const up = spawnKelp(["up", "--json", ...small, "--dir", directory]);
+  try {
+    await up.waitForLine(/^\{/);
+  } finally {
+    const again = setInterval(() => void up.kill("SIGHUP"), 10);
+    await up.kill("SIGHUP");
+    clearInterval(again);
+  }
+  expect(up.exitCode).toBe(0);
+  expect(await processes()).toEqual([]);
+}, 60_000);
+
+test("kelp down succeeds if no cluster is running", async () => {
+  const { out, exitCode } = await runInProcess(["down", "--dir", "/nowhere"]);
+  expect([out, exitCode]).toEqual(["no cluster is running in /nowhere\n", 0]);
+});

@@ -1,0 +1,52 @@
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { osdId } from "../../../../cluster/base/ids.ts";
+import { OsdFixture } from "../../../osd/daemon/osd-fixture.ts";
+
+let fixture: OsdFixture;
+beforeAll(async () => {
+  fixture = await OsdFixture.start();
+  for (const id of [0, 1, 2]) await fixture.startOsd(osdId(id));
+  const pool = await fixture.createPool("data", 2);
+  await vi.waitFor(() => expect(fixture.isClean(pool, 2)).toBe(true), { timeout: 20_000 });
+}, 60_000);
+afterAll(() => fixture.stop());
+
+test("query shows the primary's state", async () => {
+  expect(await fixture.cluster.out("pg", "query", "1.0")).toMatch(/^state +active\+clean$/m);
+  expect(await fixture.cluster.json("pg", "query", "1.1")).toMatchObject({ pg: "1.1", missing: 0 });
+});
+
+test.each(["query", "scrub"])("%s of an unknown PG fails immediately", async (name) => {
+  const { exitCode, err } = await fixture.cluster.run("pg", name, "9.1");
+  expect({ exitCode, err }).toEqual({
+    exitCode: 3,
+    err: "kelp: no such PG 9.1: pool 9 does not exist; pools: 1 (data)\n",
+  });
+});
+
+test("deep-scrub triggers a scrub", async () => {
+  const before = await fixture.cluster.json("pg", "query", "1.0");
+  expect(await fixture.cluster.out("pg", "deep-scrub", "1.0")).toContain(
+    "will be scrubbed as soon as",
+  );
+  await vi.waitFor(
+    async () => {
+      const after = await fixture.cluster.json("pg", "query", "1.0");
+      expect(after.lastScrub.deepMs).toBeGreaterThan(before.lastScrub.deepMs);
+    },
+    { timeout: 10_000 },
+  );
+  expect(await fixture.cluster.out("pg", "inconsistent", "1.0")).toContain(
+    "no inconsistent objects",
+  );
+});
+
+test("give-up-unfound requires confirmation", async () => {
+  const refused = await fixture.cluster.run("pg", "give-up-unfound", "1.0");
+  expect(refused).toMatchObject({ exitCode: 3, out: "" });
+  expect(refused.err).toContain("--yes-i-really-mean-it");
+  const done = await fixture.cluster.out(
+    ...["pg", "give-up-unfound", "1.0", "--yes-i-really-mean-it"],
+  );
+  expect(done).toContain("0 objects reverted to an older version");
+});

@@ -1,0 +1,165 @@
+import { join } from "node:path";
+import { Command } from "commander";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import {
+  addClusterOptions,
+  type CoordinatorFlags,
+  resolveCluster,
+  withCluster,
+} from "../../../cli/connect/coordinator.ts";
+import { writeLayout } from "../../../cli/data-directory/data-directory.ts";
+import { newLayout } from "../../../cli/data-directory/layout.ts";
+import { createKeyFile } from "../../../cluster/coordination/key-file.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { FakeFourLetterServer } from "../commands/monitor/fake-four-letter-server.ts";
+import { KelpCommand } from "../kelp-command.ts";
+
+let kelp: KelpCommand;
+let directory: string;
+beforeEach(async () => {
+  kelp = await KelpCommand.start();
+  directory = temporaryDirectory();
+  vi.stubEnv("KELP_DIR", directory);
+});
+afterEach(async () => {
+  vi.unstubAllEnvs();
+  await kelp.stop();
+});
+
+async function flagsOf(...args: string[]): Promise<CoordinatorFlags> {
+  let flags: CoordinatorFlags = {};
+  const command = addClusterOptions(new Command("x")).action((options: CoordinatorFlags) => {
+    flags = options;
+  });
+  await command.parseAsync(args, { from: "user" });
+  return flags;
+}
+
+describe("resolveCluster", () => {
+  test("prefers options to the environment", async () => {
+    vi.stubEnv("KELP_COORDINATOR", "b:2181");
+    vi.stubEnv("KELP_KEY_FILE", "/b");
+    expect(resolveCluster(await flagsOf())).toEqual({ coordinator: "b:2181", keyFile: "/b" });
+    expect(resolveCluster(await flagsOf("--coordinator", "a:2181", "--key-file", "/a"))).toEqual({
+      coordinator: "a:2181",
+      keyFile: "/a",
+    });
+  });
+
+  test("falls back to the data directory if no coordinator is given", async () => {
+    const layout = newLayout("x", { monitors: 1 });
+    const remedy = `Run kelp up to start the cluster in ${directory}.`;
+    const local = { coordinator: "127.0.0.1:2181", keyFile: join(directory, "key"), remedy };
+    await writeLayout(directory, layout);
+    expect(resolveCluster(await flagsOf())).toEqual(local);
+    expect(resolveCluster(await flagsOf("--key-file", "/a"))).toEqual({ ...local, keyFile: "/a" });
+    vi.stubEnv("KELP_COORDINATOR", "b:2181");
+    vi.stubEnv("KELP_KEY_FILE", "/b");
+    expect(resolveCluster(await flagsOf())).toEqual({ coordinator: "b:2181", keyFile: "/b" });
+    vi.stubEnv("KELP_DIR", undefined);
+    expect(resolveCluster(await flagsOf("--dir", directory))).toEqual(local);
+  });
+
+  test("rejects a --dir without a cluster", async () => {
+    vi.stubEnv("KELP_COORDINATOR", "b:2181");
+    const flags = await flagsOf("--dir", directory);
+    expect(() => resolveCluster(flags)).toThrow(
+      /^no cluster exists in .*; create one with kelp up --dir .*$/,
+    );
+  });
+
+  test.each([
+    [
+      {},
+      /--coordinator .* or set KELP_COORDINATOR\n {2}no cluster key .*--key-file PATH or set KELP_KEY_FILE\n.*kelp up/,
+    ],
+    [
+      { keyFile: "/a" },
+      /^no coordinator specified: use --coordinator .*KELP_COORDINATOR\n.*kelp up/,
+    ],
+    [
+      { coordinator: "a:1", keyFile: "" },
+      /^no cluster key specified: use --key-file PATH or set KELP_KEY_FILE$/,
+    ],
+  ])("reports what is missing from %o", (flags, message) => {
+    expect(() => resolveCluster(flags)).toThrow(message);
+    expect(() => resolveCluster(flags)).toThrow(expect.objectContaining({ exitCode: 2 }));
+  });
+});
+
+describe("withCluster", () => {
+  const keyFile = (): string => join(directory, "key");
+
+  test("opens a session and closes it afterwards", async () => {
+    const flags = { coordinator: kelp.address, keyFile: keyFile() };
+    await kelp.run("cluster", "init", "--coordinator", kelp.address, "--key-file", keyFile());
+    const seen = await withCluster(flags, async ({ client, cluster }) => {
+      expect(kelp.server.sessionIds).toEqual([client.sessionId]);
+      return cluster.format;
+    });
+    expect(seen).toBe(1);
+    expect(kelp.server.sessionIds).toEqual([]);
+  });
+
+  test("suggests kelp cluster init if no cluster exists", async () => {
+    await createKeyFile(keyFile());
+    const flags = { coordinator: kelp.address, keyFile: keyFile() };
+    await expect(withCluster(flags, async () => {})).rejects.toThrow(
+      /^no cluster exists at .*; create one with kelp cluster init$/,
+    );
+  });
+
+  test("suggests waiting if kelp up has not created the cluster yet", async () => {
+    const port = Number(kelp.address.split(":")[1]);
+    const layout = newLayout("x", { monitors: 1 });
+    await writeLayout(directory, { ...layout, ports: { ...layout.ports, "mon.1": port } });
+    await createKeyFile(join(directory, "key"));
+    await expect(withCluster({}, async () => {})).rejects.toThrow(
+      /; wait until kelp up reports that it is ready$/,
+    );
+  });
+
+  test("reports a missing key file", async () => {
+    const flags = { coordinator: kelp.address, keyFile: keyFile() };
+    await expect(withCluster(flags, async () => {})).rejects.toMatchObject({
+      code: "CONFIG_INVALID",
+      message: expect.stringContaining("ENOENT"),
+    });
+  });
+
+  test("reports an unreachable coordinator and names the option", async () => {
+    await createKeyFile(keyFile());
+    const { address } = kelp;
+    await kelp.stop();
+    const flags = { coordinator: address, keyFile: keyFile() };
+    await expect(withCluster(flags, async () => {})).rejects.toThrow(
+      /cannot connect to a monitor or ZooKeeper at .*\n.*--coordinator host:port/,
+    );
+  }, 20_000);
+});
+
+describe("kelp status on a local cluster that does not accept sessions", () => {
+  /** Runs `kelp status` with mon.1 sending `response` to everything and the other monitors dead. */
+  async function statusError(response: string | undefined): Promise<string> {
+    const server = await FakeFourLetterServer.start(response);
+    onTestFinished(() => server.stop());
+    const layout = newLayout("x", {});
+    const monitors = { "mon.1": Number(server.address.split(":")[1]), "mon.2": 1, "mon.3": 2 };
+    await writeLayout(directory, { ...layout, ports: { ...layout.ports, ...monitors } });
+    await createKeyFile(join(directory, "key"));
+    const { err, exitCode } = await kelp.run("status", "--dir", directory);
+    expect(exitCode).toBe(1);
+    return err;
+  }
+
+  test("reports a lost quorum and the dead monitors", { timeout: 30_000 }, async () => {
+    const err = await statusError("This ZooKeeper instance is not currently serving requests\n");
+    expect(err).toMatch(/quorum lost: 1 of 3 .*; start 127\.0\.0\.1:1, 127\.0\.0\.1:2\n/);
+  });
+
+  test("does not suggest kelp up if a monitor is suspended", { timeout: 30_000 }, async () => {
+    const err = await statusError(undefined);
+    expect(err).toContain("may be suspended");
+    expect(err).not.toContain("kelp up");
+  });
+});

@@ -1,0 +1,104 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { type Foreground, runInForeground } from "../../../cli/connect/foreground.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { compiledPath } from "../../support/kelp-script.ts";
+import { runInProcess } from "../kelp-command.ts";
+
+const EVENTS = ["SIGINT", "SIGTERM", "uncaughtException", "unhandledRejection", "disconnect"];
+const ABOUT = { name: "osd", label: "the OSD", level: "error" } as const;
+
+let before: ReadonlyMap<string, readonly unknown[]> = new Map();
+const listeners = (event: string) => process.listeners(event as "SIGINT");
+
+beforeEach(() => {
+  before = new Map(EVENTS.map((event) => [event, listeners(event)]));
+});
+/** Remove the process listeners that runInForeground installs for the life of the process. */
+afterEach(() => {
+  vi.restoreAllMocks();
+  for (const event of EVENTS) {
+    for (const listener of listeners(event)) {
+      if (!before.get(event)?.includes(listener)) process.off(event, listener);
+    }
+  }
+});
+
+test("a failed start closes registered resources and rethrows", async () => {
+  const closed: string[] = [];
+  const problem = new ClusterError("STORE_LOCKED", "in use");
+  const started = runInForeground(ABOUT, async ({ shutdown }) => {
+    const close = (): void => void closed.push("store");
+    shutdown.register({ name: "store", phase: "close stores", close });
+    throw problem;
+  });
+  await expect(started).rejects.toBe(problem);
+  expect(closed).toEqual(["store"]);
+  // A remaining listener would keep the process alive, and kelp up would never see it exit.
+  expect(listeners("disconnect")).toEqual(before.get("disconnect"));
+});
+
+test("the process exits after a failed start despite an open IPC channel", async () => {
+  const source = `
+    import { runInForeground } from ${JSON.stringify(compiledPath("cli/connect/foreground.js"))};
+    const start = async () => { throw new Error("no room"); };
+    await runInForeground(${JSON.stringify(ABOUT)}, start).catch(() => { process.exitCode = 7; });`;
+  const args = ["--input-type=module", "--eval", source];
+  const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "ignore", "ipc"] });
+  try {
+    expect(await once(child, "exit")).toEqual([7, null]);
+  } finally {
+    child.kill("SIGKILL");
+  }
+});
+
+test("exits if the parent disconnected before startup", async () => {
+  const source = `
+    await new Promise((resolve) => process.once("disconnect", resolve));
+    const { runInForeground } = await import(${JSON.stringify(compiledPath("cli/connect/foreground.js"))});
+    setTimeout(() => process.exit(7), 5_000);
+    await runInForeground(${JSON.stringify(ABOUT)}, async () => {});`;
+  const args = ["--input-type=module", "--eval", source];
+  const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "ignore", "ipc"] });
+  try {
+    child.disconnect();
+    expect(await once(child, "exit")).toEqual([1, null]);
+  } finally {
+    child.kill("SIGKILL");
+  }
+});
+
+test("a fatal error prints the reason and exits without closing anything", async () => {
+  const closed: string[] = [];
+  let daemon: Foreground | undefined;
+  await runInForeground(ABOUT, async (foreground) => {
+    const close = (): void => void closed.push("store");
+    foreground.shutdown.register({ name: "store", phase: "close stores", close });
+    daemon = foreground;
+  });
+  const exit = vi.spyOn(process, "exit").mockImplementation(() => undefined as never);
+  const written = vi.spyOn(process.stderr, "write").mockReturnValue(true);
+  daemon?.fail(new ClusterError("STORE_FULL", "the disk of osd.3"));
+  expect(exit).toHaveBeenCalledWith(1);
+  expect(written.mock.calls.map(([text]) => text).join("")).toMatch(/kelp: the disk of osd\.3/);
+  expect(closed).toEqual([]);
+});
+
+/** The key file is read after the address check, so this error means that the check passed. */
+const ACCEPTED = "cannot read the cluster key";
+const REFUSED = "is a loopback address";
+
+test.each([
+  ["osd run", "192.0.2.1", REFUSED],
+  ["osd run --listen localhost:0", "127.0.0.1,192.0.2.1/storage", REFUSED],
+  ["osd run --listen [::1]:0", "[2001:db8::1]", REFUSED],
+  ["osd run --listen 192.0.2.4:0 --heartbeat-listen 127.0.0.2:0", "192.0.2.1", REFUSED],
+  ["controller --name a", "192.0.2.1", REFUSED],
+  ["osd run", "localhost,127.0.0.2,[::1]", ACCEPTED],
+  ["osd run --listen 192.0.2.4:0", "192.0.2.1", ACCEPTED],
+  ["osd run --advertise 127.0.0.1", "192.0.2.1", ACCEPTED],
+])("kelp %s with coordinator %s: %s", async (command, coordinator, message) => {
+  const args = `${command} --coordinator ${coordinator} --key-file /nowhere/key --dir /nowhere`;
+  expect((await runInProcess(args.split(" "))).err).toContain(message);
+});

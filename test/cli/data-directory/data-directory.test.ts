@@ -1,0 +1,96 @@
+import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import {
+  createDirectory,
+  emptyDirectory,
+  onDirectoryRemoved,
+  readLayout,
+  resolveDirectory,
+  writeLayout,
+} from "../../../cli/data-directory/data-directory.ts";
+import { newLayout } from "../../../cli/data-directory/layout.ts";
+import { readMonitorConfig } from "../../../monitor/daemon/monitor-process.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+let directory: string;
+beforeEach(() => {
+  directory = temporaryDirectory();
+});
+afterEach(() => {
+  vi.unstubAllEnvs();
+});
+
+test("the directory is --dir, then KELP_DIR, then .kelp", () => {
+  vi.stubEnv("KELP_DIR", "/b");
+  expect([resolveDirectory("/a"), resolveDirectory(undefined)]).toEqual(["/a", "/b"]);
+  vi.stubEnv("KELP_DIR", undefined);
+  expect(resolveDirectory(undefined)).toBe(resolve(".kelp"));
+});
+
+test("an empty name never resolves to the working directory", () => {
+  vi.stubEnv("KELP_DIR", "");
+  expect(resolveDirectory(undefined)).toBe(resolve(".kelp"));
+  expect(() => resolveDirectory("")).toThrow(/--dir must not be empty/);
+});
+
+test("a layout round-trips and produces monitor configurations", async () => {
+  expect(readLayout(join(directory, "nowhere"))).toBeUndefined();
+  const layout = newLayout("x", {});
+  await writeLayout(directory, layout);
+  expect(readLayout(directory)).toEqual(layout);
+  const { member } = await readMonitorConfig(join(directory, "mon.2", "zoo.cfg"));
+  expect(member).toEqual({ id: 2, client: { host: "127.0.0.1", port: 2182 } });
+});
+
+test("detects that the directory was replaced", async () => {
+  const own = join(directory, "own");
+  await writeLayout(own, newLayout("x", {}));
+  const deleted = new Promise<void>((resolve) => onDirectoryRemoved(own, resolve));
+  await rm(own, { recursive: true });
+  await writeLayout(own, newLayout("y", {}));
+  await deleted;
+});
+
+test("detects that the directory was emptied", async () => {
+  await writeLayout(directory, newLayout("x", {}));
+  const onRemoved = vi.fn();
+  onDirectoryRemoved(directory, onRemoved);
+  await emptyDirectory(directory);
+  await vi.waitFor(() => expect(onRemoved).toHaveBeenCalledOnce(), { timeout: 5_000 });
+});
+
+test("a corrupt cluster.json is an error", async () => {
+  await writeLayout(directory, newLayout("x", {}));
+  await writeFile(join(directory, "cluster.json"), "{");
+  expect(() => readLayout(directory)).toThrow(/from another version.*--fresh/);
+});
+
+test("never deletes or adopts unrelated files", async () => {
+  await writeFile(join(directory, "thesis.txt"), "all of it");
+  await expect(createDirectory(directory)).rejects.toThrow(/thesis\.txt/);
+  await writeLayout(directory, newLayout("x", {}));
+  await mkdir(join(directory, "osd.0"));
+  await emptyDirectory(directory);
+  expect(await readdir(directory)).toEqual(["thesis.txt"]);
+});
+
+test("creates the directory and accepts leftovers of an interrupted start", async () => {
+  const inner = join(directory, "a", "b");
+  await createDirectory(inner);
+  for (const name of ["key", "up.log", "up.log.1"]) await writeFile(join(inner, name), "");
+  await createDirectory(inner);
+});
+
+test("reports file system errors as ordinary failures", async () => {
+  const file = join(directory, "thesis.txt");
+  await writeFile(file, "all of it");
+  const problem = {
+    exitCode: 1,
+    message: expect.stringContaining(`cannot use ${file}`),
+  };
+  await mkdir(join(directory, "cluster.json"));
+  expect(() => readLayout(directory)).toThrow(/cannot use .*: EISDIR/);
+  await expect(createDirectory(file)).rejects.toMatchObject(problem);
+  await expect(writeLayout(file, newLayout("x", {}))).rejects.toMatchObject(problem);
+});

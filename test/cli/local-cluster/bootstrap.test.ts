@@ -1,0 +1,72 @@
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { bootstrapCluster } from "../../../cli/local-cluster/bootstrap.ts";
+import {
+  listCentralConfig,
+  removeCentral,
+  setCentralConfig,
+} from "../../../cluster/coordination/central-config.ts";
+import { initCluster, readCluster } from "../../../cluster/coordination/cluster-node.ts";
+import {
+  deriveCoordinatorIdentity,
+  openCoordinator,
+} from "../../../cluster/coordination/identity.ts";
+import { tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { KelpCommand } from "../kelp-command.ts";
+
+const key = new Uint8Array(32).fill(7);
+let kelp: KelpCommand;
+let client: ZooKeeperClient;
+beforeEach(async () => {
+  kelp = await KelpCommand.start();
+  client = openCoordinator({
+    coordinator: kelp.address,
+    key,
+    clock: realClock,
+    network: tcpNetwork,
+  });
+});
+afterEach(async () => {
+  await client.close();
+  await kelp.stop();
+});
+
+const INTERVAL = { who: "controller", name: "down-out-interval", text: "20s" };
+const BANDWIDTH = { who: "osd", name: "recovery-bandwidth-min", text: "16MiB" };
+
+test("creates settings and a user once, and does not change them on restart", async () => {
+  const first = await bootstrapCluster(client, { id: "one", key, hostCount: 4 });
+  expect(await listCentralConfig(client)).toEqual([INTERVAL, BANDWIDTH]);
+  await removeCentral(client, INTERVAL);
+  const again = await bootstrapCluster(client, { id: "two", key, hostCount: 4 });
+  expect([again.accessKey, again.secretKey.reveal()]).toEqual([
+    first.accessKey,
+    first.secretKey.reveal(),
+  ]);
+  expect((await readCluster(client))?.id).toBe("one");
+  expect(await listCentralConfig(client)).toEqual([BANDWIDTH]);
+});
+
+test("applies additional settings to a new cluster", async () => {
+  const settings = [{ who: "controller", name: "markdown-count-max", text: "9" }] as const;
+  await bootstrapCluster(client, { id: "one", key, hostCount: 4, settings });
+  expect(await listCentralConfig(client)).toEqual([INTERVAL, ...settings, BANDWIDTH]);
+});
+
+test("completes an interrupted initialization without overwriting settings", async () => {
+  const { acl } = deriveCoordinatorIdentity(key);
+  await initCluster(client, { id: "one", wallMs: 1, acl });
+  const tables = { controller: controllerConfig };
+  const chosen = { who: "controller", name: "pool-default-size", text: "1" };
+  await setCentralConfig(client, tables, chosen);
+  await bootstrapCluster(client, { id: "one", key, hostCount: 2 });
+  expect(await listCentralConfig(client)).toEqual([INTERVAL, chosen, BANDWIDTH]);
+});
+
+test("reduces the pool size if there are fewer than three hosts", async () => {
+  await bootstrapCluster(client, { id: "one", key, hostCount: 2 });
+  const settings = (await listCentralConfig(client)).map(({ name, text }) => `${name}=${text}`);
+  expect(settings).toContain("pool-default-size=2");
+});

@@ -1,0 +1,53 @@
+/** Runs the compiled `kelp` binary as a process. Requires a prior build. */
+import { spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { expect, test } from "vitest";
+import { type RunResult, runKelp } from "../support/run-kelp.ts";
+
+const ROOT = fileURLToPath(new URL("../..", import.meta.url));
+const PACKAGE = JSON.parse(readFileSync(`${ROOT}/package.json`, "utf8"));
+const BIN = `${ROOT}/${PACKAGE.bin.kelp}`;
+
+const kelp = (...args: readonly string[]): RunResult => runKelp(args);
+
+test("the bin entry in package.json has a shebang", () => {
+  expect(readFileSync(BIN, "utf8")).toMatch(/^#!\/usr\/bin\/env node\n/);
+});
+
+test("--version prints the version of package.json", () => {
+  expect(kelp("--version")).toMatchObject({ status: 0, out: `${PACKAGE.version}\n`, err: "" });
+});
+
+test("--help goes to stdout", () => {
+  const { status, out, err } = kelp("--help");
+  expect({ status, err }).toEqual({ status: 0, err: "" });
+  expect(out).toMatch(/^Usage: kelp/);
+});
+
+test("an unknown command fails with a suggestion", () => {
+  const { status, out, err } = kelp("upp");
+  expect({ status, out }).toEqual({ status: 2, out: "" });
+  expect(err).toContain("Did you mean up?");
+});
+
+test("a usage error goes to stderr without a stack trace", () => {
+  const { status, out, err } = kelp("up", "--monitors", "2");
+  expect({ status, out }).toEqual({ status: 2, out: "" });
+  expect(err).toContain("--monitors must be 1, 3 or 5");
+  expect(err).not.toMatch(/^ {4}at /m);
+});
+
+test("a closed stdout pipe is not an error", () => {
+  const script = '"$0" "$1" --help | true';
+  const run = spawnSync("bash", ["-o", "pipefail", "-c", script, process.execPath, BIN], {
+    encoding: "utf8",
+  });
+  expect({ status: run.status, stderr: run.stderr }).toEqual({ status: 0, stderr: "" });
+});
+
+test("a closed stderr pipe does not change the exit code", () => {
+  const script = '"$0" "$1" up --monitors 2 2>&1 | true';
+  const args = ["-o", "pipefail", "-c", script, process.execPath, BIN];
+  expect(spawnSync("bash", args).status).toBe(2);
+});

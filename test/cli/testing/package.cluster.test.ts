@@ -1,0 +1,96 @@
+/** Runs the examples in docs/how-to/testing.md against the packed package. */
+import { execFile } from "node:child_process";
+import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { afterAll, beforeAll, expect, test } from "vitest";
+
+const run = promisify(execFile);
+const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
+const MODULES = join(ROOT, "node_modules");
+const TEST_TIMEOUT_MS = 120_000;
+
+let directory = "";
+
+/** Sets up an empty project with the packed package and the examples' other dependencies. */
+beforeAll(async () => {
+  directory = await mkdtemp(join(tmpdir(), "kelp-package-"));
+  const packing = ["pack", "--ignore-scripts", "--json", "--pack-destination", directory];
+  const [{ filename }] = JSON.parse((await run("npm", packing, { cwd: ROOT })).stdout);
+  const kelp = join(directory, "node_modules", "kelp");
+  await mkdir(kelp, { recursive: true });
+  await run("tar", ["-xzf", join(directory, filename), "-C", kelp, "--strip-components=1"]);
+  await symlink(MODULES, join(kelp, "node_modules"));
+  for (const name of ["@aws-sdk", "@types", "typescript", "vitest"]) {
+    await symlink(join(MODULES, name), join(directory, "node_modules", name));
+  }
+  await writeFile(join(directory, "package.json"), '{ "type": "module" }\n');
+  for (const [, name, code] of await examples()) await writeFile(join(directory, name), code);
+}, TEST_TIMEOUT_MS);
+afterAll(() => rm(directory, { recursive: true, force: true }));
+
+/** Extracts the code blocks whose first line is a comment with a file name. */
+async function examples() {
+  const text = await readFile(join(ROOT, "docs/how-to/testing.md"), "utf8");
+  return [...text.matchAll(/^```[jt]s\n\/\/ (\S+)\n(.*?)^```$/gms)] as unknown as [
+    string,
+    string,
+    string,
+  ][];
+}
+
+function node(...args: readonly string[]): Promise<{ readonly stdout: string }> {
+  // Hide the outer test runner from the nested one.
+  const { VITEST: _, NODE_TEST_CONTEXT: __, ...env } = process.env;
+  return run(process.execPath, args, { cwd: directory, env });
+}
+
+test("the example for vitest runs", { timeout: TEST_TIMEOUT_MS }, async () => {
+  const { stdout } = await node(
+    "node_modules/vitest/vitest.mjs",
+    "run",
+    "invoices.test.ts",
+    "--reporter=json",
+  );
+  expect(JSON.parse(stdout)).toMatchObject({ success: true, numPassedTests: 2 });
+});
+
+test("the vitest example type-checks", { timeout: TEST_TIMEOUT_MS }, async () => {
+  const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext"];
+  const types = ["--types", "node", "--target", "es2023"];
+  await node("node_modules/typescript/bin/tsc", ...options, ...types, "invoices.test.ts");
+});
+
+test("the node:test example runs and exits", {
+  timeout: TEST_TIMEOUT_MS,
+}, async () => {
+  const { stdout } = await node("--test-reporter=tap", "invoices.test.mjs");
+  expect(stdout).toContain("# pass 1\n# fail 0");
+});
+
+test("npm install builds, but npx kelp in a clone does not rebuild a running cluster's code", {
+  timeout: TEST_TIMEOUT_MS,
+}, async () => {
+  const clone = join(directory, "clone");
+  await mkdir(clone);
+  const { prepare } = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8")).scripts;
+  const scripts = { prepare, build: "echo built >> builds" };
+  const manifest = { name: "kelp", version: "0.1.0", bin: "kelp.js", scripts };
+  await writeFile(join(clone, "package.json"), JSON.stringify(manifest));
+  await writeFile(join(clone, "kelp.js"), "#!/usr/bin/env node\nconsole.log('runs');\n");
+  const npm = (...args: string[]) =>
+    run("npm", [...args, "--cache", join(directory, "cache"), "--offline"], { cwd: clone });
+  await npm("install");
+  expect((await npm("exec", "kelp")).stdout).toContain("runs");
+  expect(await readFile(join(clone, "builds"), "utf8")).toBe("built\n");
+});
+
+test("can be loaded with require()", { timeout: 120_000 }, async () => {
+  const script = `require("kelp/testing").startCluster().then(async (cluster) => {
+    console.log(cluster.endpoint);
+    await cluster.stop();
+  })`;
+  expect((await node("--input-type=commonjs", "--eval", script)).stdout).toMatch(/^http:/);
+});

@@ -1,0 +1,189 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { epoch, osdId, type PeerName, peerName, poolId } from "../../../cluster/base/ids.ts";
+import {
+  type ListCursor,
+  type ListPageOptions,
+  listPage,
+} from "../../../cluster/client/list-page.ts";
+import { PgRequester } from "../../../cluster/client/pg-requester.ts";
+import { findPrimary, locate, OsdRoutes } from "../../../cluster/client/routing.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import { pgMappingOf } from "../../../cluster/map/pg-interval.ts";
+import { pgTable } from "../../../cluster/map/pg-table.ts";
+import type { ClientMessage } from "../../../cluster/message/osd-op.ts";
+import { Scheduler } from "../../sim/engine/scheduler.ts";
+import { virtualClock } from "../../support/virtual-clock.ts";
+import { published } from "../map/osd-map-fixture.ts";
+import { withOsdUp } from "./fake-osds.ts";
+import { flagged, MAP, POOL } from "./object-maps.ts";
+
+test("keeps a route to each OSD in use for as long as it is up", () => {
+  const routed: string[] = [];
+  const route = (peer: string, address: string | undefined): void => {
+    routed.push(`${peer} ${address ?? "-"}`);
+  };
+  const routes = new OsdRoutes({ route });
+  routes.onMap(MAP);
+  expect(routed).toEqual([]);
+  expect(routes.resolvePeer(osdId(1))).toBe("osd.1");
+  routes.resolvePeer(osdId(1));
+  routes.onMap(withOsdUp(MAP, 1, false));
+  routes.onMap(MAP);
+  expect(routed).toEqual(["osd.1 127.0.0.1:6802", "osd.1 -"]);
+  routes.resolvePeer(osdId(1));
+  expect(routed.at(-1)).toBe("osd.1 127.0.0.1:6802");
+});
+
+const PG = { pool: POOL, seed: 3 };
+const server = (map: OsdMap): unknown => findPrimary(map, PG, pgMappingOf(map, PG));
+
+test("findPrimary returns no OSD if I/O is paused or the primary is down", () => {
+  expect(server(flagged(MAP, "pause"))).toEqual({
+    osd: undefined,
+    reason: "client I/O is paused (the pause flag is set)",
+  });
+  const down = withOsdUp(MAP, 1, false);
+  const map = published(MAP, { ...down, primaryTemp: pgTable([[PG, osdId(1)]]) });
+  expect(server(map)).toEqual({
+    osd: undefined,
+    reason: "PG 1.3 has no primary that is up in epoch 2",
+  });
+});
+
+test("locate returns an object's hash, PG, up set and acting set", () => {
+  const pg = { pool: POOL, seed: 0 };
+  const placement = placementOf(MAP);
+  expect(locate(MAP, POOL, "photo.jpg")).toEqual({
+    name: "photo.jpg",
+    hash: 0x5e8d8df0,
+    pg,
+    up: placement.pgToUp(pg),
+    acting: placement.pgToActing(pg),
+  });
+});
+
+test("locate returns undefined for an unknown pool", () => {
+  expect(locate(MAP, poolId(7), "photo.jpg")).toBeUndefined();
+});
+
+describe("PgRequester", () => {
+  const LISTED: ClientMessage = { type: "listed", objects: [], cursor: undefined };
+
+  /** Sends a request to an OSD with scripted responses. Returns the outcome and the attempt count. */
+  async function runRequest(
+    ...responses: (ClientMessage | ClusterError)[]
+  ): Promise<[string, number]> {
+    const scheduler = new Scheduler();
+    let count = 0;
+    const request = async (from: PeerName) => {
+      const response = responses[Math.min(count, responses.length - 1)] ?? LISTED;
+      count += 1;
+      if (response instanceof ClusterError) throw response;
+      return { from, message: response, payload: new Uint8Array(0) };
+    };
+    const routes = new OsdRoutes({ route: () => {} });
+    routes.onMap(MAP);
+    const clock = virtualClock(scheduler);
+    const requester = new PgRequester({ transport: { request }, routes, clock, map: () => MAP });
+    const pg = { pool: POOL, seed: 0 };
+    const buildRequest = () =>
+      ({ type: "listObjects", pg, epoch: MAP.epoch, cursor: undefined, limit: 1 }) as const;
+    let outcome = "";
+    requester.request(pg, buildRequest, 1_000).then(
+      ({ type }) => {
+        outcome = type;
+      },
+      ({ message }: Error) => {
+        outcome = message;
+      },
+    );
+    await scheduler.run(() => outcome !== "", 10_000);
+    return [outcome, count];
+  }
+
+  test("close fails pending requests immediately", async () => {
+    const scheduler = new Scheduler();
+    const request = () => Promise.reject(new ClusterError("CONNECTION_LOST", "lost"));
+    const routes = new OsdRoutes({ route: () => {} });
+    routes.onMap(MAP);
+    const clock = virtualClock(scheduler);
+    const requester = new PgRequester({ transport: { request }, routes, clock, map: () => MAP });
+    const listing = { type: "listObjects", epoch: MAP.epoch, cursor: undefined, limit: 1 } as const;
+    const pg = { pool: POOL, seed: 0 };
+    const pending = requester.request(pg, () => ({ ...listing, pg }), 1_000);
+    const outcome = expect(pending).rejects.toThrow("closed");
+    await scheduler.run(() => scheduler.nowMs >= 10, 10);
+    requester.close(new ClusterError("INTERRUPTED", "closed"));
+    await outcome;
+    expect(scheduler.nowMs).toBeLessThan(100);
+  });
+
+  test("retries a request until the primary responds", async () => {
+    const lost = new ClusterError("CONNECTION_LOST", "lost");
+    const elsewhere: ClientMessage = { type: "retarget", epoch: epoch(1) };
+    expect(await runRequest(lost, elsewhere, LISTED)).toEqual(["listed", 3]);
+  });
+
+  test("gives up at the timeout or on a permanent error", async () => {
+    const silent = new ClusterError("UNREACHABLE", `${peerName("osd.1")} is unreachable`);
+    expect(await runRequest(silent)).toEqual([
+      "PG 1.0 did not respond within 1000 ms: osd.1 is unreachable",
+      11,
+    ]);
+    expect(await runRequest(new ClusterError("REMOTE_FAILED", "no"))).toEqual(["no", 1]);
+  });
+});
+
+describe("listPage", () => {
+  /** Fakes a pool with these objects per PG. A cursor is the number of objects already listed. */
+  function fakePool(pgs: readonly (readonly string[])[], queried: number[] = []): ListPageOptions {
+    return {
+      pool: POOL,
+      pgNum: () => pgs.length,
+      listPg: async ({ seed }, { cursor, limit }) => {
+        queried.push(seed);
+        const from = cursor?.[0] ?? 0;
+        const objects = (pgs[seed] ?? [])
+          .slice(from, from + limit)
+          .map((name) => ({ name, size: 1 }));
+        const end = from + objects.length;
+        return { objects, cursor: end < (pgs[seed]?.length ?? 0) ? Uint8Array.of(end) : undefined };
+      },
+    };
+  }
+
+  test("the pages together list each object once, in PG order", async () => {
+    const anyPgs = fc.array(fc.nat(12), { maxLength: 40 });
+    await fc.assert(
+      fc.asyncProperty(anyPgs, fc.integer({ min: 1, max: 20 }), async (sizes, limit) => {
+        const pgs = sizes.map((size, pg) =>
+          Array.from({ length: size }, (_, index) => `${pg}/${index}`),
+        );
+        const names: string[] = [];
+        let cursor: ListCursor | undefined;
+        do {
+          const page = await listPage({ ...fakePool(pgs), cursor, limit });
+          expect(page.objects.length).toBeLessThanOrEqual(limit);
+          // Only the last page may be empty.
+          if (page.cursor !== undefined) expect(page.objects.length).toBeGreaterThan(0);
+          names.push(...page.objects.map(({ name }) => name));
+          ({ cursor } = page);
+        } while (cursor !== undefined);
+        expect(names).toEqual(pgs.flat());
+      }),
+    );
+  });
+
+  test("queries sparse PGs concurrently, but only one PG if it fills the page", async () => {
+    const queried: number[] = [];
+    const full = Array.from({ length: 50 }, (_, index) => `${index}`);
+    const { cursor } = await listPage({ ...fakePool([full, [], [], []], queried), limit: 50 });
+    expect(queried).toEqual([0]);
+    expect(cursor).toEqual({ seed: 1, pgCursor: undefined });
+    await listPage(fakePool([[], [], [], [], [], []], queried));
+    expect(queried.slice(1)).toEqual([0, 1, 2, 3, 4, 5]);
+  });
+});

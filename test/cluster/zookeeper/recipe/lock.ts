@@ -1,0 +1,101 @@
+/**
+ * ZooKeeper's fair lock recipe, used as a workload. The lock is held until it is released or the
+ * session ends.
+ */
+
+import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
+import { ClusterError } from "../../../../cluster/base/error.ts";
+import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
+import { childPath, nameOf } from "../../../../cluster/zookeeper/protocol/path.ts";
+import { ensurePath } from "../../../../cluster/zookeeper/recipe/ensure-path.ts";
+import {
+  createProtectedNode,
+  deleteIfExists,
+  deleteProtectedNode,
+  sortBySequence,
+} from "../../../../cluster/zookeeper/recipe/protected-node.ts";
+import { Signal } from "../../../../cluster/zookeeper/recipe/reconciler.ts";
+import { withRetries } from "../../../../cluster/zookeeper/recipe/retry.ts";
+
+export interface LockOptions {
+  readonly client: ZooKeeperClient;
+  /** Parent of the znodes of the holder and the waiters. */
+  readonly path: string;
+  /** Random ID, unique to this attempt. */
+  readonly id: string;
+  /** Waits forever by default. */
+  readonly timeoutMs?: number;
+}
+
+export interface HeldLock {
+  readonly path: string;
+  release(): Promise<void>;
+}
+
+/** Rejects with TIMEOUT or a server error, and then leaves the queue. */
+export async function acquireLock(options: LockOptions): Promise<HeldLock> {
+  const { client, path: directory, id, timeoutMs } = options;
+  const cancelled = new Signal();
+  const timer =
+    timeoutMs === undefined ? undefined : client.clock.after(timeoutMs, cancelled.raise);
+  const attempt = waitForLock(options, cancelled);
+  try {
+    const path = await Promise.race([attempt, cancelled.raised]);
+    if (path !== undefined) return heldLock(client, path);
+    throw new ClusterError("TIMEOUT", `lock ${directory}: timed out after ${timeoutMs} ms`);
+  } catch (error) {
+    cancelled.raise();
+    // A leftover znode would block other clients until this session ends.
+    attempt
+      .catch(() => {})
+      .then(() => deleteProtectedNode(client, { directory, id }))
+      .catch(() => {});
+    throw error;
+  } finally {
+    timer?.cancel();
+  }
+}
+
+function heldLock(client: ZooKeeperClient, path: string): HeldLock {
+  return {
+    path,
+    release: () => deleteIfExists(client, path),
+  };
+}
+
+/** Returns the path of the lock's znode, or undefined if the wait was cancelled. */
+async function waitForLock(
+  { client, path: directory, id }: LockOptions,
+  cancelled: Signal,
+): Promise<string | undefined> {
+  await withRetries(client, () => ensurePath(client, directory));
+  if (cancelled.isRaised) return undefined;
+  const own = await createProtectedNode(client, { directory, id, data: EMPTY_BYTES });
+  while (!cancelled.isRaised) {
+    const changed = new Signal();
+    const isFirst = await withRetries(client, () =>
+      checkPredecessor(client, { directory, own }, changed),
+    );
+    if (isFirst) return own;
+    await Promise.race([changed.raised, cancelled.raised]);
+  }
+  return undefined;
+}
+
+/** Returns true if `own` is first. Otherwise raises `changed` when its predecessor is deleted. */
+async function checkPredecessor(
+  client: ZooKeeperClient,
+  { directory, own }: { directory: string; own: string },
+  changed: Signal,
+): Promise<boolean> {
+  const { children } = await client.getChildren(directory);
+  const order = sortBySequence(children);
+  const position = order.indexOf(nameOf(own));
+  if (position < 0) throw new ClusterError("CANCELLED", `lock ${directory}: ${own} was deleted`);
+  const predecessor = order[position - 1];
+  if (predecessor === undefined) return true;
+  const watch = changed.raise;
+  const stat = await client.exists(childPath(directory, predecessor), { watch });
+  if (stat === undefined) changed.raise();
+  return false;
+}

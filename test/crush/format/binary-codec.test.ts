@@ -1,0 +1,131 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import {
+  type BinaryCodec,
+  ByteReader,
+  ByteWriter,
+  fixedArray,
+  list,
+  nameAfterKey,
+  record,
+  s32,
+  s64,
+  table,
+  text,
+  u8,
+  u16,
+  u32,
+} from "../../../crush/format/binary-codec.ts";
+import { failureOf } from "../map-texts.ts";
+
+function encodeToBytes<T>(codec: BinaryCodec<T>, value: T): number[] {
+  const output = new ByteWriter();
+  codec.write(output, value);
+  return [...output.finish()];
+}
+
+function read<T>(codec: BinaryCodec<T>, bytes: readonly number[]): T {
+  return codec.read(new ByteReader(Uint8Array.from(bytes)));
+}
+
+const numbers = list(u32, u16, { minSize: 2, maxCount: 3 });
+
+describe("binary codecs", () => {
+  test.each<[string, BinaryCodec<never>, unknown, number[]]>([
+    ["u8", u8 as BinaryCodec<never>, 200, [200]],
+    ["u16", u16 as BinaryCodec<never>, 0x0102, [2, 1]],
+    ["u32", u32 as BinaryCodec<never>, 0xfffffffe, [0xfe, 0xff, 0xff, 0xff]],
+    ["s32", s32 as BinaryCodec<never>, -2, [0xfe, 0xff, 0xff, 0xff]],
+    ["s64", s64 as BinaryCodec<never>, -1, [255, 255, 255, 255, 255, 255, 255, 255]],
+    ["s64", s64 as BinaryCodec<never>, 2 ** 32 + 5, [5, 0, 0, 0, 1, 0, 0, 0]],
+    ["text", text as BinaryCodec<never>, "é", [2, 0, 0, 0, 0xc3, 0xa9]],
+    ["record", record({ a: u8, b: u16 }) as BinaryCodec<never>, { a: 1, b: 2 }, [1, 2, 0]],
+    ["row", fixedArray(u8, 2) as BinaryCodec<never>, [1, 2], [1, 2]],
+    ["list", numbers as BinaryCodec<never>, [7], [1, 0, 0, 0, 7, 0]],
+  ])("%s round-trips", (_, codec, value, bytes) => {
+    expect(encodeToBytes(codec, value as never)).toEqual(bytes);
+    expect(read(codec, bytes)).toEqual(value);
+  });
+
+  test("a table is written in ascending key order", () => {
+    const codec = table(s32, u32);
+    const bytes = encodeToBytes(
+      codec,
+      new Map([
+        [1, 10],
+        [-1, 20],
+      ]),
+    );
+    expect(bytes).toEqual([2, 0, 0, 0, 255, 255, 255, 255, 20, 0, 0, 0, 1, 0, 0, 0, 10, 0, 0, 0]);
+    expect(read(codec, bytes)).toEqual(
+      new Map([
+        [-1, 20],
+        [1, 10],
+      ]),
+    );
+  });
+
+  test("a name is found after a 64-bit key from an old encoder", () => {
+    expect(
+      read(table(s32, nameAfterKey), [1, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 97]),
+    ).toEqual(new Map([[5, "a"]]));
+  });
+
+  test("s64 round-trips safe integers", () => {
+    fc.assert(
+      fc.property(fc.maxSafeInteger(), (value) => {
+        expect(read(s64, encodeToBytes(s64, value))).toBe(value);
+      }),
+    );
+  });
+
+  test("ByteWriter grows as needed", () => {
+    const values = Array.from({ length: 10_000 }, (_, index) => index);
+    expect(read(fixedArray(u32, 10_000), encodeToBytes(fixedArray(u32, 10_000), values))).toEqual(
+      values,
+    );
+  });
+});
+
+describe("malformed input", () => {
+  test.each<[string, BinaryCodec<never>, number[], string]>([
+    [
+      "a truncated number",
+      u32 as BinaryCodec<never>,
+      [1, 2],
+      "at byte 0: a number takes 4 bytes, but only 2 are left",
+    ],
+    [
+      "a truncated string",
+      text as BinaryCodec<never>,
+      [5, 0, 0, 0, 97],
+      "at byte 4: a name takes 5 bytes, but only 1 are left",
+    ],
+    [
+      "invalid UTF-8",
+      text as BinaryCodec<never>,
+      [1, 0, 0, 0, 0xff],
+      "at byte 4: a name is not UTF-8",
+    ],
+    [
+      "a count beyond the input",
+      numbers as BinaryCodec<never>,
+      [255, 255, 255, 255],
+      "at byte 4: a count of 4294967295 does not fit into the 0 bytes left",
+    ],
+    [
+      "a count above the limit",
+      numbers as BinaryCodec<never>,
+      [4, 0, 0, 0, 1, 0, 1, 0, 1, 0, 1, 0],
+      "at byte 4: a count of 4 exceeds the limit of 3",
+    ],
+    [
+      "a number of more than 53 bits",
+      s64 as BinaryCodec<never>,
+      [0, 0, 0, 0, 0, 0, 0, 127],
+      "at byte 0: a 64-bit number has more than 53 bits",
+    ],
+  ])("%s", (_, codec, bytes, message) => {
+    expect(failureOf(() => read(codec, bytes)).message).toBe(message);
+  });
+});

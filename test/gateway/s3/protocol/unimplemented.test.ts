@@ -1,0 +1,108 @@
+import { expect, test } from "vitest";
+import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
+import { OPERATIONS, type Operation } from "../../../../gateway/s3/protocol/route.ts";
+import {
+  rejectUnsupportedHeaders,
+  stubResponse,
+} from "../../../../gateway/s3/protocol/unimplemented.ts";
+import { expectXml, requestOf } from "./fixture.ts";
+
+const ALL = Object.values(OPERATIONS).flatMap((table) =>
+  Object.values(table).flatMap((methods) => Object.values(methods ?? {}) as Operation[]),
+);
+
+/** Returns the status or error code of the stub, or undefined if the operation is implemented. */
+function stubOutcome(operation: Operation, query = ""): string | number | undefined {
+  try {
+    return stubResponse(operation, readQuery(query))?.status;
+  } catch (error) {
+    return (error as { code: string }).code;
+  }
+}
+
+test("only Get operations have a stub that returns 200", () => {
+  const accepted = ALL.filter((operation) => stubOutcome(operation) === 200);
+  expect(accepted.filter((operation) => !operation.startsWith("Get"))).toEqual([]);
+});
+
+const IMPLEMENTED = `
+  AbortMultipartUpload CompleteMultipartUpload CreateBucket CreateMultipartUpload DeleteBucket
+  DeleteBucketCors DeleteBucketLifecycle DeleteBucketOwnershipControls DeleteBucketPolicy
+  DeleteBucketTagging DeleteObject DeleteObjectTagging DeleteObjects DeletePublicAccessBlock
+  GetBucketAcl GetBucketCors GetBucketLifecycleConfiguration GetBucketLocation
+  GetBucketOwnershipControls GetBucketPolicy GetBucketPolicyStatus GetBucketTagging
+  GetBucketVersioning GetObject GetObjectAcl GetObjectAttributes GetObjectTagging
+  GetPublicAccessBlock GetUsage HeadBucket HeadObject ListBuckets ListMultipartUploads
+  ListObjectVersions ListObjects ListParts PostObject PutBucketAcl PutBucketCors
+  PutBucketLifecycleConfiguration PutBucketOwnershipControls PutBucketPolicy PutBucketTagging
+  PutBucketVersioning PutObject PutObjectAcl PutObjectTagging PutPublicAccessBlock UploadPart
+`;
+
+test("every operation without a stub is implemented", () => {
+  expect(ALL.filter((operation) => stubOutcome(operation) === undefined).toSorted()).toEqual(
+    IMPLEMENTED.trim().split(/\s+/),
+  );
+});
+
+test.each<readonly [Operation, string, string | number]>([
+  ["GetBucketEncryption", "", "ServerSideEncryptionConfigurationNotFoundError"],
+  ["GetObjectLockConfiguration", "", "ObjectLockConfigurationNotFoundError"],
+  ["PutObjectLockConfiguration", "", "InvalidBucketState"],
+  ["PutObjectRetention", "", "InvalidRequest"],
+  ["GetObjectTorrent", "", "NoSuchKey"],
+  ["PutBucketWebsite", "", "NotImplemented"],
+  ["DeleteBucketWebsite", "", 204],
+  ["GetBucketLogging", "", 200],
+  ["GetBucketMetricsConfiguration", "", 200],
+  ["GetBucketMetricsConfiguration", "id=a", "NoSuchConfiguration"],
+  ["DeleteBucketMetricsConfiguration", "id=a", "NoSuchConfiguration"],
+])("%s (%s) returns %s", (operation, query, response) => {
+  expect(stubOutcome(operation, query)).toBe(response);
+});
+
+const NO_LIST = "<IsTruncated>false</IsTruncated>";
+
+test.each<readonly [Operation, root: string, content: string]>([
+  ["GetBucketAbac", "AbacStatus", "<Status>Disabled</Status>"],
+  ["GetBucketAccelerateConfiguration", "AccelerateConfiguration", ""],
+  ["GetBucketAnalyticsConfiguration", "ListBucketAnalyticsConfigurationsResult", NO_LIST],
+  [
+    "GetBucketIntelligentTieringConfiguration",
+    "ListIntelligentTieringConfigurationsResult",
+    NO_LIST,
+  ],
+  ["GetBucketInventoryConfiguration", "ListInventoryConfigurationsResult", NO_LIST],
+  ["GetBucketLogging", "BucketLoggingStatus", ""],
+  ["GetBucketMetricsConfiguration", "ListMetricsConfigurationsResult", NO_LIST],
+  ["GetBucketNotificationConfiguration", "NotificationConfiguration", ""],
+  ["GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"],
+])("%s returns the document %s (%s)", (operation, root, content) => {
+  const response = stubResponse(operation, readQuery(""));
+  if (response?.status !== 200) throw new Error("expected a document");
+  expectXml(response.document, `<${root} xmlns>${content}</${root}>`);
+});
+
+test.each([
+  ["PUT", "x-amz-server-side-encryption", "AES256", "NotImplemented"],
+  ["PUT", "x-amz-copy-source-server-side-encryption-customer-key", "x", "NotImplemented"],
+  ["GET", "x-amz-server-side-encryption-customer-algorithm", "AES256", "InvalidRequest"],
+  ["PUT", "x-amz-object-lock-mode", "GOVERNANCE", "InvalidRequest"],
+  ["PUT", "x-amz-bucket-object-lock-enabled", "true", "NotImplemented"],
+  ["PUT", "x-amz-confirm-remove-self-bucket-access", "true", "NotImplemented"],
+  ["PUT", "x-amz-write-offset-bytes", "0", "NotImplemented"],
+])("%s with %s: %s fails with %s", (method, name, value, code) => {
+  const request = requestOf(`${method} /abc/a`, { [name]: value });
+  expect(() => rejectUnsupportedHeaders(request)).toThrow(expect.objectContaining({ code }));
+});
+
+test("accepts other headers", () => {
+  const headers = {
+    "x-amz-bucket-object-lock-enabled": "false",
+    // The AWS CLI and boto3 capitalized booleans until 2025.
+    "x-amz-server-side-encryption-bucket-key-enabled": "False",
+    "x-amz-meta-server-side-encryption": "AES256",
+    "x-amz-request-payer": "requester",
+    "x-something": "new",
+  };
+  expect(() => rejectUnsupportedHeaders(requestOf("PUT /abc/a", headers))).not.toThrow();
+});

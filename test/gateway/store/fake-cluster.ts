@@ -1,0 +1,180 @@
+/**
+ * An in-memory cluster for gateway tests. It runs the real OSD operation planner and serializes the
+ * operations on each object, so it has the same races as a real cluster.
+ */
+import { concatBytes } from "../../../cluster/base/bytes.ts";
+import type { Clock, Timer } from "../../../cluster/base/clock.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
+import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
+import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
+import { applyChange, type FakeObject, planFake, VERSION } from "../../osd/op/fake-object.ts";
+
+export const INDEX_POOL: PoolId = poolId(1);
+export const DATA_POOL: PoolId = poolId(2);
+
+type Client = Pick<ClusterClient, "operate" | "list">;
+type Result = Awaited<ReturnType<Client["operate"]>>;
+
+/** A clock that advances only when the test says so. */
+export class FakeClock implements Clock {
+  #nowMs = 0;
+  readonly #timers = new Map<object, { readonly atMs: number; readonly callback: () => void }>();
+
+  nowMs(): number {
+    return this.#nowMs;
+  }
+
+  wallMs(): number {
+    return Date.UTC(2026, 0, 1) + this.#nowMs;
+  }
+
+  after(delayMs: number, callback: () => void): Timer {
+    const timer = { cancel: () => this.#timers.delete(timer) };
+    this.#timers.set(timer, { atMs: this.#nowMs + delayMs, callback });
+    return timer;
+  }
+
+  soon(callback: () => void): void {
+    setImmediate(callback);
+  }
+
+  advance(durationMs: number): void {
+    this.#nowMs += durationMs;
+    for (const [timer, { atMs, callback }] of [...this.#timers]) {
+      if (atMs <= this.#nowMs && this.#timers.delete(timer)) callback();
+    }
+  }
+}
+
+export class FakeCluster {
+  /** How far the OSD clocks are ahead of the gateway's. */
+  skewMs = 0;
+  readonly #clock: Pick<Clock, "wallMs">;
+  readonly #objects = new Map<string, FakeObject>();
+  readonly #running = new Map<string, Promise<unknown>>();
+
+  constructor(clock: Pick<Clock, "wallMs">) {
+    this.#clock = clock;
+  }
+
+  /** Returns the sorted object names of a pool. */
+  namesIn(pool: PoolId): readonly string[] {
+    const names = [...this.#objects.keys()].filter((name) => name.startsWith(`${pool}/`));
+    return names.map((name) => name.slice(name.indexOf("/") + 1)).sort();
+  }
+
+  operate(
+    { pool, object }: ObjectAddress,
+    steps: readonly ObjectStep[],
+    payload: Uint8Array,
+  ): Promise<Result> {
+    const name = `${pool}/${object}`;
+    const result = (this.#running.get(name) ?? Promise.resolve()).then(() =>
+      this.#execute(name, steps, payload),
+    );
+    const running = result.finally(() => {
+      if (this.#running.get(name) === running) this.#running.delete(name);
+    });
+    this.#running.set(name, running);
+    return result;
+  }
+
+  async #execute(name: string, steps: readonly ObjectStep[], payload: Uint8Array): Promise<Result> {
+    const object = this.#objects.get(name);
+    const wallMs = Math.floor(this.#clock.wallMs()) + this.skewMs;
+    const planned = await planFake(object, steps, { payload, wallMs });
+    if (planned.type === "corrupt") throw new Error("unexpected corrupt object");
+    if (planned.type === "failed") return planned;
+    if (planned.type === "change") {
+      const changed = applyChange(object, planned.change, planned.payload);
+      if (changed === undefined) this.#objects.delete(name);
+      else this.#objects.set(name, changed);
+    }
+    const { results, data } = planned;
+    return { type: "done", version: VERSION, results, data: concatBytes(...data) };
+  }
+}
+
+/** One gateway's client, with fault injection: dropped responses, pauses and crashes. */
+export class FakeClient implements Client {
+  readonly #cluster: FakeCluster;
+  #remaining = Number.POSITIVE_INFINITY;
+  #shouldDrop: ((steps: readonly ObjectStep[]) => boolean) | undefined;
+  #onBlocked: (() => void) | undefined;
+  readonly #waiting: (() => void)[] = [];
+  #before: { readonly method: string; readonly action: () => Promise<unknown> } | undefined;
+
+  constructor(cluster: FakeCluster) {
+    this.#cluster = cluster;
+  }
+
+  /**
+   * Executes `count` more operations and blocks all later ones. Resolves when the first operation
+   * blocks. This simulates a gateway crash, or a pause if `pauseAfter` is called again later.
+   */
+  pauseAfter(count: number): Promise<void> {
+    this.#remaining = count;
+    for (const wake of this.#waiting.splice(0)) wake();
+    return new Promise((resolve) => {
+      this.#onBlocked = resolve;
+    });
+  }
+
+  /** Like `pauseAfter`, but starts counting at the next call of this class method. */
+  pauseFrom(method: string, count: number): Promise<void> {
+    return new Promise((resolve) => {
+      this.before(method, () => {
+        void this.pauseAfter(count).then(resolve);
+        return this.#waitUntilRunning();
+      });
+    });
+  }
+
+  /** Executes the next matching operation, but reports a timeout to the caller. */
+  dropResponseTo(matches: (steps: readonly ObjectStep[]) => boolean): void {
+    this.#shouldDrop = matches;
+  }
+
+  /** Runs `action` just before the next call of this class method. */
+  before(method: string, action: () => Promise<unknown>): void {
+    this.#before = { method, action };
+  }
+
+  async operate(
+    at: ObjectAddress,
+    steps: readonly ObjectStep[],
+    { data = [] }: Parameters<Client["operate"]>[2] = {},
+  ): Promise<Result> {
+    await this.#waitUntilRunning();
+    const { method, action } = this.#before ?? {};
+    if (steps.some((step) => step.type === "call" && step.method === method)) {
+      this.#before = undefined;
+      await action?.();
+    }
+    const payload = data instanceof Uint8Array ? data : concatBytes(...data);
+    const result = await this.#cluster.operate(at, steps, payload);
+    if (!this.#shouldDrop?.(steps)) return result;
+    this.#shouldDrop = undefined;
+    throw new ClusterError("TIMEOUT", "the response was lost");
+  }
+
+  /** Lists in reverse name order, so that callers cannot depend on sorted results. */
+  async list(pool: PoolId, { cursor, limit = 1_000 }: Parameters<Client["list"]>[1] = {}) {
+    await this.#waitUntilRunning();
+    const names = this.#cluster.namesIn(pool).toReversed();
+    const seed = cursor?.seed ?? 0;
+    const objects = names.slice(seed, seed + limit).map((name) => ({ name, size: 0 }));
+    const next =
+      seed + limit < names.length ? { seed: seed + limit, pgCursor: undefined } : undefined;
+    return { objects, cursor: next };
+  }
+
+  async #waitUntilRunning(): Promise<void> {
+    while (this.#remaining === 0) {
+      this.#onBlocked?.();
+      await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    }
+    this.#remaining -= 1;
+  }
+}

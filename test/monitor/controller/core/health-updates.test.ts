@@ -1,0 +1,173 @@
+import { describe, expect, test } from "vitest";
+import { osdId } from "../../../../cluster/base/ids.ts";
+import type { PgStateName } from "../../../../cluster/map/pg-state.ts";
+import { pg, pgStat, primary } from "../stats/stats-fixture.ts";
+import { ControllerHarness } from "./controller-harness.ts";
+
+const DOWN = "health check failed: 1 osd down (OSD_DOWN)";
+
+function healthOf(harness: ControllerHarness): string[] {
+  return harness.events.filter((text) => text.includes("OSD_DOWN"));
+}
+
+test("a mark-down in flight counts once toward flapping, however often health is computed", () => {
+  const harness = new ControllerHarness();
+  harness.sendCommand({ type: "osdDown", osds: [osdId(3)] });
+  harness.endBatch();
+  harness.advance(10_000);
+  harness.commit();
+  harness.runFor(2_000);
+  expect(harness.map.osds.get(osdId(3))?.up).toBe(false);
+  expect(harness.term.health.checks.map(({ code }) => code)).not.toContain("OSD_FLAPPING");
+});
+
+describe("the cluster log", () => {
+  test("records once when a check is raised and once when it clears", () => {
+    const harness = new ControllerHarness();
+    harness.reportAllStats();
+    harness.runFor(5_000);
+    expect(healthOf(harness)).toEqual([]);
+    harness.down(3);
+    harness.runFor(10_000);
+    expect(healthOf(harness)).toEqual([DOWN]);
+    harness.boot(3);
+    harness.runFor(10_000);
+    expect(healthOf(harness)).toEqual([DOWN, "health check cleared: OSD_DOWN (was: 1 osd down)"]);
+  });
+
+  test("does not repeat a check when its count grows", () => {
+    const harness = new ControllerHarness();
+    harness.down(3);
+    harness.runFor(2_000);
+    harness.down(4);
+    harness.runFor(2_000);
+    expect(healthOf(harness)).toEqual([DOWN]);
+  });
+
+  test("records a check with its level and wall-clock time", () => {
+    const harness = new ControllerHarness();
+    harness.step({ type: "wallClock", offsetMs: 7_000_000 });
+    harness.down(3);
+    harness.runFor(2_000);
+    const event = harness.effectsOf("event").find(({ text }) => text === DOWN);
+    expect(event?.level).toBe("warn");
+    expect(event?.wallMs).toBeGreaterThan(8_000_000);
+  });
+
+  test("records when the cluster is healthy again", () => {
+    const harness = new ControllerHarness();
+    harness.reportAllStats();
+    harness.runFor(2_000);
+    for (const { code } of harness.term.health.checks) {
+      harness.send("client.1", { type: "mute", code, durationMs: undefined, isSticky: true });
+    }
+    harness.runFor(2_000);
+    const before = harness.events.filter((text) => text === "cluster is now healthy").length;
+    harness.sendCommand({ type: "flagSet", flags: ["noout"] });
+    harness.runFor(2_000);
+    harness.sendCommand({ type: "flagUnset", flags: ["noout"] });
+    harness.runFor(2_000);
+    const after = harness.events.filter((text) => text === "cluster is now healthy").length;
+    expect(after - before).toBe(1);
+  });
+});
+
+test("health is computed at election and then every second", () => {
+  const harness = new ControllerHarness();
+  expect(harness.term.health.checks.length).toBeGreaterThan(0);
+  expect(harness.events).toEqual([
+    expect.stringMatching(/^mon\.1 elected; health is HEALTH_\w+ \(\w+/),
+  ]);
+  harness.advance(50);
+  const first = harness.term.health;
+  expect(first.checks.length).toBeGreaterThan(0);
+  harness.advance(900);
+  expect(harness.term.health).toBe(first);
+  harness.advance(150);
+  expect(harness.term.health).not.toBe(first);
+});
+
+test("degraded checks stay raised while a PG is peering", () => {
+  const harness = new ControllerHarness();
+  const of = pg("1.0");
+  const codesWhile = (...states: readonly PgStateName[]): string[] => {
+    harness.stats(primary(harness.map, of), {
+      pgs: [pgStat(of, { sequence: harness.nowMs, states })],
+    });
+    harness.runFor(2_000);
+    return harness.term.health.checks
+      .map(({ code }) => code)
+      .filter((code) => code.startsWith("PG_"));
+  };
+  expect(codesWhile("active", "undersized", "degraded")).toEqual(["PG_DEGRADED", "PG_UNDERSIZED"]);
+  expect(codesWhile("peering")).toEqual(["PG_DEGRADED", "PG_UNDERSIZED"]);
+  expect(codesWhile("active", "clean")).toEqual([]);
+  expect(codesWhile("peering")).toEqual([]);
+});
+
+test("a non-sticky mute ends when its check clears, and the change is stored", () => {
+  const harness = new ControllerHarness();
+  harness.down(3);
+  harness.runFor(2_000);
+  harness.send("client.1", {
+    type: "mute",
+    code: "OSD_DOWN",
+    durationMs: undefined,
+    isSticky: false,
+  });
+  harness.runFor(2_000);
+  expect(harness.term.mutes).toMatchObject([{ code: "OSD_DOWN", count: 1 }]);
+  harness.boot(3);
+  harness.runFor(2_000);
+  expect(harness.map.osds.get(osdId(3))?.up).toBe(true);
+  expect(harness.effectsOf("storeMutes").map(({ mutes }) => mutes.length)).toEqual([1, 0]);
+});
+
+describe("until the first monitor poll, a new controller", () => {
+  const monitors = ["a", "b", "c"].map((name) => ({
+    name,
+    isInQuorum: name !== "a",
+    isLeader: name === "b",
+  }));
+  const mute = {
+    code: "MON_DOWN",
+    untilWallMs: undefined,
+    isSticky: false,
+    count: 1,
+    severity: "HEALTH_WARN",
+  } as const;
+
+  function awaitingMonitors(): ControllerHarness {
+    const harness = new ControllerHarness();
+    harness.step({ type: "deposed" });
+    harness.effects.length = 0;
+    harness.step({ type: "monitorPollStarted" });
+    harness.elect({ mutes: [mute] });
+    return harness;
+  }
+
+  test("holds health queries and expires no mute", () => {
+    const harness = awaitingMonitors();
+    const callId = harness.send("client.1", { type: "queryHealth" });
+    harness.advance(1_500);
+    expect([harness.responseTo(callId), harness.events]).toEqual([undefined, []]);
+    harness.step({ type: "monitorsPolled", monitors });
+    expect(harness.responseTo(callId)).toEqual({ type: "health", health: harness.term.health });
+    expect(harness.events).toEqual([expect.stringMatching(/elected; .*MON_DOWN/)]);
+    expect(harness.term.mutes).toEqual([mute]);
+  });
+
+  test("still executes commands", () => {
+    const harness = awaitingMonitors();
+    const callId = harness.down(3);
+    harness.publishAll();
+    expect(harness.responseTo(callId)?.type).toBe("commandDone");
+  });
+
+  test("responds notController to held queries when it is deposed", () => {
+    const harness = awaitingMonitors();
+    const callId = harness.send("client.1", { type: "queryStatus" });
+    harness.step({ type: "deposed" });
+    expect(harness.responseTo(callId)?.type).toBe("notController");
+  });
+});

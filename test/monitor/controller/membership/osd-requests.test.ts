@@ -1,0 +1,225 @@
+import { describe, expect, test } from "vitest";
+import { epoch, type OsdId, osdId, poolId } from "../../../../cluster/base/ids.ts";
+import type { Fullness } from "../../../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
+import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
+import { pgEntry, pgTable } from "../../../../cluster/map/pg-table.ts";
+import { NONE } from "../../../../crush/map/types.ts";
+import type { EditResult } from "../../../../monitor/controller/edit/edit.ts";
+import { withOsds } from "../../../../monitor/controller/edit/osd-edits.ts";
+import {
+  fullnessAt,
+  handleFullness,
+  handlePgsCreated,
+  handlePgTemp,
+  handleStopping,
+  handleUpThru,
+} from "../../../../monitor/controller/membership/osd-requests.ts";
+import { osdIds } from "../../../cluster/map/placement-fixture.ts";
+import { MembershipHarness } from "./membership-harness.ts";
+
+const POOLS = [
+  { id: 1, pgNum: 8 },
+  { id: 2, pgNum: 8, type: "erasure" },
+] as const;
+const ME = { osd: osdId(0), nonce: 1000 };
+const PG = { pool: poolId(1), seed: 3 };
+const SHARDS = { pool: poolId(2), seed: 3 };
+
+function harnessWithPools(): MembershipHarness {
+  return new MembershipHarness({ mapOptions: { pools: POOLS } });
+}
+
+function mapOf(result: EditResult): OsdMap {
+  if (result.type === "edit") return result.map;
+  throw new Error(result.message);
+}
+
+describe("requests must come from the incarnation that is up (invariant C5)", () => {
+  const senders: readonly (readonly [string, typeof ME, boolean])[] = [
+    ["another process", { ...ME, nonce: 1 }, true],
+    ["a down OSD", ME, false],
+    ["a nonexistent OSD", { ...ME, osd: osdId(99) }, true],
+  ];
+  for (const [name, sender, isUp] of senders) {
+    test(`rejects ${name}`, () => {
+      const run = harnessWithPools();
+      const base = isUp ? run.map : withOsds(run.map, [[osdId(0), { up: false }]]);
+      const view = { base, pending: base };
+      const stat = { totalBytes: 100, usedBytes: 99 };
+      const results = [
+        handleUpThru(base, { ...sender, epoch: epoch(1) }),
+        handlePgTemp(view, { ...sender, entries: [] }),
+        handlePgsCreated(base, { ...sender, pgs: [] }),
+        handleFullness(base, { ...sender, stat }),
+      ];
+      for (const rejection of results) expect(rejection).toMatchObject({ code: "MISMATCH" });
+      const wasUp = handleStopping(run.state, view, sender);
+      expect(wasUp).toMatchObject(isUp ? { code: "MISMATCH" } : { type: "edit", map: base });
+    });
+  }
+});
+
+describe("up_thru", () => {
+  const cases: readonly (readonly [number, number])[] = [
+    [0, 1],
+    [1, 1],
+    [2, 2],
+  ];
+  for (const [requested, expected] of cases) {
+    test(`requesting ${requested} when it is 1 gives ${expected}`, () => {
+      const run = harnessWithPools();
+      run.setFlags("noscrub");
+      const map = mapOf(handleUpThru(run.map, { ...ME, epoch: epoch(requested) }));
+      expect(map.osds.get(osdId(0))?.upThru).toBe(expected);
+      if (requested < 2) expect(map).toBe(run.map);
+    });
+  }
+
+  test("is rejected for a future epoch", () => {
+    const { map } = harnessWithPools();
+    expect(handleUpThru(map, { ...ME, epoch: epoch(2) })).toMatchObject({ code: "INVALID" });
+  });
+});
+
+describe("pg_temp", () => {
+  const pgTempAfter = (pg: typeof PG, osds: readonly OsdId[], before?: readonly OsdId[]) => {
+    const { map } = harnessWithPools();
+    const base = before === undefined ? map : { ...map, pgTemp: pgTable([[pg, before]]) };
+    const entries = [{ pg, osds }];
+    const edited = mapOf(handlePgTemp({ base, pending: base }, { ...ME, entries }));
+    const row = pgEntry(edited.pgTemp, pg);
+    return edited === base ? "unchanged" : row;
+  };
+  const other = osdIds([5, 7, 9]);
+  const up = placementOf(harnessWithPools().map).pgToUp(PG).osds as OsdId[];
+  const hole = NONE as OsdId;
+
+  test("is set", () => expect(pgTempAfter(PG, other)).toEqual(other));
+  test("may be shorter than the pool size", () =>
+    expect(pgTempAfter(PG, osdIds([5]))).toEqual([5]));
+  test("may have holes in an erasure-coded pool", () => {
+    expect(pgTempAfter(SHARDS, [hole, ...osdIds([5]), hole])).toEqual([NONE, 5, NONE]);
+  });
+  test("is removed by an empty list", () => expect(pgTempAfter(PG, [], other)).toBe(undefined));
+  test("is removed if it equals the up set", () =>
+    expect(pgTempAfter(PG, up, other)).toBe(undefined));
+
+  const unchanged: readonly (readonly [
+    string,
+    typeof PG,
+    readonly OsdId[],
+    (OsdId[] | undefined)?,
+  ])[] = [
+    ["the current value", PG, other, other],
+    ["a removal if there is no entry", PG, []],
+    ["the up set if there is no entry", PG, up],
+    ["a deleted pool", { pool: poolId(7), seed: 0 }, other],
+    ["a nonexistent PG", { pool: poolId(1), seed: 8 }, other],
+    ["a list longer than the pool size", PG, osdIds([5, 7, 9, 11])],
+    ["a nonexistent OSD", PG, osdIds([5, 99])],
+    ["a duplicate OSD", PG, osdIds([5, 5])],
+    ["a hole in a replicated pool", PG, [hole, ...osdIds([5])]],
+  ];
+  for (const [name, pg, osds, before] of unchanged) {
+    test(`is unchanged for ${name}`, () => expect(pgTempAfter(pg, osds, before)).toBe("unchanged"));
+  }
+
+  test("is set for valid entries even if others are skipped", () => {
+    const { map } = harnessWithPools();
+    const entries = [
+      { pg: { pool: poolId(7), seed: 0 }, osds: other },
+      { pg: PG, osds: other },
+    ];
+    const result = handlePgTemp({ base: map, pending: map }, { ...ME, entries });
+    expect(result).toMatchObject({ description: "osd.0 updated pg_temp of 1 PG" });
+    expect(pgEntry(mapOf(result).pgTemp, PG)).toEqual(other);
+  });
+});
+
+test("created PGs are removed from creating, and unknown PGs are ignored", () => {
+  const { map } = harnessWithPools();
+  const creating = pgTable([
+    [PG, epoch(1)],
+    [SHARDS, epoch(1)],
+  ]);
+  const pending = { ...map, creating };
+  const unknownPg = { pool: poolId(7), seed: 0 };
+  const edited = mapOf(handlePgsCreated(pending, { ...ME, pgs: [PG, unknownPg] }));
+  expect(edited.creating).toEqual(pgTable([[SHARDS, epoch(1)]]));
+  expect(mapOf(handlePgsCreated(edited, { ...ME, pgs: [PG, unknownPg] }))).toBe(edited);
+});
+
+describe("a clean shutdown", () => {
+  test("marks the OSD down immediately and does not count as flapping", () => {
+    const run = new MembershipHarness();
+    for (let time = 0; time < 9; time += 1) {
+      const { nonce } = run.info(0);
+      const view = { base: run.map, pending: run.map };
+      const result = handleStopping(run.state, view, { osd: osdId(0), nonce });
+      expect(result).toMatchObject({
+        type: "edit",
+        description: "osd.0 marked down: clean shutdown",
+      });
+      if (result.type === "edit") run.publish(result.map);
+      expect(run.info(0)).toMatchObject({ up: false, downAt: run.map.epoch });
+      run.decide();
+      expect(run.boot(0, { nonce: 50 + time }).type).toBe("edit");
+    }
+  });
+
+  test("is rejected under nodown", () => {
+    const run = new MembershipHarness();
+    run.setFlags("nodown");
+    const result = handleStopping(run.state, { base: run.map, pending: run.map }, ME);
+    expect(result).toMatchObject({ type: "refused", code: "FORBIDDEN" });
+  });
+
+  test("is deferred if the OSD boots in the pending epoch (invariant C5)", () => {
+    const run = new MembershipHarness();
+    const base = withOsds(run.map, [[osdId(0), { up: false }]]);
+    const result = handleStopping(run.state, { base, pending: run.map }, ME);
+    expect(result).toMatchObject({ type: "deferred", prerequisite: undefined });
+  });
+});
+
+describe("fullness", () => {
+  const full = (usedBytes: number, totalBytes = 100) => {
+    const { map } = harnessWithPools();
+    return mapOf(handleFullness(map, { ...ME, stat: { totalBytes, usedBytes } }));
+  };
+  test("is updated in the map when it changes", () => {
+    expect(full(96).osds.get(osdId(0))?.fullness).toBe("full");
+  });
+  test("leaves the map unchanged otherwise", () => {
+    expect(full(10).digest).toBe(harnessWithPools().map.digest);
+    expect(full(10).osds.get(osdId(0))?.fullness).toBe("ok");
+  });
+  test("is unchanged if the disk size is unknown", () => {
+    expect(full(10, 0).osds.get(osdId(0))?.fullness).toBe("ok");
+  });
+});
+
+const RATIOS = { nearfull: 0.85, backfillfull: 0.9, full: 0.95 };
+
+const CASES: readonly (readonly [Fullness, number, Fullness])[] = [
+  ["ok", 0, "ok"],
+  ["ok", 0.8499, "ok"],
+  ["ok", 0.85, "nearfull"],
+  ["ok", 0.9, "backfillfull"],
+  ["ok", 0.95, "full"],
+  ["ok", 1.2, "full"],
+  ["nearfull", 0.8401, "nearfull"],
+  ["nearfull", 0.8399, "ok"],
+  ["nearfull", 0.8999, "nearfull"],
+  ["full", 0.9401, "full"],
+  ["full", 0.9399, "backfillfull"],
+  ["full", 0.8901, "backfillfull"],
+  ["full", 0.885, "nearfull"],
+  ["full", 0.1, "ok"],
+];
+for (const [before, used, after] of CASES) {
+  test(`at ${used} utilization, ${before} becomes ${after}`, () => {
+    expect(fullnessAt(used, RATIOS, before)).toBe(after);
+  });
+}

@@ -1,0 +1,86 @@
+import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { beforeEach, expect, test } from "vitest";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { openLevelStore } from "../../../cluster/kv/level-store.ts";
+import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
+import { setStoreAside, verifyMembers } from "../../../monitor/daemon/store-admin.ts";
+import { IDENTITY_KEY, type Identity, readIdentity } from "../../../monitor/paxos/keys.ts";
+import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+/** Version 1 record of mon.3, an acceptor. */
+const V1 = readIdentity(Buffer.from("0102010000000000000300000002", "hex"));
+const CONFIG = utf8("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=0");
+const MEMBER = { ...V1, members: [1, 2, 3] };
+
+/** Returns the identity that was written, if any. */
+async function verify(identity: Identity | undefined, members: number[], forceStandalone = false) {
+  const store = new MemoryStore();
+  const settings = { ...DEFAULT_SETTINGS, config: CONFIG };
+  await verifyMembers(identity, settings, { store, members, forceStandalone });
+  const written = await store.get(IDENTITY_KEY);
+  return written && readIdentity(written);
+}
+
+test("a version 1 store takes its members from /zookeeper/config", async () => {
+  await expect(verify(V1, [3])).rejects.toThrow("members 1, 2, 3, but zoo.cfg lists 3");
+  expect(await verify(V1, [1, 2, 3])).toEqual(MEMBER);
+});
+
+test("--force-standalone records the monitor as the only member", async () => {
+  expect(await verify(MEMBER, [3], true)).toEqual({ ...V1, members: [3] });
+});
+
+test.each<[string, Identity | undefined, number[]]>([
+  ["several members", MEMBER, [2, 3]],
+  ["an empty store", undefined, [3]],
+  ["a store that has not caught up", { ...MEMBER, memberState: "rejoining" }, [3]],
+])("--force-standalone is refused with %s", async (_, identity, members) => {
+  await expect(verify(identity, members, true)).rejects.toThrow("--force-standalone needs");
+});
+
+let parent: string;
+let directory: string;
+beforeEach(() => {
+  parent = temporaryDirectory();
+  directory = join(parent, "kelp");
+});
+
+test("setting a store aside renames its directory and keeps all its data", async () => {
+  const store = await openLevelStore({ directory });
+  const put = { type: "put", key: Uint8Array.of(1), value: Uint8Array.of(2) } as const;
+  await store.batch([put], { durable: true });
+  await store.close();
+  const aside = await setStoreAside(`${directory}/`);
+  expect(aside).toBe(`${directory}.set-aside-1`);
+  expect(await readdir(parent)).toEqual(["kelp.set-aside-1"]);
+  const again = await openLevelStore({ directory: `${directory}.set-aside-1` });
+  expect([...((await again.get(Uint8Array.of(1))) ?? [])]).toEqual([2]);
+  await again.close();
+});
+
+test("setting aside does not overwrite an earlier store", async () => {
+  await mkdir(`${directory}.set-aside-1`);
+  await mkdir(directory);
+  expect(await setStoreAside(directory)).toBe(`${directory}.set-aside-2`);
+});
+
+test("setting aside a missing store does nothing", async () => {
+  expect(await setStoreAside(directory)).toBeUndefined();
+  expect(await readdir(parent)).toEqual([]);
+});
+
+test("a store in use is not set aside", async () => {
+  const store = await openLevelStore({ directory });
+  await expect(setStoreAside(directory)).rejects.toMatchObject({ code: "STORE_LOCKED" });
+  await store.close();
+  expect(await readdir(parent)).toEqual(["kelp"]);
+});
+
+test("a corrupt store can be set aside", async () => {
+  await mkdir(directory);
+  await writeFile(join(directory, "CURRENT"), "nonsense");
+  const aside = await setStoreAside(directory);
+  expect(await readFile(join(aside ?? "", "CURRENT"), "utf8")).toBe("nonsense");
+});

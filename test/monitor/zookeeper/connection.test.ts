@@ -1,0 +1,263 @@
+import { describe, expect, test } from "vitest";
+import { toHex } from "../../../cluster/base/bytes.ts";
+import {
+  encodeEvent,
+  flushOutputs,
+  isOutputFull,
+  writeEvent,
+  writeReply,
+} from "../../../monitor/zookeeper/output.ts";
+import { takeTouchedSessions } from "../../../monitor/zookeeper/server-core.ts";
+import { OPEN_ACL, ServerFixture, type TestClient } from "./server-fixture.ts";
+
+const sized = (size: number) => ({
+  path: "/a",
+  data: new Uint8Array(size),
+  acl: [],
+  flags: 0,
+});
+
+test("pending requests are limited by bytes, but one is always allowed", () => {
+  const fixture = new ServerFixture({ limits: { requestBytesPerConnection: 5_000 } });
+  const client = fixture.session();
+  client.send(...[9_000, 10, 10].map((size) => client.packet("create", sized(size))));
+  expect([fixture.forwarded.length, client.isPaused]).toEqual([1, true]);
+  fixture.apply(fixture.forwarded.splice(0));
+  expect([fixture.forwarded.length, client.isPaused]).toEqual([2, false]);
+});
+
+test("closing a connection releases its share of the request limit", () => {
+  const fixture = new ServerFixture({ limits: { requests: 2 } });
+  const [one, two] = [fixture.session(), fixture.session()];
+  one.send(...[1, 2].map((size) => one.packet("create", sized(size))));
+  two.send(...[1, 2].map((size) => two.packet("create", sized(size))));
+  expect([fixture.forwarded.length, two.isPaused, fixture.server.outstanding]).toEqual([
+    3,
+    true,
+    3,
+  ]);
+  one.close();
+  expect([fixture.forwarded.length, two.isPaused, fixture.server.outstanding]).toEqual([
+    4,
+    false,
+    2,
+  ]);
+});
+
+test("backlogged clients are resumed round-robin, a limited number per step", () => {
+  const fixture = new ServerFixture({ limits: { requests: 1 } });
+  const clients = Array.from({ length: 600 }, () => fixture.session());
+  for (const client of clients) {
+    client.send(...[1, 2].map((size) => client.packet("create", sized(size))));
+  }
+  expect(fixture.server.backlogged.size).toBe(600);
+  fixture.apply(fixture.forwarded.splice(0));
+  expect(fixture.server.backlogged.size).toBe(600 - 256);
+  fixture.tick(50);
+  fixture.tick(50);
+  expect(fixture.server.backlogged.size).toBe(0);
+  fixture.commit();
+  expect(clients.every((client) => client.take().length === 2 && !client.isPaused)).toBe(true);
+});
+
+/** A client that is paused because it has not read its responses. */
+function withPausedClient(limits = {}) {
+  const fixture = new ServerFixture({ limits: { pauseOutputBytes: 1_000, ...limits } });
+  const client = fixture.session({ timeOut: 5_000 });
+  const large = { path: "/a", data: new Uint8Array(2_000), acl: OPEN_ACL, flags: 0 };
+  client.send(client.packet("create", large));
+  fixture.commit();
+  fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+  const reads = Array.from({ length: 10 }, () =>
+    client.packet("getData", { path: "/a", watch: false }),
+  );
+  client.send(...reads);
+  expect(client.isPaused).toBe(true);
+  takeTouchedSessions(fixture.server);
+  return { fixture, client };
+}
+
+test("a paused client stays alive while it reads its responses", () => {
+  const { fixture, client } = withPausedClient();
+  for (const queuedBytes of [1_500, 1_200, 0, 1_500, 0]) {
+    fixture.tick(4_000);
+    expect(takeTouchedSessions(fixture.server)).toEqual([]);
+    fixture.step({ type: "clientDrained", client: client.id, queuedBytes });
+    expect(takeTouchedSessions(fixture.server)).toEqual([Number(client.session)]);
+  }
+  expect(client.state).toBe("open");
+});
+
+test("a paused client that reads nothing times out", () => {
+  const { fixture, client } = withPausedClient();
+  for (let second = 0; second < 7; second++) fixture.tick(1_000);
+  expect([takeTouchedSessions(fixture.server), client.state]).toEqual([[], "destroyed"]);
+});
+
+test("processing a client's backlog counts as session activity", () => {
+  const fixture = new ServerFixture({ limits: { requestsPerConnection: 1 } });
+  const client = fixture.session({ timeOut: 5_000 });
+  client.send(...[1, 2, 3].map((size) => client.packet("create", sized(size))));
+  takeTouchedSessions(fixture.server);
+  for (const expected of [[Number(client.session)], [Number(client.session)], []]) {
+    fixture.tick(4_000);
+    fixture.apply(fixture.forwarded.splice(0));
+    expect(takeTouchedSessions(fixture.server)).toEqual(expected);
+  }
+});
+
+describe("the global request memory limit", () => {
+  function full(limits = {}) {
+    const fixture = new ServerFixture({ limits: { requestBytes: 20_000, ...limits } });
+    const clients = Array.from({ length: 4 }, () => fixture.session({ timeOut: 5_000 }));
+    const [one, two, idle, late] = clients as [TestClient, TestClient, TestClient, TestClient];
+    one.send(one.packet("create", sized(9_000)));
+    expect(clients.map(({ isPaused }) => isPaused)).toEqual([false, false, false, false]);
+    two.send(...[9_000, 9_000, 10].map((size) => two.packet("create", sized(size))));
+    return { fixture, clients, one, two, idle, late };
+  }
+
+  test("pauses all connections, and resumes them at half the limit", () => {
+    const { fixture, clients, late } = full();
+    expect(clients.map(({ isPaused }) => isPaused)).toEqual([true, true, true, true]);
+    // A packet read just before the pause is kept in the backlog.
+    late.send(late.packet("create", sized(10)));
+    expect([fixture.forwarded.length, fixture.server.isThrottled]).toEqual([3, true]);
+    fixture.apply(fixture.forwarded.splice(0, 1));
+    expect([fixture.forwarded.length, fixture.server.isThrottled]).toEqual([4, true]);
+    fixture.apply(fixture.forwarded.splice(0, 1));
+    expect(clients.map(({ isPaused }) => isPaused)).toEqual([false, false, false, false]);
+    fixture.commit();
+    expect(clients.map((client) => client.take().length)).toEqual([1, 3, 0, 1]);
+    const { requestBytes, backlogBytes, forwardedBytes } = fixture.server;
+    expect([requestBytes, backlogBytes, forwardedBytes]).toEqual([0, 0, 0]);
+  });
+
+  test("does not let paused sessions expire", () => {
+    const { fixture, clients, idle } = full();
+    for (let second = 0; second < 9; second++) {
+      takeTouchedSessions(fixture.server);
+      fixture.tick(1_000);
+      expect(takeTouchedSessions(fixture.server)).toContain(Number(idle.session));
+    }
+    fixture.commit();
+    fixture.tick(1_000);
+    expect(clients.every(({ state, isPaused }) => state === "open" && !isPaused)).toBe(true);
+    for (let second = 0; second < 6; second++) fixture.tick(1_000);
+    expect(idle.state).toBe("destroyed");
+  });
+
+  test("is released by a closing connection", () => {
+    const { fixture, one, two } = full();
+    two.close();
+    expect([fixture.server.isThrottled, one.isPaused]).toEqual([false, false]);
+    one.close();
+    expect([fixture.server.requestBytes, fixture.server.backlogBytes]).toEqual([0, 0]);
+  });
+
+  test("closes a client that holds memory without reading its responses", () => {
+    const { fixture, client } = withPausedClient({ requestBytes: 8_000 });
+    const other = fixture.session();
+    other.send(...[9_000].map((size) => other.packet("create", sized(size))));
+    fixture.tick(1_000);
+    expect([client.state, other.state]).toEqual(["destroyed", "open"]);
+  });
+});
+
+test("closing a connection drops its watches and requests but keeps its session", () => {
+  const fixture = new ServerFixture();
+  const client = fixture.session();
+  client.request("exists", { path: "/a", watch: true });
+  client.request("create", { path: "/a", data: undefined, acl: [], flags: 0 });
+  client.close();
+  const { clients, bySession, watches, outstanding } = fixture.server;
+  expect([clients.size, bySession.size, watches.size, outstanding]).toEqual([0, 0, 0, 0]);
+  expect(fixture.tree.sessions.count).toBe(1);
+  fixture.commit();
+  expect(client.take()).toEqual(["1:-101"]);
+});
+
+test("output is sent before the connection closes", () => {
+  const fixture = new ServerFixture();
+  const client = fixture.session();
+  client.request("closeSession", {});
+  const seen: string[] = [];
+  const hear = client.receive.bind(client);
+  client.receive = (chunks) => {
+    seen.push(client.state);
+    hear(chunks);
+  };
+  fixture.commit();
+  expect([seen, client.state, client.take()]).toEqual([["open"], "ended", ["1:0"]]);
+});
+
+test("closing a connection is logged once", () => {
+  const fixture = new ServerFixture();
+  const client = fixture.session();
+  fixture.logs = [];
+  client.send(new Uint8Array(3));
+  client.send(new Uint8Array(3));
+  expect(fixture.logs).toEqual([
+    "closing client connection: packet is shorter than the request header",
+  ]);
+  expect(client.state).toBe("destroyed");
+});
+
+describe("connection output", () => {
+  test("a watch event is encoded as in ZooKeeper", () => {
+    expect(toHex(encodeEvent("nodeDataChanged", "/a"))).toBe(
+      "0000001e" +
+        "ffffffff" +
+        "ffffffffffffffff" +
+        "00000000" +
+        "00000003" +
+        "00000003" +
+        "000000022f61",
+    );
+  });
+
+  function written(sizes: readonly number[]): { fixture: ServerFixture; chunks: Uint8Array[] } {
+    const fixture = new ServerFixture();
+    const client = fixture.session();
+    const state = fixture.server;
+    const inner = state.clients.get(client.id);
+    if (inner === undefined) throw new Error("the client is missing");
+    const event = encodeEvent("nodeCreated", "/e");
+    for (const [index, size] of sizes.entries()) {
+      const response = size < 0 ? undefined : new Uint8Array(size).fill(index);
+      writeReply(state, inner, { xid: index, zxid: 0x1_0000_0005, error: -4, response });
+    }
+    writeEvent(state, inner, event);
+    writeReply(state, inner, { xid: -2, zxid: -1, error: 0, response: undefined });
+    flushOutputs(state);
+    const write = state.effects.find((effect) => effect.type === "write");
+    if (write?.type !== "write") throw new Error("nothing was written");
+    expect(write.chunks).toContain(event);
+    fixture.perform([write]);
+    expect(client.received.map((one) => (one.kind === "reply" ? one.body.byteLength : -1))).toEqual(
+      [...sizes.map((size) => Math.max(size, 0)), -1, 0],
+    );
+    expect(client.received[0]).toMatchObject({ xid: 0, zxid: 0x1_0000_0005, err: -4 });
+    expect(client.received.at(-1)).toMatchObject({ zxid: -1 });
+    return { fixture, chunks: [...write.chunks] };
+  }
+
+  test("small replies share a chunk, and an event is shared, not copied", () => {
+    expect(written([-1, 0, 10, 300]).chunks).toHaveLength(3);
+  });
+
+  test("large bodies are sent without copying", () => {
+    const { chunks } = written([1 << 20, 5]);
+    expect(chunks.map((chunk) => chunk.byteLength)).toEqual([20, 1 << 20, 25, 34, 20]);
+  });
+
+  test("isOutputFull counts both unsent and buffered bytes", () => {
+    const fixture = new ServerFixture({ limits: { pauseOutputBytes: 100 } });
+    const client = fixture.server.clients.get(fixture.session().id);
+    if (client === undefined) throw new Error("the client is missing");
+    client.unsentBytes = 60;
+    expect(isOutputFull(fixture.server, client)).toBe(false);
+    writeReply(fixture.server, client, { xid: 1, zxid: 1, error: 0, response: new Uint8Array(20) });
+    expect(isOutputFull(fixture.server, client)).toBe(true);
+  });
+});

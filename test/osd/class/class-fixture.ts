@@ -1,0 +1,38 @@
+/** One object on which tests call class methods sequentially. */
+import { peerName } from "../../../cluster/base/ids.ts";
+import {
+  type ClassMethod,
+  call,
+  classErrorCode,
+  decodeOutput,
+} from "../../../cluster/client/class/class-method.ts";
+import type { Failure, ObjectStep } from "../../../cluster/message/osd-op.ts";
+import { applyChange, type FakeObject, planFake } from "../op/fake-object.ts";
+
+export class ClassFixture {
+  object: FakeObject | undefined;
+  wallMs = 1_000_000;
+
+  /** Returns the output, or else the method's error code or the operation's failure code. */
+  async call<Input, Output>(
+    method: ClassMethod<Input, Output>,
+    input: Input,
+    client = "client.a",
+  ): Promise<Output | string> {
+    const outcome = await this.operate([call(method, input)], client);
+    return Array.isArray(outcome)
+      ? decodeOutput(method, outcome[0])
+      : (classErrorCode(outcome) ?? outcome.code);
+  }
+
+  async operate(steps: readonly ObjectStep[], client = "client.a") {
+    const { object, wallMs } = this;
+    const planned = await planFake(object, steps, { client: peerName(client), wallMs });
+    if (planned.type === "corrupt") throw new Error("unexpected corruption");
+    if (planned.type === "failed") return planned.failure as Failure;
+    if (planned.type === "change") {
+      this.object = applyChange(object, planned.change, planned.payload);
+    }
+    return [...planned.results];
+  }
+}

@@ -1,0 +1,147 @@
+import { beforeEach, describe, expect, test } from "vitest";
+import { call, declareClass } from "../../../cluster/client/class/class-method.ts";
+import { lockClass, MAX_LOCK_HOLDERS } from "../../../cluster/client/class/lock.ts";
+import { decode, encode, record, u32 } from "../../../cluster/wire/codec.ts";
+import { implement, type MethodContext } from "../../../osd/class/object-class.ts";
+import { ClassFixture } from "./class-fixture.ts";
+import { counterClass } from "./fixtures/counter.ts";
+
+describe("the lock class", () => {
+  const OURS = {
+    name: "l",
+    cookie: "",
+    kind: "exclusive",
+    tag: "",
+    durationMs: undefined,
+    renewal: "refused",
+  } as const;
+  const SHARED = { ...OURS, kind: "shared" } as const;
+  const [a, b, c] = ["client.a", "client.b", "client.c"];
+
+  let fixture: ClassFixture;
+  beforeEach(() => {
+    fixture = new ClassFixture();
+  });
+
+  const holders = async (name = "l") => {
+    const info = await fixture.call(lockClass.info, { name });
+    return typeof info === "string" ? info : info.lock?.holders.map(({ owner }) => owner);
+  };
+
+  describe("lock compatibility", () => {
+    test.each([
+      ["exclusive and exclusive", OURS, OURS, "BUSY"],
+      ["exclusive and shared", OURS, SHARED, "BUSY"],
+      ["shared and exclusive", SHARED, OURS, "BUSY"],
+      ["shared and shared", SHARED, SHARED, {}],
+      ["shared with different tags", SHARED, { ...SHARED, tag: "other" }, "BUSY"],
+      ["different lock names", OURS, { ...OURS, name: "m" }, {}],
+    ])("%s", async (_, first, second, expected) => {
+      expect(await fixture.call(lockClass.lock, first, a)).toEqual({});
+      expect(await fixture.call(lockClass.lock, second, b)).toEqual(expected);
+    });
+  });
+
+  test("a lock expires after its duration", async () => {
+    await fixture.call(lockClass.lock, { ...OURS, durationMs: 100 }, a);
+    fixture.wallMs += 99;
+    expect(await fixture.call(lockClass.lock, OURS, b)).toBe("BUSY");
+    fixture.wallMs += 1;
+    expect(await holders()).toBeUndefined();
+    expect(await fixture.call(lockClass.assertHeld, OURS, a)).toBe("NOT_HELD");
+    expect(await fixture.call(lockClass.unlock, OURS, a)).toBe("NOT_HELD");
+    expect(await fixture.call(lockClass.lock, OURS, b)).toEqual({});
+    expect(await holders()).toEqual([b]);
+  });
+
+  test("a holder can renew a lock only by requesting renewal", async () => {
+    const timed = { ...OURS, durationMs: 100 } as const;
+    expect(await fixture.call(lockClass.lock, { ...timed, renewal: "required" }, a)).toBe(
+      "NOT_HELD",
+    );
+    expect(await fixture.call(lockClass.lock, { ...timed, renewal: "allowed" }, a)).toEqual({});
+    fixture.wallMs += 60;
+    expect(await fixture.call(lockClass.lock, timed, a)).toBe("HELD");
+    expect(await fixture.call(lockClass.lock, { ...timed, renewal: "required" }, a)).toEqual({});
+    fixture.wallMs += 60;
+    expect(await holders()).toEqual([a]);
+    expect(await fixture.call(lockClass.lock, { ...timed, cookie: "2" }, a)).toBe("BUSY");
+  });
+
+  test("unlock and break remove one holder, and the last one removes the xattr", async () => {
+    for (const client of [a, b, c]) await fixture.call(lockClass.lock, SHARED, client);
+    expect(await holders()).toEqual([a, b, c]);
+    expect(await fixture.call(lockClass.unlock, SHARED, b)).toEqual({});
+    expect(await fixture.call(lockClass.unlock, SHARED, b)).toBe("NOT_HELD");
+    expect(await fixture.call(lockClass.break, { ...SHARED, owner: "client.a" }, b)).toEqual({});
+    expect(await holders()).toEqual([c]);
+    await fixture.call(lockClass.unlock, SHARED, c);
+    expect(fixture.object?.attributes.size).toBe(0);
+  });
+
+  test("assertHeld fences a write after the lock is lost", async () => {
+    const write = [call(lockClass.assertHeld, OURS), { type: "truncate", size: 5 }] as const;
+    await fixture.call(lockClass.lock, OURS, a);
+    expect(await fixture.operate(write, a)).toHaveLength(2);
+    await fixture.call(lockClass.break, { ...OURS, owner: "client.a" }, b);
+    expect(await fixture.operate(write, a)).toMatchObject({
+      code: "CLASS_REFUSED",
+      step: 0,
+      detail: expect.stringMatching(/^NOT_HELD: lock "l": /),
+    });
+  });
+
+  test("a shared lock has a maximum number of holders", async () => {
+    const cookie = "é".repeat(62);
+    for (let number = 0; number < MAX_LOCK_HOLDERS; number++) {
+      const taken = await fixture.call(lockClass.lock, { ...SHARED, cookie: `${cookie}${number}` });
+      expect(taken).toEqual({});
+    }
+    expect(await fixture.call(lockClass.lock, SHARED)).toBe("FULL");
+  });
+});
+
+describe("the counter class", () => {
+  let fixture: ClassFixture;
+  beforeEach(() => {
+    fixture = new ClassFixture();
+  });
+
+  const add = (...changes: { name: string; by: number; min?: number; max?: number }[]) =>
+    fixture.call(counterClass.add, { changes });
+  const get = (...names: string[]) => fixture.call(counterClass.get, { names });
+
+  test("a change that is out of bounds fails the whole call", async () => {
+    await add({ name: "a", by: 5 });
+    expect(await add({ name: "b", by: 1 }, { name: "a", by: 1, max: 5 })).toBe("OUT_OF_BOUNDS");
+    expect(await add({ name: "b", by: 1 }, { name: "a", by: -1, min: 5 })).toBe("OUT_OF_BOUNDS");
+    expect(await get("a", "b")).toEqual({ values: [5, 0] });
+    expect(await add({ name: "a", by: -5, min: 0, max: 0 })).toEqual({ values: [0] });
+  });
+});
+
+const number = record({ number: u32 });
+const fakeClass = declareClass("fake", {
+  double: { isMutation: false, input: number, output: number },
+  halve: { isMutation: true, input: number, output: number },
+});
+const methods = implement(fakeClass, {
+  double: (_, input) => ({ number: input.number * 2 }),
+  halve: async (_, input) => ({ number: input.number / 2 }),
+});
+const context = {} as MethodContext;
+
+test("implement registers methods as class.method with their declared flags", () => {
+  expect([...methods].map(([name, { isMutation }]) => [name, isMutation])).toEqual([
+    ["fake.double", false],
+    ["fake.halve", true],
+  ]);
+});
+
+test("a synchronous method returns its output without a promise", async () => {
+  const input = encode(number, { number: 8 });
+  const doubled = methods.get("fake.double")?.run(context, input) as Uint8Array;
+  expect(decode(number, doubled)).toEqual({ number: 16 });
+  const halved = (await methods.get("fake.halve")?.run(context, input)) as Uint8Array;
+  expect(decode(number, halved)).toEqual({ number: 4 });
+});

@@ -1,0 +1,145 @@
+import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { osdId } from "../../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { DiskWatchdog, HANG_TIMEOUT_MS } from "../../../osd/daemon/disk-watchdog.ts";
+import { directoryDisk, memoryDisk } from "../../../osd/daemon/osd-disk.ts";
+import { MAX_DELAY_MS, SpaceReclaimer } from "../../../osd/daemon/space-reclaimer.ts";
+import type { ObjectStore, ReclaimOptions } from "../../../osd/store/object-store.ts";
+import { objectStoreSuite } from "../../conformance/object-store-suite.ts";
+
+describe("DiskWatchdog", () => {
+  const TICK_MS = 100;
+
+  class Fixture {
+    readonly failures: unknown[] = [];
+    readonly probes: (() => void)[] = [];
+    readonly watchdog = new DiskWatchdog(
+      { commit: () => new Promise((resolve) => this.probes.push(resolve)) },
+      (error) => this.failures.push(error),
+    );
+
+    /** `writtenEveryMs` is the interval at which the disk completes writes other than the probe. */
+    async advance(durationMs: number, writtenEveryMs = Number.POSITIVE_INFINITY): Promise<void> {
+      for (let passedMs = 0; passedMs < durationMs; passedMs += TICK_MS) {
+        this.watchdog.tick(TICK_MS, Math.floor(passedMs / writtenEveryMs));
+      }
+      await Promise.resolve();
+    }
+  }
+
+  test("keeps probing a slow disk without failing", async () => {
+    const fixture = new Fixture();
+    for (let round = 1; round < 5; round++) {
+      await fixture.advance(HANG_TIMEOUT_MS);
+      expect(fixture.probes).toHaveLength(round);
+      fixture.probes.at(-1)?.();
+      await Promise.resolve();
+    }
+    expect(fixture.failures).toEqual([]);
+  });
+
+  test("tolerates a stuck probe for as long as other writes complete", async () => {
+    const fixture = new Fixture();
+    await fixture.advance(HANG_TIMEOUT_MS / 2);
+    expect(fixture.probes).toHaveLength(1);
+    await fixture.advance(5 * HANG_TIMEOUT_MS, HANG_TIMEOUT_MS / 4);
+    expect(fixture.failures).toEqual([]);
+    await fixture.advance(2 * HANG_TIMEOUT_MS);
+    expect(fixture.failures[0]).toMatchObject({ code: "STORE_FAILED" });
+  });
+
+  test("fails the OSD if the disk hangs", async () => {
+    const fixture = new Fixture();
+    await fixture.advance(2 * HANG_TIMEOUT_MS);
+    expect(fixture.failures[0]).toMatchObject({ code: "STORE_FAILED" });
+  });
+});
+
+describe("SpaceReclaimer", () => {
+  /** Creates a reclaimer whose compaction rounds never finish. */
+  function start() {
+    const rounds: ReclaimOptions[] = [];
+    const admitted: number[] = [];
+    const reclaimer = new SpaceReclaimer({
+      store: { reclaim: (options) => new Promise(() => rounds.push(options)) },
+      scheduler: { admit: async (_, bytes) => void admitted.push(bytes) },
+      log: SILENT_LOG,
+      fail: () => {},
+    });
+    return { reclaimer, rounds, admitted };
+  }
+
+  test.each([
+    { isBusy: false, isUrgent: false, seconds: 3 },
+    { isBusy: true, isUrgent: false, seconds: MAX_DELAY_MS / 1_000 },
+    { isBusy: true, isUrgent: true, seconds: 3 },
+  ])("starts one round after $seconds s (busy: $isBusy, urgent: $isUrgent)", (given) => {
+    const { isBusy, isUrgent, seconds } = given;
+    const { reclaimer, rounds } = start();
+    for (let second = 1; second <= 3 * seconds; second++) {
+      reclaimer.tick(1_000, { commits: isBusy ? second : 0, isUrgent });
+      expect(rounds).toMatchObject(second < seconds ? [] : [{ isUrgent, isIdle: !isBusy }]);
+    }
+  });
+
+  test("charges all compaction I/O to the background scheduler", async () => {
+    const { reclaimer, rounds, admitted } = start();
+    reclaimer.tick(MAX_DELAY_MS, { commits: 0, isUrgent: false });
+    await rounds[0]?.throttle(9 << 20);
+    expect(admitted).toEqual([4 << 20, 4 << 20, 1 << 20]);
+  });
+});
+
+describe("an OSD's disk", () => {
+  let directory: string;
+  beforeEach(async () => {
+    directory = await mkdtemp(join(tmpdir(), "kelp-disk-"));
+  });
+  afterEach(() => rm(directory, { recursive: true }));
+
+  test("a corrupt store fails to open, with replacement instructions", async () => {
+    const disk = directoryDisk(directory);
+    const identity = await disk.claim("ours");
+    await (await disk.open(identity)).close();
+    const joined = await disk.record(identity, osdId(3));
+    const meta = join(directory, "store", "meta");
+    for (const name of await readdir(meta)) {
+      if (name.startsWith("MANIFEST")) await writeFile(join(meta, name), "nothing");
+    }
+    expect(await disk.claim("ours")).toEqual(joined);
+    await expect(disk.open(joined)).rejects.toMatchObject({
+      code: "STORE_CORRUPT",
+      message: expect.stringContaining("kelp osd destroy 3, then kelp osd mkfs --osd 3"),
+    });
+  });
+
+  objectStoreSuite("the object store of a memory disk", async () => {
+    const disk = memoryDisk("osd.0");
+    const identity = await disk.claim("ours");
+    let store: ObjectStore | undefined;
+    return {
+      persistent: true,
+      async open() {
+        store = await disk.open(identity);
+        return store;
+      },
+      dispose: async () => store?.close(),
+    };
+  });
+
+  test("a memory disk keeps its identity and closes the previous store when reopened", async () => {
+    const disk = memoryDisk("osd.0");
+    const identity = await disk.claim("ours");
+    const former = await disk.open(identity);
+    await disk.record(identity, osdId(3));
+    expect(await disk.claim("ours")).toEqual({ ...identity, osd: 3 });
+    await disk.open(identity);
+    const rows = [{ type: "delete", key: new Uint8Array([1]) }] as const;
+    await expect(former.commit({ sequencer: "a", rows })).rejects.toMatchObject({
+      code: "STORE_CLOSED",
+    });
+  });
+});

@@ -1,0 +1,149 @@
+import { expect, test, vi } from "vitest";
+import type { OsdId } from "../../../cluster/base/ids.ts";
+import { messageSize } from "../../../cluster/net/transport.ts";
+import { describePg } from "../../../osd/daemon/pg-status.ts";
+import { osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { PgCluster, pgStatus, primaryPg } from "../pg/pg-cluster.ts";
+
+test("a PG goes from degraded through backfilling to clean when an OSD is replaced", async () => {
+  const cluster = await PgCluster.start({ osds: 4, logEntries: 50 });
+  for (let index = 0; index < 10; index++) await cluster.put(`o${index}`, "four");
+  expect(pgStatus(cluster)).toMatchObject({
+    states: "active+clean",
+    objects: 10,
+    bytes: 40,
+    degraded: 0,
+    misplaced: 0,
+  });
+  const [, , third] = cluster.acting as [OsdId, OsdId, OsdId];
+  cluster.stop(third);
+  const memberCount = (): number | undefined =>
+    cluster.primary?.interval.mapping.acting.osds.length;
+  await cluster.until(
+    "an acting set of two",
+    () => memberCount() === 2 && cluster.primary?.phase === "active",
+  );
+  expect(pgStatus(cluster)).toMatchObject({ degraded: 10, misplaced: 0 });
+  expect(pgStatus(cluster).states.split("+")).toEqual(
+    expect.arrayContaining(["active", "undersized", "degraded"]),
+  );
+  cluster.shouldDrop = ({ type }) => type === "backfillProgress";
+  cluster.setWeight(third, 0);
+  await cluster.until("a backfill target", () => cluster.primary?.recoveryState === "backfill");
+  expect(pgStatus(cluster)).toMatchObject({ degraded: 10 });
+  expect(pgStatus(cluster).states).toContain("backfilling");
+  cluster.shouldDrop = () => false;
+  await cluster.untilClean();
+  expect(pgStatus(cluster)).toMatchObject({ states: "active+clean", degraded: 0 });
+});
+
+test("objects that move with full redundancy are misplaced, not degraded", async () => {
+  const cluster = await PgCluster.start({ osds: 4 });
+  for (let index = 0; index < 10; index++) await cluster.put(`o${index}`, "four");
+  cluster.shouldDrop = ({ type }) => type === "backfillProgress";
+  cluster.setWeight((cluster.acting as OsdId[])[2] as OsdId, 0);
+  await cluster.until("a backfill target", () => cluster.primary?.recoveryState === "backfill");
+  expect(pgStatus(cluster)).toMatchObject({ degraded: 0, misplaced: 10 });
+  expect(pgStatus(cluster).states.split("+")).toEqual(
+    expect.arrayContaining(["remapped", "misplaced"]),
+  );
+});
+
+test("after backfill, only an unfound object counts as degraded", async () => {
+  const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
+  const [first, second] = cluster.acting as [OsdId, OsdId];
+  for (let index = 0; index < 10; index++) await cluster.put(`o${index}`, "four");
+  cluster.stop(second);
+  await cluster.put("o0", "five");
+  cluster.shouldDrop = ({ type }) => type === "push";
+  await cluster.restart(second);
+  await cluster.until("an acting set of two", () => cluster.primary?.peers.length === 1);
+  await cluster.advance(50);
+  cluster.stop(first);
+  cluster.shouldDrop = () => false;
+  await cluster.until("an unfound object", () => cluster.primary?.unfoundCount === 1);
+  expect(pgStatus(cluster)).toMatchObject({
+    states: "active+degraded+undersized+recovery_unfound",
+  });
+  cluster.setWeight(first, 0);
+  const isBackfilled = () => cluster.primary?.peers.some(({ isComplete }) => isComplete) === true;
+  await cluster.until("backfill to finish", isBackfilled);
+  await cluster.advance(10);
+  expect(pgStatus(cluster)).toMatchObject({
+    states: "active+degraded+undersized+remapped+backfill_unfound",
+    // Missing on the primary and on the backfill target.
+    degraded: 2,
+    misplaced: 0,
+    unfound: 1,
+  });
+});
+
+test("a down PG reports the OSDs that block it", async () => {
+  const cluster = await PgCluster.start({ osds: 2, size: 2, minSize: 1 });
+  const [first, second] = cluster.acting as [OsdId, OsdId];
+  cluster.stop(second);
+  await cluster.put("a", "one");
+  cluster.stop(first);
+  await cluster.restart(second);
+  await cluster.until("blocked peering", () => cluster.primary?.blocker !== undefined);
+  expect(pgStatus(cluster).states.split("+").sort()).toEqual(["down", "peering"]);
+  expect(describePg(primaryPg(cluster))).toMatchObject({ waitsFor: [`osd.${first}`], members: [] });
+});
+
+test("a PG is incomplete if its prior set is up but no OSD is complete", async () => {
+  const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1, logEntries: 50 });
+  const [first, second] = cluster.acting as [OsdId, OsdId];
+  await cluster.put("a", "one");
+  cluster.stop(second);
+  await cluster.overflowLog();
+  cluster.admit = () => new Promise(() => {});
+  await cluster.restart(second);
+  await cluster.until("a backfill target", () => cluster.primary?.recoveryState === "backfill");
+  cluster.stop(first);
+  // The map does not record the disk loss. If it did, the PG would be down, not incomplete.
+  cluster.disks.delete(first);
+  await cluster.restart(first);
+  await cluster.until("blocked peering", () => cluster.primary?.blocker !== undefined);
+  await cluster.advance(5_000);
+  expect(pgStatus(cluster).states).toBe("peering+incomplete");
+});
+
+test("a PG description fits in a message even with long object names", async () => {
+  const cluster = await PgCluster.start({ osds: 2, size: 2 });
+  const pg = cluster.osds.get(cluster.acting[0] as OsdId)?.pgs.get(cluster.pg);
+  const { primary } = pg ?? {};
+  if (pg === undefined || primary === undefined) throw new Error("the PG has no primary");
+  // As JSON, each of these characters takes six bytes.
+  const objects = Array.from({ length: 1_000 }, (_, index) => `${index}`.padEnd(2_000, "\u0001"));
+  const inconsistent = objects.map((object) => ({ object, copies: new Map() }));
+  const last = { objects: 0, repaired: 0, inconsistent, inconsistentCount: 1_000 };
+  vi.spyOn(primary, "unfound", "get").mockReturnValue(objects);
+  vi.spyOn(primary, "scrubScheduler", "get").mockReturnValue({ last } as never);
+  const json = JSON.stringify(describePg({ local: pg.local, primary, isCreating: false }));
+  const message = { type: "describedPg", json } as const;
+  expect(messageSize(osdRegistry, { message })).toBeGreaterThan(2_000_000);
+  const described = JSON.parse(json);
+  expect(described.unfound).toEqual(objects.slice(0, described.unfound.length));
+  expect(described.inconsistent[0].object).toBe(objects[0]);
+});
+
+test("a PG description reports the primary's view as JSON", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  await cluster.put("a", "one");
+  const [primary, ...others] = cluster.acting as [OsdId, OsdId, OsdId];
+  const pg = cluster.osds.get(primary)?.pgs.get(cluster.pg);
+  if (pg?.primary === undefined) throw new Error("the PG has no primary");
+  const described = describePg({ local: pg.local, primary: pg.primary, isCreating: false });
+  expect(JSON.parse(JSON.stringify(described))).toMatchObject({
+    pg: "1.0",
+    state: "active+clean",
+    acting: [primary, ...others],
+    objects: 1,
+    log: { from: "0'0", to: expect.stringMatching(/^\d+'1$/) },
+    waitsFor: [],
+    missing: 0,
+    members: others.map((osd) => ({ osd, isFilled: true, missing: 0 })),
+    unfound: [],
+    inconsistent: [],
+  });
+});

@@ -1,0 +1,144 @@
+/** These tests run on real LevelDB and measure file sizes. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
+import { openLevelStores } from "../../../osd/store/level-object-store.ts";
+import {
+  changeOf,
+  expectBytes,
+  keyOf,
+  patternOf,
+  SEQUENCER,
+  writeFull,
+} from "../../conformance/object-store-suite.ts";
+import { directoryBytes } from "../../support/directory-bytes.ts";
+
+const MIB = 1 << 20;
+
+/**
+ * Writes `count` objects. With `hasLedger` false, deletes are not recorded in the garbage ledger.
+ */
+async function fillStore({ count = 24, size = MIB, hasLedger = true } = {}) {
+  const directory = await mkdtemp(join(tmpdir(), "kelp-compactor-"));
+  const disk = { freeBytes: 1 << 30 };
+  const open = async (compacts: boolean) => {
+    const levels = await openLevelStores(directory);
+    const compaction = { ...levels, freeBytes: async () => disk.freeBytes };
+    const space = async () => ({ totalBytes: 0, usedBytes: 0 });
+    const store = await openObjectStore({ ...levels, space, ...(compacts && { compaction }) });
+    return { levels, store };
+  };
+  let { levels, store } = await open(hasLedger);
+  onTestFinished(async () => {
+    await store.close();
+    await rm(directory, { recursive: true });
+  });
+  const reclaim = (isUrgent = false) =>
+    store.reclaim({ isUrgent, isIdle: true, log: SILENT_LOG, throttle: async () => {} });
+  // Completes the initial audit, which would otherwise find garbage without the ledger.
+  await reclaim();
+  const bytes = patternOf(size, 1);
+  const live = new Set(Array.from({ length: count }, (_, index) => index));
+  const object = (index: number) => store.open(keyOf(`object-${index}`));
+  await Promise.all([...live].map(async (index) => writeFull(store, await object(index), bytes)));
+  return {
+    disk,
+    levels,
+    reclaim,
+    mebibytes: () => directoryBytes(directory) / MIB,
+    async remove(matches: (index: number) => boolean = () => true) {
+      const removed = [...live].filter(matches);
+      for (const index of removed) live.delete(index);
+      const change = changeOf(2, { exists: false, size: 0 });
+      const objects = await Promise.all(removed.map(object));
+      const changes = objects.map((each) => ({ object: each, change, payload: new Uint8Array() }));
+      await store.commit({ sequencer: SEQUENCER, changes });
+    },
+    async restart() {
+      await store.sweep();
+      await store.close();
+      ({ levels, store } = await open(true));
+    },
+    async verify() {
+      for (const index of live)
+        expectBytes(await store.readStored(await object(index), 0, size), bytes);
+    },
+  };
+}
+
+test.each([
+  ["several windows of large extents", 72, MIB],
+  ["small extents", 1_000, 8 << 10],
+  ["extents that are still in the memtable", 3, MIB],
+  ["objects stored in the metadata database", 4_000, 1_000],
+])("frees the space of %s", async (_, count, size) => {
+  const store = await fillStore({ count, size });
+  await store.remove();
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan((count * size) / MIB / 10);
+});
+
+test.each([
+  ["deleted before a restart", true],
+  ["leaked by a version without a ledger", false],
+])("frees space %s and keeps the live data", async (_, hasLedger) => {
+  const store = await fillStore({ hasLedger });
+  await store.remove((index) => index % 2 === 0);
+  await store.restart();
+  expect(store.mebibytes()).toBeGreaterThan(20);
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan(13);
+  await store.restart();
+  await store.verify();
+});
+
+test("rewrites a mostly live window only when the disk is nearly full", async () => {
+  const store = await fillStore();
+  await store.remove((index) => index === 3 || index === 9);
+  await store.reclaim();
+  expect(store.mebibytes()).toBeGreaterThan(24);
+  await store.reclaim(true);
+  expect(store.mebibytes()).toBeLessThan(23);
+});
+
+test("postpones a compaction until its output fits on the disk", async () => {
+  const store = await fillStore();
+  const compact = vi.spyOn(store.levels.blobs.database, "compact");
+  await store.remove((index) => index % 2 === 0);
+  store.disk.freeBytes = 20 * MIB;
+  await store.reclaim();
+  expect(compact).not.toHaveBeenCalled();
+  store.disk.freeBytes = 40 * MIB;
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan(13);
+});
+
+test("does not touch the databases when nothing has changed", async () => {
+  const store = await fillStore({ count: 8 });
+  await store.remove((index) => index < 4);
+  await store.reclaim(true);
+  const calls = [store.levels.meta, store.levels.blobs.database].flatMap((level) =>
+    (["approximateSize", "iterate", "flush", "batch"] as const).map((name) =>
+      vi.spyOn(level, name),
+    ),
+  );
+  await store.reclaim(true);
+  for (const call of calls) expect(call).not.toHaveBeenCalled();
+});
+
+test("retries a window that was unreadable after a restart", async () => {
+  const store = await fillStore();
+  await store.remove();
+  vi.spyOn(store.levels.blobs.database, "iterate").mockImplementation(() => {
+    throw new ClusterError("STORE_FAILED", "read error");
+  });
+  await store.reclaim();
+  await store.restart();
+  expect(store.mebibytes()).toBeGreaterThan(20);
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan(3);
+});

@@ -1,0 +1,205 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { compareBytes } from "../../../cluster/base/bytes.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
+import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
+import type { BlobRange, BlobStore } from "../../../osd/blob/blob-store.ts";
+import { blobKey, decodeBlobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { ExtentStore } from "../../../osd/store/extent-store.ts";
+import { GarbageLedger } from "../../../osd/store/garbage-ledger.ts";
+import {
+  type ChangedData,
+  changeData,
+  EXTENT_BYTES,
+  NO_DATA,
+  type ObjectData,
+} from "../../../osd/store/object-data.ts";
+
+const SIZE = 3 * EXTENT_BYTES;
+
+/** Injects one fault from `faults` into each read. */
+class FaultyStore extends MemoryStore {
+  faults: ("flipped" | "missing" | "unreadable")[] = [];
+  readCount = 0;
+
+  override async get(key: Uint8Array): Promise<Uint8Array | undefined> {
+    this.readCount += 1;
+    const fault = this.faults.shift();
+    if (fault === "unreadable") throw new ClusterError("STORE_FAILED", "a bad sector");
+    const bytes = await super.get(key);
+    if (fault === "flipped" && bytes !== undefined) bytes[0] = (bytes[0] ?? 0) ^ 1;
+    return fault === "missing" ? undefined : bytes;
+  }
+}
+
+class Fixture {
+  readonly disk = new FaultyStore();
+  readonly extents = new ExtentStore(new KvBlobStore(this.disk));
+  #next = 1;
+
+  change(old: ObjectData, offset: number, length: number): ChangedData {
+    const change = { keepBytes: SIZE, size: SIZE, writes: [{ offset, length }] };
+    const payload = new Uint8Array(length).fill(this.#next);
+    return changeData(old, change, payload, () => this.#next++);
+  }
+
+  /** Writes an object that is filled with ones. */
+  async write(): Promise<ObjectData> {
+    const { data, created: newExtents } = this.change(NO_DATA, 0, SIZE);
+    await this.extents.write(newExtents);
+    return data;
+  }
+
+  async read(data: ObjectData, offset: number, end: number): Promise<number[] | "corrupt"> {
+    const parts = await this.extents.readRange("pieces" in data ? data.pieces : [], offset, end);
+    return parts === "corrupt" ? parts : parts.flatMap((part) => [...part]);
+  }
+}
+
+test.each([
+  [["flipped"], [1, 1]],
+  [["missing"], [1, 1]],
+  [["unreadable"], [1, 1]],
+  [["flipped", "flipped"], "corrupt"],
+  [["missing", "missing"], "corrupt"],
+  [["unreadable", "flipped"], "corrupt"],
+] as const)("a read is retried once: faults %j give %j", async (faults, expected) => {
+  const fixture = new Fixture();
+  const data = await fixture.write();
+  fixture.disk.faults = [...faults];
+  expect(await fixture.read(data, 0, 2)).toEqual(expected);
+  expect(await fixture.read(data, 0, 2)).toEqual([1, 1]);
+});
+
+test("reads span extents and holes", async () => {
+  const fixture = new Fixture();
+  const change = {
+    keepBytes: 0,
+    size: SIZE,
+    writes: [
+      { offset: 5, length: 1 },
+      { offset: EXTENT_BYTES, length: 2 },
+    ],
+  };
+  let next = 1;
+  const { data } = changeData(NO_DATA, change, Buffer.of(7, 8, 9), () => next++);
+  expect(await fixture.read(data, 4, 7)).toEqual([0, 7, 0]);
+  expect(await fixture.read(data, EXTENT_BYTES - 1, EXTENT_BYTES + 3)).toEqual([0, 8, 9, 0]);
+  expect(await fixture.read(data, 2 * EXTENT_BYTES, 2 * EXTENT_BYTES + 1)).toEqual([0]);
+});
+
+const unexpected = (): void => {
+  throw new Error("unexpected corruption");
+};
+
+test("a read waits for a read-modify-write in flight", async () => {
+  const fixture = new Fixture();
+  const first = fixture.change(await fixture.write(), 1, 1);
+  for (const patch of first.patches) fixture.extents.startPartialWrite(patch, unexpected);
+  const second = fixture.change(first.data, 2, 1);
+  for (const patch of second.patches) fixture.extents.startPartialWrite(patch, unexpected);
+  const early = fixture.read(second.data, 0, 4);
+  const patchedTwice = [1, 4, 5, 1];
+  await Promise.all([fixture.extents.write(first.created), fixture.extents.write(second.created)]);
+  expect(await early).toEqual(patchedTwice);
+  expect(await fixture.read(second.data, 0, 4)).toEqual(patchedTwice);
+});
+
+test("a partial overwrite of a corrupt extent reports the corruption and affects only that extent", async () => {
+  const fixture = new Fixture();
+  const old = await fixture.write();
+  fixture.disk.faults = ["flipped", "flipped"];
+  const { data, created: newExtents, patches } = fixture.change(old, 1, 1);
+  let wasReported = false;
+  for (const patch of patches) {
+    fixture.extents.startPartialWrite(patch, () => {
+      wasReported = true;
+    });
+  }
+  await fixture.extents.write(newExtents);
+  expect(wasReported).toBe(true);
+  expect(await fixture.read(data, 0, 4)).toBe("corrupt");
+  expect(await fixture.read(data, EXTENT_BYTES, EXTENT_BYTES + 1)).toEqual([1]);
+});
+
+test("a partial overwrite reuses the extent that was just read", async () => {
+  const fixture = new Fixture();
+  const data = await fixture.write();
+  await fixture.read(data, 0, 1);
+  await fixture.read(data, EXTENT_BYTES, EXTENT_BYTES + 1);
+  const readCounts: number[] = [];
+  for (const offset of [EXTENT_BYTES + 1, 1]) {
+    const { data: changed, created: newExtents, patches } = fixture.change(data, offset, 1);
+    fixture.disk.readCount = 0;
+    for (const patch of patches)
+      fixture.extents.startPartialWrite(patch, () => expect.unreachable());
+    await fixture.extents.write(newExtents);
+    readCounts.push(fixture.disk.readCount);
+    expect(await fixture.read(changed, offset - 1, offset + 1)).toEqual([1, 3 + readCounts.length]);
+  }
+  expect(readCounts).toEqual([0, 1]);
+});
+
+describe("KvBlobStore", () => {
+  async function list(blobs: BlobStore, range: BlobRange): Promise<number[]> {
+    const numbers: number[] = [];
+    for await (const number of blobs.list(range)) numbers.push(number);
+    return numbers;
+  }
+
+  test("writes, lists and deletes blobs by number", async () => {
+    const blobs = new KvBlobStore(new MemoryStore());
+    expect(await blobs.lastNumber()).toBe(0);
+    await blobs.write([1, 3, 2 ** 40].map((number) => ({ number, bytes: Uint8Array.of(number) })));
+    expect(await blobs.read(3)).toEqual(Uint8Array.of(3));
+    expect(await blobs.read(2)).toBeUndefined();
+    expect(await blobs.lastNumber()).toBe(2 ** 40);
+    expect(await list(blobs, { first: 1, end: 2 ** 40 })).toEqual([1, 3]);
+    expect(await list(blobs, { first: 3, end: 1 })).toEqual([]);
+    await blobs.delete([2, 2 ** 40], { durable: true });
+    expect(await blobs.lastNumber()).toBe(3);
+  });
+
+  test("blob keys round-trip and sort by number", () => {
+    fc.assert(
+      fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (left, right) => {
+        expect(decodeBlobKey(blobKey(left))).toBe(left);
+        expect(Math.sign(compareBytes(blobKey(left), blobKey(right)))).toBe(
+          Math.sign(left - right),
+        );
+      }),
+    );
+  });
+});
+
+describe("GarbageLedger", () => {
+  const ALL = { first: 0, end: 1_024 };
+  const ALLOCATOR = { nextExtent: ALL.end, orphans: [] };
+  const openMeta = () => openChecksummedStore(new MemoryStore(), { name: "meta", remedy: "none" });
+
+  test("keeps deletes recorded while the compactor measures a range, even across a restart", async () => {
+    const meta = await openMeta();
+    const ledger = await GarbageLedger.open(meta, ALLOCATOR);
+    await ledger.recordDeleted([1, 130, 131, 300]);
+    const estimates = ledger.entriesIn(ALL);
+    await ledger.recordDeleted([132]);
+    await ledger.replace(estimates, [0, 7]);
+    for (const each of [ledger, await GarbageLedger.open(meta, ALLOCATOR)]) {
+      expect(Object.fromEntries(each.entriesIn(ALL))).toEqual({ 0: 7, 128: EXTENT_BYTES });
+      expect(each.totalBytes).toBe(EXTENT_BYTES + 7);
+    }
+  });
+
+  test("resumes the garbage audit after a restart and records extents orphaned by a crash", async () => {
+    const meta = await openMeta();
+    const before = await GarbageLedger.open(meta, ALLOCATOR);
+    expect(before.auditEnd).toBe(ALL.end);
+    await before.setAuditEnd(512);
+    const after = await GarbageLedger.open(meta, {
+      ...ALLOCATOR,
+      orphans: [{ first: 127, end: 129 }],
+    });
+    expect([after.auditEnd, after.takeDue(), after.takeDue()]).toEqual([512, [128, 0], []]);
+  });
+});

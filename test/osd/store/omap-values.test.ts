@@ -1,0 +1,173 @@
+import { beforeEach, expect, test, vi } from "vitest";
+import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { poolId } from "../../../cluster/base/ids.ts";
+import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
+import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
+import type { KvStore, Write } from "../../../cluster/kv/store.ts";
+import { blobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
+import { omapKey } from "../../../osd/store/meta-keys.ts";
+import type { OpenObject } from "../../../osd/store/object-store.ts";
+import {
+  encodeOmapValue,
+  findReplacedExtents,
+  MAX_INLINE_VALUE_BYTES,
+  referencedExtent,
+} from "../../../osd/store/omap-values.ts";
+import { changeOf, keyOf, SEQUENCER } from "../../conformance/object-store-suite.ts";
+import { storedJournalFile } from "./stored-journal-file.ts";
+
+const LARGE = new Uint8Array(MAX_INLINE_VALUE_BYTES + 1).fill(7);
+
+test("a small value is stored inline and a large one in an extent", () => {
+  const take = () => 5;
+  for (const value of [EMPTY_BYTES, utf8("x"), LARGE.subarray(1)]) {
+    const { stored, extent } = encodeOmapValue(value, take);
+    expect([extent, referencedExtent(stored), stored.subarray(1)]).toEqual([
+      undefined,
+      undefined,
+      value,
+    ]);
+  }
+  const { stored, extent } = encodeOmapValue(LARGE, take);
+  expect(extent?.bytes).toBe(LARGE);
+  expect(referencedExtent(stored)).toMatchObject({ number: 5, checksum: extent?.checksum });
+});
+
+test("finds replaced extents both in the database and within the batch", async () => {
+  const meta = await openChecksummedStore(new MemoryStore(), {
+    name: "a store",
+    remedy: "replace it",
+  });
+  let next = 1;
+  const put = (key: string, value: Uint8Array): Write => {
+    const { stored } = encodeOmapValue(value, () => next++);
+    return { type: "put", key: omapKey(1, utf8(key)), value: stored };
+  };
+  const deleteEntry = (key: string): Write => ({ type: "delete", key: omapKey(1, utf8(key)) });
+  await meta.batch([put("a", LARGE), put("b", LARGE), put("c", LARGE)], { durable: true });
+  const writes = [
+    put("a", utf8("small")),
+    deleteEntry("b"),
+    put("d", LARGE),
+    put("d", LARGE),
+    deleteEntry("e"),
+  ];
+  expect(await findReplacedExtents(meta, writes)).toEqual([1, 2, 4]);
+});
+
+test("an unreadable entry can still be overwritten", async () => {
+  const rows = new MemoryStore();
+  const meta = await openChecksummedStore(rows, { name: "a store", remedy: "replace it" });
+  const [bad, good] = ["bad", "good"].map((key) => omapKey(1, utf8(key))) as [Buffer, Buffer];
+  const value = encodeOmapValue(LARGE, () => 5).stored;
+  const writes = [bad, good].map((key) => ({ type: "put", key, value }) as const);
+  await meta.batch(writes, { durable: true });
+  const failed = new ClusterError("STORE_FAILED", "a bad sector");
+  vi.spyOn(rows, "getMany").mockRejectedValue(failed);
+  vi.spyOn(rows, "get").mockRejectedValueOnce(failed);
+  expect(await findReplacedExtents(meta, writes)).toEqual([5]);
+});
+
+let extents: MemoryStore;
+let store: KvObjectStore;
+let object: OpenObject;
+beforeEach(() => open());
+
+async function open(cacheBytes?: number): Promise<void> {
+  extents = new MemoryStore();
+  store = await openObjectStore({
+    meta: new MemoryStore(),
+    blobs: new KvBlobStore(extents),
+    journal: storedJournalFile(new MemoryStore()),
+    space: async () => ({ totalBytes: 1, usedBytes: 0 }),
+    ...(cacheBytes !== undefined && { cacheBytes }),
+  });
+  object = await store.open(keyOf("a"));
+}
+
+function write(rows: readonly { key: Uint8Array; value: Uint8Array | undefined }[]) {
+  const change = changeOf(1, { size: 0, rows });
+  return store.commit({
+    sequencer: SEQUENCER,
+    changes: [{ object, change, payload: EMPTY_BYTES }],
+  });
+}
+
+async function count(rows: KvStore): Promise<number> {
+  let found = 0;
+  for await (const _ of rows.iterate({})) found += 1;
+  return found;
+}
+
+test("a value's extent is freed when its omap entry is replaced or removed, or its object is removed", async () => {
+  const [a, b, c] = ["a", "b", "c"].map(utf8) as [Uint8Array, Uint8Array, Uint8Array];
+  const large = [a, b, c].map((key) => ({ key, value: LARGE }));
+  await write(large);
+  expect(await store.getRows(object, [a, c])).toEqual([LARGE, LARGE]);
+  await store.sweep();
+  expect([await count(extents), await store.getRows(object, [b])]).toEqual([3, [LARGE]]);
+  await write([
+    { key: a, value: utf8("small") },
+    { key: b, value: undefined },
+  ]);
+  await store.sweep();
+  expect(await count(extents)).toBe(1);
+  await write(large);
+  const change = changeOf(2, { size: 0, exists: false });
+  await store.commit({ sequencer: SEQUENCER, changes: [{ object, change, payload: EMPTY_BYTES }] });
+  await store.sweep();
+  expect(await count(extents)).toBe(0);
+});
+
+test("recently read values are cached", async () => {
+  const keys = Array.from({ length: 1_100 }, (_, index) => utf8(`${index}`));
+  const value = new Uint8Array(16 << 10).fill(1);
+  await write(keys.map((key) => ({ key, value })));
+  await store.list({ pool: poolId(1), limit: 1 });
+  const reads = vi.spyOn(extents, "get");
+  const [first, last] = [keys.slice(0, 1), keys.slice(-1)];
+  for (const key of [...keys, ...keys.slice(-1)]) await store.getRows(object, [key]);
+  expect(reads).toHaveBeenCalledTimes(keys.length);
+  expect(await store.getRows(object, last)).toEqual([value]);
+  expect(reads).toHaveBeenCalledTimes(keys.length);
+  // The values total more than the 16 MiB cache, so the first one was evicted.
+  expect(await store.getRows(object, first)).toEqual([value]);
+  expect(reads).toHaveBeenCalledTimes(keys.length + 1);
+  // Range reads bypass the cache.
+  await store.getRange(object, { from: last[0] ?? EMPTY_BYTES, limit: 1 });
+  expect(reads).toHaveBeenCalledTimes(keys.length + 2);
+});
+
+test("a smaller cache holds fewer values", async () => {
+  await open(6 * LARGE.byteLength);
+  const keys = ["a", "b", "c", "d"].map(utf8);
+  await write(keys.map((key) => ({ key, value: LARGE })));
+  await store.list({ pool: poolId(1), limit: 1 });
+  const reads = vi.spyOn(extents, "get");
+  for (const key of [...keys, ...keys.slice(1), ...keys.slice(0, 1)]) {
+    await store.getRows(object, [key]);
+  }
+  expect(reads).toHaveBeenCalledTimes(keys.length + 1);
+});
+
+test("a pending value is not cached, because it would pin its network buffer", async () => {
+  const message = new Uint8Array(1 << 20).fill(1);
+  const key = utf8("a");
+  await write([{ key, value: message.subarray(0, LARGE.byteLength) }]);
+  const reads = vi.spyOn(extents, "get");
+  await store.getRows(object, [key]);
+  expect(reads).not.toHaveBeenCalled();
+  await store.list({ pool: poolId(1), limit: 1 });
+  await store.getRows(object, [key]);
+  expect(reads).toHaveBeenCalledTimes(1);
+});
+
+test("reading a corrupt value fails with STORE_CORRUPT", async () => {
+  await write([{ key: utf8("a"), value: LARGE }]);
+  await store.list({ pool: poolId(1), limit: 1 });
+  await extents.batch([{ type: "put", key: blobKey(1), value: LARGE.subarray(1) }]);
+  const reading = store.getRange(object, { from: EMPTY_BYTES, limit: 1 });
+  await expect(reading).rejects.toMatchObject({ code: "STORE_CORRUPT" });
+});

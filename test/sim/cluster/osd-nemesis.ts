@@ -1,0 +1,218 @@
+/**
+ * Injects OSD faults that the generic nemesis rarely or never produces.
+ *
+ * Bit rot and disk replacement always hit the same OSD. Every acknowledged write is then on at
+ * least one other disk, so the checkers never have to excuse data loss.
+ */
+import { concatBytes, utf8 } from "../../../cluster/base/bytes.ts";
+import type { PeerName } from "../../../cluster/base/ids.ts";
+import {
+  randomBetween,
+  randomChance,
+  randomExponential,
+  randomPick,
+  randomShuffle,
+} from "../../../cluster/base/prng.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
+import type { SimNode } from "../engine/process.ts";
+import type { Simulation } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
+import { EXTENTS, journalOffsetOf, META, type OsdNode } from "./daemons.ts";
+import { drawGrayFault } from "./gray-faults.ts";
+
+/** Mean interval between faults of each kind. */
+const INTERVALS_MS = {
+  osdPartition: 5_000,
+  gray: 15_000,
+  isolation: 9_000,
+  outage: 9_000,
+  flapping: 20_000,
+  staggeredCrash: 9_000,
+  tornWrite: 3_000,
+  full: 8_000,
+  rot: 700,
+  replacement: 10_000,
+};
+export type OsdFault = keyof typeof INTERVALS_MS;
+/**
+ * Duration of an isolation: long enough for the OSD's PGs to get new primaries and serve requests.
+ */
+const ISOLATION_MS = 7_000;
+/** Mean duration of a gray failure. Detecting one takes up to 9 s. */
+const GRAY_MS = 12_000;
+/** Mean fault duration. It is enough to be marked down, and sometimes marked out. */
+const FAULT_MS = 3_500;
+/** Number of consecutive crashes of a flapping OSD. */
+const FLAPS = 4;
+const REBOOT_MS = 300;
+const FULL_RATIO = 0.97;
+/** Key prefixes of the data that scrub verifies: object metadata, omap entries and extents. */
+const SCRUBBED_PREFIXES = [concatBytes(META, utf8("o")), concatBytes(META, utf8("r")), EXTENTS];
+
+export interface OsdNemesisOptions {
+  readonly simulation: Simulation;
+  readonly streams: SimStreamNetwork;
+  readonly kinds: readonly OsdFault[];
+  readonly processes: ReadonlyMap<OsdNode, SimNode>;
+  /** Clients may be isolated together with an OSD. Coordinators always stay with the majority. */
+  readonly clients: readonly PeerName[];
+  readonly coordinators: readonly PeerName[];
+  /** The only OSD whose disk is corrupted or replaced. */
+  readonly faultyOsd: OsdNode;
+  readonly isOver: () => boolean;
+}
+
+export class OsdNemesis {
+  readonly #options: OsdNemesisOptions;
+  hasReplaced = false;
+  rotCount = 0;
+  tornWriteCount = 0;
+
+  constructor(options: OsdNemesisOptions) {
+    this.#options = options;
+  }
+
+  start(): void {
+    for (const kind of this.#options.kinds) this.#schedule(kind);
+  }
+
+  /** Replaces the faulty OSD's disk with an empty one. */
+  replaceDisk(): void {
+    const { faultyOsd } = this.#options;
+    const process = this.#processOf(faultyOsd);
+    this.hasReplaced = true;
+    process.crash("silence");
+    faultyOsd.running = undefined;
+    faultyOsd.diskCount += 1;
+    process.disk.wipe();
+    this.#start(faultyOsd, 1_000);
+  }
+
+  #schedule(kind: OsdFault): void {
+    this.#afterRandomDelay(INTERVALS_MS[kind], () => {
+      this.#injectors[kind]();
+      if (kind !== "replacement") this.#schedule(kind);
+    });
+  }
+
+  readonly #injectors: Readonly<Record<OsdFault, () => void>> = {
+    // Splits the OSDs, while monitors and clients can still reach all of them.
+    osdPartition: () => {
+      const { streams, simulation } = this.#options;
+      const { prng } = simulation;
+      const names = randomShuffle(prng, this.#names());
+      const cut = randomBetween(prng, 1, names.length - 1);
+      const mode = randomChance(prng, 0.5) ? "symmetric" : "one-way";
+      streams.partition([names.slice(0, cut), names.slice(cut)], mode);
+      this.#afterRandomDelay(FAULT_MS, () => streams.heal());
+    },
+    // Cuts off one OSD with some clients, which keep sending it requests as a stale primary.
+    isolation: () => {
+      const { streams, simulation, clients, coordinators } = this.#options;
+      const [isolated, ...others] = randomShuffle(simulation.prng, this.#names());
+      if (isolated === undefined) return;
+      const [near, far]: [PeerName[], PeerName[]] = [[isolated], [...others, ...coordinators]];
+      for (const client of clients) (randomChance(simulation.prng, 0.5) ? near : far).push(client);
+      streams.partition([near, far], "symmetric");
+      this.#afterRandomDelay(ISOLATION_MS, () => streams.heal());
+    },
+    gray: () => {
+      const { streams, simulation, processes } = this.#options;
+      this.#afterRandomDelay(
+        GRAY_MS,
+        streams.addRule(drawGrayFault(simulation.prng, [...processes.keys()])),
+      );
+    },
+    outage: () => {
+      const osdNode = this.#randomOsd();
+      this.#processOf(osdNode).crash("silence");
+      this.#start(osdNode, FAULT_MS);
+    },
+    flapping: () => this.#flap(this.#randomOsd(), FLAPS),
+    // An OSD restarts just as another OSD, which may have newer data, goes down.
+    staggeredCrash: () => {
+      const [first, second] = this.#shuffledOsds();
+      if (first === undefined || second === undefined) return;
+      this.#processOf(first).crash("silence");
+      this.#afterRandomDelay(FAULT_MS, () => {
+        this.#processOf(second).crash("silence");
+        this.#processOf(first).start();
+        this.#start(second, FAULT_MS);
+      });
+    },
+    tornWrite: () => this.#crashDuringJournalWrite(this.#randomOsd()),
+    full: () => {
+      const osdNode = this.#randomOsd();
+      osdNode.usedRatio = FULL_RATIO;
+      this.#options.simulation.scheduler.after(FAULT_MS, () => {
+        osdNode.usedRatio = 0;
+      });
+    },
+    rot: () => {
+      const { faultyOsd, simulation } = this.#options;
+      const isDone = this.#processOf(faultyOsd).disk.rotValueWithPrefix(
+        randomPick(simulation.prng, SCRUBBED_PREFIXES),
+      );
+      this.rotCount += Number(isDone);
+    },
+    replacement: () => this.replaceDisk(),
+  };
+
+  /**
+   * A crash at a random time rarely interrupts a write, so this fault waits for a journal write to
+   * tear.
+   */
+  #crashDuringJournalWrite(osdNode: OsdNode): void {
+    const { simulation, isOver } = this.#options;
+    const process = this.#processOf(osdNode);
+    const { image } = process.disk;
+    image.onAppend = (writes) => {
+      const spansSectors = writes.some(({ key }) => (journalOffsetOf(key) ?? 0) % BLOCK_BYTES > 0);
+      if (!spansSectors || isOver()) return;
+      image.onAppend = undefined;
+      simulation.scheduler.after(0, () => {
+        this.tornWriteCount += 1;
+        process.crash("silence");
+        this.#start(osdNode, REBOOT_MS);
+      });
+    };
+  }
+
+  #flap(osdNode: OsdNode, timesLeft: number): void {
+    if (timesLeft === 0) return;
+    this.#processOf(osdNode).crash("silence");
+    this.#start(osdNode, FAULT_MS);
+    this.#afterRandomDelay(2 * FAULT_MS, () => this.#flap(osdNode, timesLeft - 1));
+  }
+
+  #start(osdNode: OsdNode, afterMs: number): void {
+    const { simulation } = this.#options;
+    const delayMs = randomExponential(simulation.prng, afterMs);
+    simulation.scheduler.after(delayMs, () => this.#processOf(osdNode).start());
+  }
+
+  #randomOsd(): OsdNode {
+    return this.#shuffledOsds()[0] ?? this.#options.faultyOsd;
+  }
+
+  #shuffledOsds(): OsdNode[] {
+    return randomShuffle(this.#options.simulation.prng, [...this.#options.processes.keys()]);
+  }
+
+  #names(): PeerName[] {
+    return [...this.#options.processes.values()].map(({ name }) => name);
+  }
+
+  #processOf(osdNode: OsdNode): SimNode {
+    const process = this.#options.processes.get(osdNode);
+    if (process === undefined) throw new Error(`osd.${osdNode.osd} has no process`);
+    return process;
+  }
+
+  #afterRandomDelay(meanMs: number, callback: () => void): void {
+    const { simulation, isOver } = this.#options;
+    simulation.scheduler.after(randomExponential(simulation.prng, meanMs), () => {
+      if (!isOver()) callback();
+    });
+  }
+}

@@ -1,0 +1,212 @@
+/**
+ * Building blocks shared by the cluster scenarios: monitors, a controller, ZooKeeper sessions and
+ * messengers in simulated processes.
+ */
+
+import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import type { PeerName } from "../../../cluster/base/ids.ts";
+import type { Log } from "../../../cluster/base/log.ts";
+import {
+  randomBytes,
+  randomExponential,
+  randomInt,
+  randomU32,
+} from "../../../cluster/base/prng.ts";
+import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
+import { ControllerClient } from "../../../cluster/coordination/controller-client.ts";
+import {
+  deriveCoordinatorIdentity,
+  openCoordinator,
+} from "../../../cluster/coordination/identity.ts";
+import { PATHS } from "../../../cluster/coordination/paths.ts";
+import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
+import type { Command } from "../../../cluster/message/command.ts";
+import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
+import { Messenger } from "../../../cluster/net/messenger.ts";
+import type { Transport, TransportHandler } from "../../../cluster/net/transport.ts";
+import { SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";
+import type { Registry } from "../../../cluster/wire/registry.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
+import type { ControllerSettings } from "../../../monitor/controller/core/controller-state.ts";
+import { Controller } from "../../../monitor/controller/daemon/controller.ts";
+import { monitorName } from "../../../monitor/daemon/monitor.ts";
+import { type MonitorMessage, monitorRegistry } from "../../../monitor/message/registry.ts";
+import type { NodeId } from "../../../monitor/paxos/state.ts";
+import type { SimEnv, SimNode } from "../engine/process.ts";
+import type { Simulation } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
+import type { AppliedLog } from "../monitor/applied-log.ts";
+import { bootMember } from "../monitor/member.ts";
+
+const KEY = new Uint8Array(32).fill(9);
+export const { acl: ACL } = deriveCoordinatorIdentity(KEY);
+const PORT = 6800;
+const RANDOM_BOUND = 2 ** 52;
+export const SESSION_TIMEOUT_MS = 3_000;
+
+export function addressOf(name: PeerName): string {
+  return `${name}:${PORT}`;
+}
+
+export function randomNonce(env: SimEnv<never>): number {
+  return 1 + randomInt(env.prng, RANDOM_BOUND);
+}
+
+export function connectZooKeeper(env: SimEnv<never>, coordinator: string): ZooKeeperClient {
+  return openCoordinator({
+    coordinator,
+    key: KEY,
+    clock: env.clock,
+    network: env.streams,
+    seed: randomU32(env.prng),
+    sessionTimeoutMs: SESSION_TIMEOUT_MS,
+    onStatus: ({ status, reason }) => env.log.debug(status, { reason }),
+  });
+}
+
+/** Creates a messenger for the controller protocol. */
+export function createControllerMessenger(
+  env: SimEnv<never>,
+  handler: TransportHandler<ControllerMessage>,
+): Messenger<ControllerMessage> {
+  return createMessenger(env, { registry: controllerRegistry, handler });
+}
+
+export function createMessenger<Message>(
+  env: SimEnv<never>,
+  options: {
+    readonly registry: Registry<Message>;
+    readonly handler: TransportHandler<Message>;
+    /** Defaults to the process's name. */
+    readonly name?: PeerName;
+  },
+): Messenger<Message> {
+  const { registry, handler, name = env.name } = options;
+  return new Messenger({
+    identity: {
+      name,
+      clusterKey: KEY,
+      ...SUPPORTED_PROTOCOL,
+    },
+    registry,
+    network: env.streams,
+    clock: env.clock,
+    log: env.log,
+    prng: env.prng,
+    randomBytes: (size) => randomBytes(env.prng, size),
+    handler,
+    fail: env.exit,
+  });
+}
+
+/** Sends one operator command to the controller. */
+export async function sendCommand(
+  env: SimEnv<never>,
+  client: ZooKeeperClient,
+  command: Command,
+): Promise<ControllerMessage> {
+  const transport = createControllerMessenger(env, {
+    receive: () => {},
+    handleRequest: () => Promise.reject(),
+  });
+  const { clock } = env;
+  const controller = new ControllerClient({ client, transport, path: PATHS.controller, clock });
+  const requestId = `${command.type}.${env.name}.${randomNonce(env)}`;
+  const message = { type: "command", requestId, author: env.name, command } as const;
+  const response = await controller.request(message);
+  await transport.close(0);
+  return response;
+}
+
+const RETRY_MS_MEAN = 300;
+
+export function sleep({ clock }: SimEnv<never>, durationMs: number): Promise<void> {
+  return new Promise((resolve) => clock.after(durationMs, resolve));
+}
+
+/** Retries `action` after cluster and ZooKeeper errors until it succeeds. */
+export async function withRetry<T>(env: SimEnv<never>, action: () => Promise<T>): Promise<T> {
+  for (;;) {
+    try {
+      return await action();
+    } catch (error) {
+      if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
+      env.log.debug("retrying", { error: error.message });
+      await sleep(env, randomExponential(env.prng, RETRY_MS_MEAN));
+    }
+  }
+}
+
+const CHECKPOINT_EPOCHS = 20;
+
+export function startMonitors(
+  simulation: Simulation,
+  options: {
+    readonly streams: SimStreamNetwork;
+    readonly members: readonly NodeId[];
+    readonly appliedLog: AppliedLog;
+  },
+): SimNode[] {
+  const { streams, members, appliedLog } = options;
+  const network = simulation.network(monitorRegistry);
+  return members.map((self) => {
+    const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
+      try {
+        const memberEnv = { ...env, streams: env.streams };
+        await bootMember(memberEnv, { self, members, appliedLog });
+      } catch (error) {
+        env.exit(error);
+      }
+    };
+    return simulation.process({ name: monitorName(self), network, streams, boot });
+  });
+}
+
+export interface ControllerOptions {
+  readonly client: ZooKeeperClient;
+  readonly settings: ControllerSettings;
+  readonly log?: Log;
+  /** Called with the controller's candidate ID before it joins the election. */
+  readonly onCandidate?: (name: PeerName, id: string) => void;
+  readonly attached?: (
+    messenger: Messenger<ControllerMessage>,
+    controller: () => Controller,
+  ) => Transport<ControllerMessage>;
+  readonly started?: (controller: Controller) => void;
+}
+
+export async function runController(
+  env: SimEnv<never>,
+  { client, settings, log = env.log, onCandidate, attached, started }: ControllerOptions,
+): Promise<void> {
+  const { cluster } = await withRetry(env, () =>
+    initCluster(client, { id: "simulated", wallMs: 1, acl: ACL }),
+  );
+  const id = randomNonce(env).toString(36);
+  onCandidate?.(env.name, id);
+  const messengers: Messenger<ControllerMessage>[] = [];
+  const controller: Controller = new Controller({
+    name: env.name,
+    id,
+    clusterId: cluster.id,
+    client,
+    acl: ACL,
+    clock: env.clock,
+    log,
+    network: env.streams,
+    address: addressOf(env.name),
+    attach: (handler) => {
+      const messenger = createControllerMessenger(env, handler);
+      messengers.push(messenger);
+      return attached?.(messenger, () => controller) ?? messenger;
+    },
+    settings,
+    balance: async (map, options) => balanceUpmaps(placementMapOf(map), options).changes,
+    fail: env.exit,
+    checkpointEpochs: CHECKPOINT_EPOCHS,
+  });
+  started?.(controller);
+  for (const messenger of messengers) await messenger.listen(addressOf(env.name));
+}

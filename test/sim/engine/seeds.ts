@@ -1,0 +1,48 @@
+/** Helpers for tests that run a scenario over many seeds. */
+
+import { expect } from "vitest";
+import { runSimulation, type Scenario, type SimulationResult } from "./simulation.ts";
+
+/** Include this in the test title, so that a failure can be replayed. */
+export const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
+
+export function seedsUpTo(last: number): number[] {
+  return Array.from({ length: last }, (_, index) => index + 1);
+}
+
+/** Expects every seed to pass. Returns the summary lines of the runs, which list their counters. */
+export async function runSeeds(
+  createScenario: () => Scenario,
+  seeds: readonly number[],
+  onLine?: (line: string) => void,
+): Promise<string[]> {
+  const summaries: string[] = [];
+  const sink = (line: string): void => {
+    onLine?.(line);
+    const summary = /^ *[\d.]+ sim +done +(.*)/.exec(line)?.[1];
+    if (summary !== undefined) summaries.push(summary);
+  };
+  for (const seed of seeds) {
+    const { outcome, reason } = await runSimulation(seed, createScenario(), { sink });
+    expect({ seed, outcome, reason }).toEqual({ seed, outcome: "passed", reason: "" });
+  }
+  return summaries;
+}
+
+/** Adds up one counter, such as "elections" in "3 elections", over summary lines. */
+export function sumCounter(summaries: readonly string[], name: string): number {
+  const pattern = new RegExp(`(\\d+) ${name}`);
+  return summaries.reduce((sum, line) => sum + Number(pattern.exec(line)?.[1] ?? 0), 0);
+}
+
+/** Runs seeds 1 to `lastSeed`, and returns the first result that did not pass. */
+export async function findFirstFailure(
+  createScenario: () => Scenario,
+  lastSeed: number,
+): Promise<SimulationResult | undefined> {
+  for (const seed of seedsUpTo(lastSeed)) {
+    const result = await runSimulation(seed, createScenario());
+    if (result.outcome !== "passed") return result;
+  }
+  return undefined;
+}

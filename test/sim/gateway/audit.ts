@@ -1,0 +1,252 @@
+/**
+ * The final check of the gateway scenarios. Bucket and object listings must match what can be read,
+ * usage counters must be exact, and garbage collection must leave exactly the referenced stripes.
+ * After everything is deleted, no stripes or shards may remain.
+ */
+import type { PoolId } from "../../../cluster/base/ids.ts";
+import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { parseVersionId } from "../../../gateway/s3/protocol/names.ts";
+import type { ClientResponse } from "../../gateway/s3/handlers/s3-caller.ts";
+import { sleep, withRetry } from "../controller/daemons.ts";
+import type { SimEnv } from "../engine/process.ts";
+import type { ObjectPools } from "./backend.ts";
+import {
+  collectOnce,
+  createBucket,
+  type GatewayOptions,
+  type RunningGateway,
+  retryUntil,
+  startGateway,
+  tryAction,
+  VERSIONED_BUCKET,
+} from "./gateway-node.ts";
+import { S3Workload, type WorkloadContext } from "./workload.ts";
+
+const RETRY_MS = 250;
+const MINUTE_MS = 60_000;
+const DAY_MS = 86_400_000;
+const NO_SUCH_BUCKET = "404 NoSuchBucket";
+/**
+ * Number of garbage collection passes to run. One is not enough: abandoned stripes are deleted
+ * twice, and each pass may remove only one shard of a deleted bucket.
+ */
+const GC_PASSES = 4;
+const PAGE_SIZE = 1_000;
+
+export interface AuditOptions extends WorkloadContext, Pick<GatewayOptions, "backend"> {
+  /** Returns why the workload is still active, or undefined once it has stopped. */
+  readonly whyBusy: () => string | undefined;
+  /** Advances all wall clocks. */
+  readonly jumpClocks: (durationMs: number) => void;
+  readonly done: () => void;
+}
+
+interface ListedVersion {
+  readonly key: string;
+  readonly versionId: string;
+  readonly etag: string;
+  readonly size: number;
+}
+
+export async function runAudit(env: SimEnv<never>, options: AuditOptions): Promise<void> {
+  let logged: string | undefined;
+  for (let reason = options.whyBusy(); reason !== undefined; reason = options.whyBusy()) {
+    if (reason !== logged) env.log.info(`waiting: ${reason}`);
+    logged = reason;
+    await sleep(env, RETRY_MS);
+  }
+  const running = await startGateway(env, options);
+  await new Audit(env, options, running).run();
+  options.done();
+}
+
+class Audit {
+  readonly #env: SimEnv<never>;
+  readonly #options: AuditOptions;
+  readonly #running: RunningGateway;
+
+  constructor(env: SimEnv<never>, options: AuditOptions, running: RunningGateway) {
+    this.#env = env;
+    this.#options = options;
+    this.#running = running;
+  }
+
+  async run(): Promise<void> {
+    const { buckets } = this.#options;
+    // After this delay, the next request reopens a bucket whose deletion was interrupted by a
+    // crash.
+    this.#options.jumpClocks(MINUTE_MS);
+    const existing: string[] = [];
+    for (const bucket of buckets) {
+      const send = () => this.#running.caller.get(`/${bucket}`);
+      if ((await retryUntil(this.#env, send, "200", NO_SUCH_BUCKET)).status === 200)
+        existing.push(bucket);
+    }
+    const owned = (await this.#send("GET", "/")).all("Name");
+    if (owned.join() !== existing.sort().join()) {
+      this.#options.reportViolation(`ListBuckets returned [${owned}], expected [${existing}]`);
+    }
+    for (const bucket of buckets) await createBucket(this.#env, this.#running.caller, bucket);
+    await this.#readAll();
+    await this.#collectAll();
+    await this.#readAll();
+    const stripes: string[] = [];
+    for (const bucket of buckets) stripes.push(...(await this.#check(bucket)));
+    await this.#expectStripes(stripes);
+    const ids = await Promise.all(buckets.map((bucket) => this.#remove(bucket)));
+    const remaining = async (): Promise<readonly string[]> => {
+      const names = await this.#listPool("index");
+      // Ignore other bucket IDs: a crash during bucket creation leaves one empty shard.
+      return names.filter((name) => ids.some((id) => name.includes(id)));
+    };
+    // Shards are removed from last to first, possibly only one per pass.
+    for (let count = (await remaining()).length; count > 0; count--) await this.#collectAll();
+    await this.#expectStripes([]);
+    const names = await remaining();
+    if (names.length > 0)
+      this.#options.reportViolation(`index objects of deleted buckets remain: ${names}`);
+  }
+
+  /** Reads every key into the history, and checks that the listing agrees. */
+  async #readAll(): Promise<void> {
+    const { buckets, keys, reportViolation } = this.#options;
+    const { caller, name } = this.#running;
+    const client = new S3Workload(this.#env, {
+      ...this.#options,
+      caller,
+      name,
+      thinkMsMean: 0,
+      isOver: () => true,
+    });
+    for (const bucket of buckets) {
+      const found: string[] = [];
+      for (const key of keys) {
+        const outcome = await client.read(`/${bucket}/${key}`);
+        if (outcome === undefined) reportViolation(`/${bucket}/${key} cannot be read`);
+        if (outcome?.type === "found") found.push(`${key} ${outcome.etag}`);
+      }
+      const listed = Array.from((await client.list(bucket)) ?? [], (entry) => entry.join(" "));
+      if (found.join() !== listed.join()) {
+        reportViolation(`listing of ${bucket} returned [${listed}], expected [${found}]`);
+      }
+    }
+  }
+
+  /**
+   * Checks a bucket's versions and usage. Returns the stripes that its versions and uploads
+   * reference.
+   */
+  async #check(bucket: string): Promise<readonly string[]> {
+    const { reportViolation, history } = this.#options;
+    const versions = await this.#listVersions(bucket);
+    const names = versions.map(({ key, versionId }) => `${key} ${versionId}`);
+    const lost = history.lostVersions(bucket, names);
+    if (bucket === VERSIONED_BUCKET && lost.length > 0)
+      reportViolation(`${bucket} has lost ${lost}`);
+    // Delete markers have no ETag.
+    const objects = versions.filter(({ etag }) => etag !== "");
+    const { index } = await this.#running.gateway.buckets.get({ tenant: "", name: bucket });
+    for await (const _ of index.shards()) history.count("shards");
+    const stripes: string[] = [];
+    let bytes = 0;
+    for (const { key, versionId, etag, size } of objects) {
+      bytes += size;
+      const response = await this.#send("GET", `/${bucket}/${key}?versionId=${versionId}`);
+      if (response.etag !== etag)
+        reportViolation(
+          `version ${versionId} of ${bucket}/${key} does not have the listed ETag ${etag}`,
+        );
+      const which = parseVersionId(versionId);
+      const { stored } = await withRetry(this.#env, () =>
+        index.callByKey(indexClass.get, key, { which }),
+      );
+      if (stored?.data.type === "striped") {
+        stripes.push(...stored.data.segments.map((segment) => segment.stripes));
+      }
+    }
+    for (const [key, upload] of await this.#listUploads(bucket)) {
+      const { parts } = await withRetry(this.#env, () =>
+        index.callByKey(indexClass.listParts, key, { upload, after: 0, limit: PAGE_SIZE }),
+      );
+      for (const { uploaded } of parts) {
+        stripes.push(uploaded.part.stripes);
+        bytes += uploaded.part.size;
+        history.count("parts of unfinished uploads");
+      }
+    }
+    const { headers } = await this.#send("HEAD", `/${bucket}?read-stats=true`);
+    const counted = `${headers["x-rgw-object-count"]} objects, ${headers["x-rgw-bytes-used"]} bytes`;
+    const expected = `${objects.length} objects, ${bytes} bytes`;
+    if (counted !== expected)
+      reportViolation(`${bucket} has ${expected}, but its counters say ${counted}`);
+    return stripes;
+  }
+
+  /** Empties and deletes a bucket. Returns its ID. */
+  async #remove(bucket: string): Promise<string> {
+    const { id } = await this.#running.gateway.buckets.get({ tenant: "", name: bucket });
+    for (const { key, versionId } of await this.#listVersions(bucket)) {
+      await this.#send("DELETE", `/${bucket}/${key}?versionId=${versionId}`);
+    }
+    for (const [key, id] of await this.#listUploads(bucket)) {
+      await this.#send("DELETE", `/${bucket}/${key}?uploadId=${id}`);
+    }
+    await this.#send("DELETE", `/${bucket}`);
+    return id;
+  }
+
+  async #listVersions(bucket: string): Promise<readonly ListedVersion[]> {
+    const { text } = await this.#send("GET", `/${bucket}?versions`);
+    const found = text.matchAll(/<(?:Version|DeleteMarker)>(.*?)<\/(?:Version|DeleteMarker)>/gs);
+    return Array.from(found, ([, entry = ""]) => {
+      const one = (name: string) => new RegExp(`<${name}>(.*?)</${name}>`).exec(entry)?.[1] ?? "";
+      const etag = one("ETag").replaceAll("&quot;", '"');
+      return { key: one("Key"), versionId: one("VersionId"), etag, size: Number(one("Size")) };
+    });
+  }
+
+  async #listUploads(bucket: string): Promise<readonly (readonly [key: string, id: string])[]> {
+    const uploads = await this.#send("GET", `/${bucket}?uploads`);
+    const keys = uploads.all("Key");
+    return uploads.all("UploadId").map((id, index) => [keys[index] ?? "", id]);
+  }
+
+  async #collectAll(): Promise<void> {
+    for (let round = 0; round < GC_PASSES; round++) {
+      this.#options.jumpClocks(DAY_MS);
+      while (!(await tryAction(this.#env, () => collectOnce(this.#running)))) {
+        await sleep(this.#env, RETRY_MS);
+      }
+    }
+  }
+
+  /** Objects in this scenario are small enough to have a single stripe each. */
+  async #expectStripes(ids: readonly string[]): Promise<void> {
+    const expected = ids.map((id) => `${id}.0`);
+    const names = await this.#listPool("data");
+    const extra = names.filter((name) => !expected.includes(name));
+    const missing = expected.filter((name) => !names.includes(name));
+    if (extra.length > 0) this.#options.reportViolation(`leaked stripes: ${extra}`);
+    if (missing.length > 0) this.#options.reportViolation(`missing stripes: ${missing}`);
+  }
+
+  #send(method: string, path: string): Promise<ClientResponse> {
+    const { caller } = this.#running;
+    return retryUntil(this.#env, () => caller.send(method, path), "200", "204");
+  }
+
+  #listPool(pool: "index" | "data"): Promise<readonly string[]> {
+    const { gateway, pools } = this.#running;
+    return withRetry(this.#env, () => listPool(gateway.client, pools[pool]));
+  }
+}
+
+async function listPool(client: ObjectPools["client"], pool: PoolId): Promise<readonly string[]> {
+  let page = await client.list(pool, { limit: PAGE_SIZE });
+  const names = page.objects.map(({ name }) => name);
+  while (page.cursor !== undefined) {
+    page = await client.list(pool, { limit: PAGE_SIZE, cursor: page.cursor });
+    names.push(...page.objects.map(({ name }) => name));
+  }
+  return names;
+}

@@ -1,0 +1,167 @@
+/**
+ * A simulated gateway process. Its S3 clients, garbage collector and shard splitter run in the same
+ * process and crash with it.
+ */
+
+import { toHex } from "../../../cluster/base/bytes.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import type { Log } from "../../../cluster/base/log.ts";
+import { randomBytes, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import { S3Error } from "../../../gateway/s3/s3-error.ts";
+import { RequestError } from "../../../gateway/service-error.ts";
+import { collectGarbage } from "../../../gateway/store/collector.ts";
+import { IndexError } from "../../../gateway/store/operation.ts";
+import {
+  type AssembledGateway,
+  assembleGateway,
+  callerTo,
+  createUserIndex,
+} from "../../gateway/http/assembled-gateway.ts";
+import { ENABLE_VERSIONING } from "../../gateway/s3/handlers/gateway-fixture.ts";
+import type { ClientResponse, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
+import { sleep } from "../controller/daemons.ts";
+import type { SimEnv } from "../engine/process.ts";
+import type { Backend, ObjectPools } from "./backend.ts";
+import { S3Workload, type WorkloadContext } from "./workload.ts";
+
+const RETRY_MS = 200;
+/**
+ * Age at which an intent (the record of an uncommitted upload) expires. It is short enough to hit
+ * running uploads, whose commits must then be rejected.
+ */
+const INTENT_EXPIRY_MS = 60_000;
+const USER = "alice";
+export const VERSIONED_BUCKET = "versioned";
+
+export interface GatewayOptions extends WorkloadContext {
+  readonly backend: Backend;
+  readonly clientCount: number;
+  readonly thinkMsMean: number;
+  /** Mean intervals between garbage collection passes, and between shard splits. */
+  readonly collectMsMean: number;
+  readonly splitMsMean: number;
+  /** Called once the gateway has created the buckets. */
+  readonly onReady: () => void;
+  readonly isOver: () => boolean;
+  readonly onFinished: () => void;
+}
+
+export interface RunningGateway extends Pick<ObjectPools, "pools"> {
+  readonly gateway: AssembledGateway<ObjectPools["client"]>;
+  readonly caller: S3Caller;
+  /** Unique to this incarnation. */
+  readonly name: string;
+}
+
+export async function runGateway(env: SimEnv<never>, options: GatewayOptions): Promise<void> {
+  const { clientCount, buckets, keys, isOver, collectMsMean, splitMsMean } = options;
+  const running = await startGateway(env, options);
+  const { caller, gateway, name } = running;
+  for (const bucket of buckets) await createBucket(env, caller, bucket);
+  options.onReady();
+  const clients = Array.from({ length: clientCount }, (_, index) =>
+    new S3Workload(env, { ...options, caller, name: `${name}.${index}` }).run(),
+  );
+  const repeat = async (msMean: number, action: () => Promise<void>): Promise<void> => {
+    while (!isOver()) {
+      await sleep(env, randomExponential(env.prng, msMean));
+      await tryAction(env, action);
+    }
+  };
+  await Promise.all([
+    ...clients,
+    repeat(collectMsMean, () => collectOnce(running)),
+    repeat(splitMsMean, async () => {
+      const bucket = await gateway.buckets.get({ tenant: "", name: randomPick(env.prng, buckets) });
+      await bucket.index.split(randomPick(env.prng, keys));
+    }),
+  ]);
+  options.onFinished();
+}
+
+export async function startGateway(
+  env: SimEnv<never>,
+  { backend, reportViolation }: Pick<GatewayOptions, "backend" | "reportViolation">,
+): Promise<RunningGateway> {
+  const { client, pools } = await backend.open(env);
+  const name = toHex(randomBytes(env.prng, 4));
+  const log = failOnUnexpectedErrors(env.log, reportViolation);
+  const gateway = assembleGateway({
+    client,
+    clock: env.clock,
+    log,
+    pools,
+    name,
+    users: createUserIndex({ [USER]: "" }),
+  });
+  return { gateway, pools, caller: callerTo(gateway, USER), name };
+}
+
+export async function collectOnce({ gateway, pools }: RunningGateway): Promise<void> {
+  const { client, stripes, clock } = gateway;
+  await collectGarbage(
+    { client, stripes, clock, pool: pools.index, intentExpiryMs: INTENT_EXPIRY_MS },
+    new AbortController().signal,
+  );
+}
+
+/**
+ * Runs a background action. Returns false if it fails with an expected cluster, index or S3 error.
+ */
+export async function tryAction(
+  { log }: SimEnv<never>,
+  action: () => Promise<void>,
+): Promise<boolean> {
+  try {
+    await action();
+    return true;
+  } catch (error) {
+    const isExpected = error instanceof IndexError || error instanceof RequestError;
+    if (!isExpected && !isCausedByCluster(error)) throw error;
+    log.debug(`action failed: ${error}`);
+    return false;
+  }
+}
+
+export async function retryUntil(
+  env: SimEnv<never>,
+  send: () => Promise<ClientResponse>,
+  ...wanted: readonly string[]
+): Promise<ClientResponse> {
+  for (;;) {
+    const response = await send();
+    if (wanted.includes(response.outcome)) return response;
+    env.log.debug(`retrying after ${response.outcome}`);
+    await sleep(env, RETRY_MS);
+  }
+}
+
+export async function createBucket(
+  env: SimEnv<never>,
+  caller: S3Caller,
+  bucket: string,
+): Promise<void> {
+  await retryUntil(env, () => caller.put(`/${bucket}`), "200", "409 BucketAlreadyOwnedByYou");
+  if (bucket !== VERSIONED_BUCKET) return;
+  await retryUntil(env, () => caller.put(`/${bucket}?versioning`, ENABLE_VERSIONING), "200");
+}
+
+/** Wraps a log to report any logged error that was not caused by a cluster failure. */
+function failOnUnexpectedErrors(log: Log, reportViolation: (reason: string) => void): Log {
+  return {
+    ...log,
+    error(message, fields = {}) {
+      log.error(message, fields);
+      const { error } = fields;
+      // A paused gateway can exhaust its retries on a key that a split was moving.
+      const isBusy = error instanceof S3Error && error.code === "SlowDown";
+      if (!isBusy && !isCausedByCluster(error))
+        reportViolation(`unexpected gateway error: ${message}: ${error}`);
+    },
+  };
+}
+
+/** True if the error or one of its causes is a ClusterError. */
+function isCausedByCluster(error: unknown): boolean {
+  return isClusterError(error) || (error instanceof Error && isCausedByCluster(error.cause));
+}

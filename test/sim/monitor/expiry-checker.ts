@@ -1,0 +1,108 @@
+/**
+ * Checks session expiry (invariant M8) at the moment the leader decides on it. Later client
+ * activity does not count, because the expiry has already been proposed.
+ *
+ * - A session gets its full timeout, less clock drift, from the last activity that the leader can
+ *   know of. A follower reports activity before it acknowledges a heartbeat, and later heartbeats
+ *   confirm the acknowledgement. Only activity before that confirmed time counts here.
+ * - A session is never expired by a decision made before its client reconnected.
+ *
+ * Runs with message loss skip this checker, because activity reports can be lost.
+ */
+import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
+import type { Entry, Outcome } from "../../../monitor/tree/batch.ts";
+import type { Client } from "../../../monitor/zookeeper/server-state.ts";
+import type { Member } from "./member.ts";
+
+/** Relative drift of two clocks, each of which drifts by at most 0.5%. */
+const MAX_DRIFT = 0.01;
+
+interface Decision {
+  /** The deciding leader's epoch, which is also that of the batch with the expiry. */
+  readonly epoch: number;
+  readonly violation: string | undefined;
+}
+
+export class ExpiryChecker {
+  readonly #running: () => Iterable<Member>;
+  readonly #reportViolation: (reason: string) => void;
+  /** Activity times of each client, starting with the last one that the leader knows of. */
+  readonly #activity = new WeakMap<Client, number[]>();
+  readonly #decisions = new Map<number, Decision[]>();
+
+  constructor(running: () => Iterable<Member>, reportViolation: (reason: string) => void) {
+    this.#running = running;
+    this.#reportViolation = reportViolation;
+  }
+
+  /** Instruments a member that has just started. */
+  instrument({ monitor, state, clock }: Member): void {
+    const { server, tracker } = state;
+    const submit = monitor.submit.bind(monitor);
+    monitor.submit = (event) => {
+      const client = event.type === "clientPackets" && server.clients.get(event.client);
+      if (client && client.phase === "open")
+        this.#recordActivity(client, clock.nowMs(), state.quorumConfirmedMs);
+      return submit(event);
+    };
+    const takeExpired = tracker.takeExpired.bind(tracker);
+    tracker.takeExpired = (roundBeganMs) => {
+      const expired = takeExpired(roundBeganMs);
+      for (const session of expired) {
+        const timeoutMs = state.stateMachine.tree.sessions.find(session)?.timeoutMs ?? 0;
+        const decision = {
+          epoch: state.leaderEpoch,
+          violation: this.#findViolation(session, timeoutMs),
+        };
+        this.#decisions.set(session, [...(this.#decisions.get(session) ?? []), decision]);
+      }
+      return expired;
+    };
+  }
+
+  /** Called for each applied log entry. */
+  applied(entry: Entry, { kind, error }: Outcome, epoch: number): void {
+    if (kind !== "done" || error !== ERRORS.OK) return;
+    if (entry.type === "attachSession") this.#decisions.delete(entry.session);
+    if (entry.type === "request" && entry.op === OPCODES.closeSession) {
+      this.#decisions.delete(entry.session);
+    }
+    if (entry.type !== "expireSession") return;
+    const decisions = this.#decisions.get(entry.session) ?? [];
+    const decision = decisions.findLast((one) => one.epoch === epoch);
+    this.#decisions.delete(entry.session);
+    const violation =
+      decision === undefined ? "after its client had reconnected" : decision.violation;
+    if (violation !== undefined)
+      this.#reportViolation(`session ${entry.session} expired ${violation}`);
+  }
+
+  #recordActivity(client: Client, nowMs: number, knownMs: number): void {
+    const activity = this.#activity.get(client) ?? [];
+    activity.push(nowMs);
+    this.#activity.set(client, activity);
+    trimActivity(activity, knownMs);
+  }
+
+  #findViolation(session: number, timeoutMs: number): string | undefined {
+    for (const { state, clock } of this.#running()) {
+      const client = state.server.bySession.get(session);
+      const activity = client && this.#activity.get(client);
+      if (activity === undefined) continue;
+      trimActivity(activity, state.quorumConfirmedMs);
+      const [activeMs = Number.POSITIVE_INFINITY] = activity;
+      const silentMs = clock.nowMs() - activeMs;
+      if (activeMs > state.quorumConfirmedMs || silentMs >= timeoutMs * (1 - MAX_DRIFT)) continue;
+      return `${silentMs} ms after its last confirmed activity, with a timeout of ${timeoutMs} ms`;
+    }
+    return undefined;
+  }
+}
+
+/** Drops the activity times before the last one that the leader knows of. */
+function trimActivity(activity: number[], knownMs: number): void {
+  const later = activity.findIndex((activeMs) => activeMs > knownMs);
+  const known = later === -1 ? activity.length : later;
+  if (known > 1) activity.splice(0, known - 1);
+}

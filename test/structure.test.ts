@@ -1,0 +1,127 @@
+/** Enforces the repository's structure. Biome checks file-level cycles and purity. */
+
+import { describe, expect, test } from "vitest";
+import {
+  buildImportGraph,
+  findBrokenLinks,
+  findFolderCycles,
+  findLayerViolations,
+  findUnreachableFiles,
+  type Layers,
+  readTree,
+} from "./support/structure.ts";
+
+const cluster = (names: string): string[] => names.split(" ").map((name) => `cluster/${name}`);
+
+/** The libraries that every daemon may use. */
+const COMMON = cluster("base wire config net runtime map message zookeeper coordination");
+
+const LAYERS: Layers = {
+  crush: [],
+  "cluster/base": [],
+  "cluster/wire": cluster("base"),
+  "cluster/config": cluster("base"),
+  "cluster/kv": cluster("base wire"),
+  "cluster/net": cluster("base wire"),
+  "cluster/runtime": cluster("base wire config kv net"),
+  "cluster/map": ["crush", ...cluster("base wire")],
+  "cluster/balancer": ["crush", ...cluster("base map")],
+  "cluster/message": cluster("base wire map"),
+  "cluster/zookeeper": cluster("base wire net runtime"),
+  "cluster/coordination": COMMON,
+  "cluster/client": COMMON,
+  monitor: ["crush", ...COMMON, ...cluster("kv balancer")],
+  osd: [...COMMON, ...cluster("kv client")],
+  gateway: [...COMMON, ...cluster("client")],
+  cli: ["crush", ...COMMON, ...cluster("kv balancer client"), "monitor", "osd", "gateway"],
+};
+
+const PRODUCT_ENTRY_POINTS = [
+  "cli/main.ts",
+  "cli/testing/index.ts",
+  "cluster/runtime/worker-thread.ts",
+];
+
+/** Files that are started by npm scripts, by vitest or as child processes of tests. */
+const OTHER_ENTRY_POINTS = [
+  "bench/load/floor-store.ts",
+  "bench/load/main.ts",
+  "bench/run.ts",
+  "test/chaos/main.ts",
+  "test/cluster/kv/crash-writer.ts",
+  "test/cluster/runtime/shutdown-process.ts",
+  "test/cluster/runtime/worker-task.ts",
+  "test/fuzz/main.ts",
+  "test/interop/s3-tests/main.ts",
+  "test/interop/zookeeper/main.ts",
+  "test/mutants/main.ts",
+  "test/sim/main.ts",
+  "test/support/osd-stub-process.ts",
+  "test/support/setup.ts",
+  "vitest.config.ts",
+];
+
+const ASSEMBLYSCRIPT = /^(?:crush\/simd\/assembly|cluster\/wire\/crc)\//;
+
+describe("the repository", () => {
+  const tree = readTree();
+  const graph = buildImportGraph(new Map([...tree].filter(([path]) => !ASSEMBLYSCRIPT.test(path))));
+  const select = (pattern: RegExp) => new Map([...graph].filter(([path]) => pattern.test(path)));
+  const product = select(/^(?!test\/|bench\/).*\//);
+
+  test("respects the layers", () => {
+    expect(findLayerViolations(product, LAYERS)).toEqual([]);
+  });
+
+  test("has no import cycles between folders outside test/", () => {
+    expect(findFolderCycles(select(/^(?!test\/)/))).toEqual([]);
+  });
+
+  test("has no product file that only tests use", () => {
+    expect(findUnreachableFiles(product, PRODUCT_ENTRY_POINTS)).toEqual([]);
+  });
+
+  test("has no unused test or benchmark file", () => {
+    const roots = [...select(/\.test\.ts$/).keys(), ...PRODUCT_ENTRY_POINTS, ...OTHER_ENTRY_POINTS];
+    expect(findUnreachableFiles(graph, roots)).toEqual([]);
+  });
+
+  test("has no broken Markdown links", () => {
+    expect(findBrokenLinks(tree)).toEqual([]);
+  });
+
+  test("does not pin a package registry", () => {
+    expect(tree.get("package-lock.json")).not.toContain('"resolved"');
+    expect(tree.get(".npmrc")).not.toMatch(/registry\s*=/);
+  });
+});
+
+describe("the checks", () => {
+  const tree = new Map([
+    ["a/one.ts", 'import type { Two } from "../b/two.ts";'],
+    ["a/three.ts", '// import "./unused.ts";'],
+    ["a/unused.ts", ""],
+    ["b/two.ts", 'export const load = () => import("../a/three.ts");'],
+    ["README.md", "# `kelp up`\n[1](#kelp-up) [2](a/) [3](#down) [4](b/one.ts)"],
+  ]);
+  const graph = buildImportGraph(tree);
+
+  test("detect an upward import and a folder without a layer", () => {
+    expect(findLayerViolations(graph, { a: ["b"], b: [] })).toEqual([
+      "b/two.ts must not import a/three.ts",
+    ]);
+    expect(findLayerViolations(graph, { a: [] })).toContain("b/two.ts is not in any layer");
+  });
+
+  test("detect a folder cycle that is not a file cycle", () => {
+    expect(findFolderCycles(graph)).toEqual(["a -> b -> a"]);
+  });
+
+  test("detect an unreachable file", () => {
+    expect(findUnreachableFiles(graph, ["a/one.ts"])).toEqual(["a/unused.ts"]);
+  });
+
+  test("detect links to a missing heading and a missing file", () => {
+    expect(findBrokenLinks(tree)).toEqual(["README.md: #down", "README.md: b/one.ts"]);
+  });
+});

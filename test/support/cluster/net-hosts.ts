@@ -1,0 +1,127 @@
+/**
+ * Simulates hosts with network namespaces on one bridge, to which the test process is also
+ * attached. Requires root and iproute2. Partitions drop packets silently.
+ */
+import { spawnSync } from "node:child_process";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+
+const DEVICE = "eth0";
+/** An unused MAC address; packets sent to it are dropped. */
+const BLACKHOLE_MAC = "02:00:00:00:00:01";
+
+export class NetHost {
+  readonly namespace: string;
+  readonly address: string;
+  readonly #port: string;
+  readonly #switch: string;
+
+  constructor(options: { namespace: string; address: string; port: string; switch: string }) {
+    this.namespace = options.namespace;
+    this.address = options.address;
+    this.#port = options.port;
+    this.#switch = options.switch;
+  }
+
+  disconnect(): void {
+    ip("link", "set", this.#port, "nomaster");
+  }
+
+  reconnect(): void {
+    ip("link", "set", this.#port, "master", this.#switch);
+  }
+
+  /** Drops packets to the other host. Packets from it still arrive. */
+  blockTrafficTo({ address }: NetHost): void {
+    const entry = [address, "lladdr", BLACKHOLE_MAC, "nud", "permanent", "dev", DEVICE];
+    ip("-n", this.namespace, "neigh", "replace", ...entry);
+  }
+
+  /** Replaces the iptables rules of this namespace. Each rule begins with its chain. */
+  setFirewall(rules: readonly string[]): void {
+    for (const command of ["-F", ...rules.map((rule) => `-A ${rule}`)]) {
+      ip("netns", "exec", this.namespace, "iptables", "-w", ...command.split(" "));
+    }
+  }
+
+  unblockTrafficTo({ address }: NetHost): void {
+    ip("-n", this.namespace, "neigh", "del", address, "dev", DEVICE);
+  }
+}
+
+/** The kernel deletes interfaces asynchronously, so names are never reused. */
+let count = 0;
+
+export class NetHosts {
+  readonly hosts: readonly NetHost[];
+  readonly #switch = `kelp${process.pid}${String.fromCharCode(97 + (count++ % 26))}`;
+  /** A subnet of the non-routed benchmarking range (RFC 2544). */
+  readonly #net = `198.18.${process.pid % 250}`;
+
+  constructor(count: number) {
+    process.once("exit", this.remove);
+    try {
+      ip("link", "add", this.#switch, "type", "bridge");
+      ip("address", "add", `${this.#net}.254/24`, "dev", this.#switch);
+      ip("link", "set", this.#switch, "up");
+      this.hosts = Array.from({ length: count }, (_, index) => this.#add(index + 1));
+    } catch (error) {
+      this.remove();
+      throw error;
+    }
+  }
+
+  host(number: number): NetHost {
+    return assertDefined(this.hosts[number - 1], `host ${number}`);
+  }
+
+  /** Adds an address to the bridge, on which a relay for the host can listen. */
+  addressFor(number: number): string {
+    const address = `${this.#net}.${100 + number}`;
+    ip("address", "add", `${address}/24`, "dev", this.#switch);
+    return address;
+  }
+
+  /** Deletes the namespaces and the bridge. Safe after a partial setup. */
+  readonly remove = (): void => {
+    process.off("exit", this.remove);
+    for (const name of namespaces()) {
+      if (name.startsWith(`${this.#switch}-`)) spawnSync("ip", ["netns", "del", name]);
+    }
+    spawnSync("ip", ["link", "del", this.#switch]);
+  };
+
+  #add(number: number): NetHost {
+    const namespace = `${this.#switch}-${number}`;
+    const address = `${this.#net}.${number}`;
+    const peer = ["peer", "name", DEVICE, "netns", namespace];
+    ip("netns", "add", namespace);
+    ip("link", "add", namespace, "type", "veth", ...peer);
+    ip("link", "set", namespace, "master", this.#switch, "up");
+    ip("-n", namespace, "address", "add", `${address}/24`, "dev", DEVICE);
+    ip("-n", namespace, "link", "set", DEVICE, "up");
+    ip("-n", namespace, "link", "set", "lo", "up");
+    return new NetHost({ namespace, address, port: namespace, switch: this.#switch });
+  }
+}
+
+/** Returns why namespaces are unavailable, or undefined if they work. */
+export function checkNamespaceSupport(): string | undefined {
+  if (process.getuid?.() !== 0) return "needs root";
+  try {
+    new NetHosts(1).remove();
+    return undefined;
+  } catch (error) {
+    return error instanceof Error ? error.message : String(error);
+  }
+}
+
+function namespaces(): string[] {
+  const { stdout } = spawnSync("ip", ["netns", "list"], { encoding: "utf8" });
+  return (stdout ?? "").split("\n").map((line) => line.split(" ", 1)[0] ?? "");
+}
+
+function ip(...args: readonly string[]): void {
+  const { status, stderr, error } = spawnSync("ip", args, { encoding: "utf8" });
+  if (status === 0) return;
+  throw new Error(`ip ${args.join(" ")}: ${error?.message ?? stderr.trim()}`, { cause: error });
+}

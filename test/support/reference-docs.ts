@@ -1,0 +1,101 @@
+/** Generates the CLI and configuration references. `npm run docs` writes them to docs/reference. */
+
+import type { Command } from "commander";
+import { EXIT_CODE_HELP } from "../../cli/args/errors.ts";
+import { describeSettings } from "../../cli/commands/cluster/settings.ts";
+import { createProgram } from "../../cli/program.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { ConfigTable } from "../../cluster/config/config-value.ts";
+import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
+import { osdConfig } from "../../osd/config/osd-config.ts";
+
+const NOTICE = "<!-- Generated from the code by `npm run docs`. Do not edit. -->";
+
+/** The options of this command are shared by many others, so the reference lists them only once. */
+const COMMON_OPTIONS_SOURCE = "status";
+
+export async function renderCliReference(): Promise<string> {
+  const program = await createProgram("0.0.0");
+  const commands = listSubcommands(program);
+  const source = commands.find((command) => command.name() === COMMON_OPTIONS_SOURCE);
+  const common = listParameters(assertDefined(source, "the status command"));
+  const blocks = [
+    "# Command reference",
+    NOTICE,
+    commands.map((command) => `[${command.name()}](#kelp-${command.name()})`).join(" · "),
+    `\`\`\`text\n${EXIT_CODE_HELP}\n\`\`\``,
+    "## Common options",
+    "`--help` shows which of these a command accepts.",
+    common.join("\n"),
+    ...commands.flatMap((command) => renderCommand(command, ["kelp"], common)),
+  ];
+  return `${blocks.filter((block) => block !== "").join("\n\n")}\n`;
+}
+
+function listSubcommands(command: Command): Command[] {
+  const visible = command.createHelp().visibleCommands(command);
+  return visible.filter((child) => child.name() !== "help");
+}
+
+/** Returns one list item per documented argument and option. */
+function listParameters(command: Command): string[] {
+  const help = command.createHelp();
+  const options = help.visibleOptions(command).filter(({ long }) => long !== "--help");
+  return [
+    ...help.visibleArguments(command).map((each) => [each.name(), help.argumentDescription(each)]),
+    ...options.map((each) => [each.flags, help.optionDescription(each)]),
+  ].map(([term, description = ""]) => `- \`${term}\`: ${escapeMarkdown(description)}`);
+}
+
+function renderCommand(command: Command, parents: string[], common: string[]): string[] {
+  const path = [...parents, command.name()];
+  const usage = `\`${path.join(" ")} ${command.usage()}\``;
+  return [
+    `${parents.length > 1 ? "###" : "##"} ${path.join(" ")}`,
+    `${usage}: ${escapeMarkdown(command.description())}`,
+    listParameters(command)
+      .filter((item) => !common.includes(item))
+      .join("\n"),
+    ...listSubcommands(command).flatMap((child) => renderCommand(child, path, common)),
+  ];
+}
+
+function escapeMarkdown(text: string): string {
+  return text.replaceAll(/[<*]/g, "\\$&");
+}
+
+export function renderConfigReference(): string {
+  return `# Configuration reference
+
+${NOTICE}
+
+\`\`\`sh
+kelp config set osd backfills-max 2      # all OSDs
+kelp config set osd.3 backfills-max 4    # one OSD
+kelp config rm osd.3 backfills-max
+kelp config ls
+\`\`\`
+
+These settings are stored in the cluster, and running daemons pick up changes without a restart
+unless noted. Monitors are configured in [zoo.cfg](monitors.md), and gateways with
+[command-line options](cli.md#kelp-gateway-run).
+
+## Controller settings
+
+${renderSettings(controllerConfig)}
+
+## OSD settings
+
+${renderSettings(osdConfig)}
+`;
+}
+
+function renderSettings(table: ConfigTable): string {
+  const rows = describeSettings({ table }).map(
+    ({ name, default: value, expects, about, isRuntime }) => {
+      const description = isRuntime ? about : `${about} Requires a restart.`;
+      return `| \`${name}\` | ${value} | ${expects} | ${description} |`;
+    },
+  );
+  return ["| Setting | Default | Values | Description |", "|---|---|---|---|", ...rows].join("\n");
+}

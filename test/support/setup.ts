@@ -1,0 +1,10 @@
+/**
+ * Vitest setup file. Limits the time that fast-check spends on a property, including shrinking. A
+ * test timeout cannot interrupt synchronous code.
+ */
+import { configureGlobal } from "fast-check";
+
+// The mutant runner sets a seed, so that a property test kills its mutant on every run.
+const { KELP_PROPERTY_SEED: seed } = process.env;
+
+configureGlobal({ interruptAfterTimeLimit: 20_000, ...(seed && { seed: Number(seed) }) });
