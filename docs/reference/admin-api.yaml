@@ -2,9 +2,9 @@ openapi: 3.1.0
 info:
   title: Kelp admin API
   version: "1"
-  description: Users, buckets, usage, quotas, health and metrics. Each request is
-    signed by AWS Signature Version 4 for the service s3, by a user with the
-    admin flag.
+  description: Manage users and quotas, and query buckets, usage, health and
+    metrics. Sign each request with AWS Signature Version 4 for the service s3,
+    as a user with the admin flag.
 components:
   securitySchemes:
     signature:
@@ -46,7 +46,7 @@ components:
           type: string
         id:
           type: string
-          description: What S3 shows as an owner.
+          description: The owner ID shown in S3 responses.
         displayName:
           type: string
         email:
@@ -86,14 +86,15 @@ components:
               minimum: 0
               maximum: 9007199254740991
           additionalProperties: false
-          description: Of all buckets together; what is not there is not limited.
+          description: Limits on the total of all the user's buckets. An omitted limit
+            means unlimited.
         createdMs:
           type: integer
           description: Milliseconds since 1970-01-01 UTC.
 paths:
   /v1/openapi.json:
     get:
-      summary: Show this document
+      summary: Get this OpenAPI document
       responses:
         "200":
           description: Default Response
@@ -110,7 +111,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/users/{user}/keys:
     post:
-      summary: Give a user a further key
+      summary: Add a key pair to a user
       requestBody:
         required: true
         content:
@@ -120,10 +121,10 @@ paths:
               properties:
                 accessKey:
                   type: string
-                  description: Made up if it is not given.
+                  description: Generated if omitted.
                 secretKey:
                   type: string
-                  description: Made up if it is not given.
+                  description: Generated if omitted.
               additionalProperties: false
       parameters:
         - schema:
@@ -131,7 +132,7 @@ paths:
           in: path
           name: user
           required: true
-          description: Its name or id.
+          description: User name or ID.
       responses:
         "201":
           description: Default Response
@@ -155,14 +156,14 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/users/{user}/keys/{accessKey}:
     delete:
-      summary: "Take a key back: from now on it opens nothing"
+      summary: Revoke an access key
       parameters:
         - schema:
             type: string
           in: path
           name: user
           required: true
-          description: Its name or id.
+          description: User name or ID.
         - schema:
             type: string
           in: path
@@ -196,7 +197,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     post:
-      summary: Make a user with a key
+      summary: Create a user with one key pair
       requestBody:
         required: true
         content:
@@ -212,7 +213,7 @@ paths:
                   type: string
                 reuseId:
                   type: boolean
-                  description: Allow the id of a removed user, and inherit its buckets.
+                  description: Allow the ID of a removed user, and inherit its buckets.
                 tenant:
                   type: string
                 displayName:
@@ -239,13 +240,14 @@ paths:
                       minimum: 0
                       maximum: 9007199254740991
                   additionalProperties: false
-                  description: Of all buckets together; what is not there is not limited.
+                  description: Limits on the total of all the user's buckets. An omitted limit
+                    means unlimited.
                 accessKey:
                   type: string
-                  description: Made up if it is not given.
+                  description: Generated if omitted.
                 secretKey:
                   type: string
-                  description: Made up if it is not given.
+                  description: Generated if omitted.
               additionalProperties: false
       responses:
         "201":
@@ -273,7 +275,7 @@ paths:
                     type: string
                   id:
                     type: string
-                    description: What S3 shows as an owner.
+                    description: The owner ID shown in S3 responses.
                   displayName:
                     type: string
                   email:
@@ -313,7 +315,8 @@ paths:
                         minimum: 0
                         maximum: 9007199254740991
                     additionalProperties: false
-                    description: Of all buckets together; what is not there is not limited.
+                    description: Limits on the total of all the user's buckets. An omitted limit
+                      means unlimited.
                   createdMs:
                     type: integer
                     description: Milliseconds since 1970-01-01 UTC.
@@ -329,14 +332,14 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/users/{user}:
     get:
-      summary: Show a user
+      summary: Get a user
       parameters:
         - schema:
             type: string
           in: path
           name: user
           required: true
-          description: Its name or id.
+          description: User name or ID.
       responses:
         "200":
           description: Default Response
@@ -351,7 +354,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     patch:
-      summary: Change a user
+      summary: Update a user
       requestBody:
         required: true
         content:
@@ -383,7 +386,8 @@ paths:
                       minimum: 0
                       maximum: 9007199254740991
                   additionalProperties: false
-                  description: Of all buckets together; what is not there is not limited.
+                  description: Limits on the total of all the user's buckets. An omitted limit
+                    means unlimited.
               additionalProperties: false
       parameters:
         - schema:
@@ -391,7 +395,7 @@ paths:
           in: path
           name: user
           required: true
-          description: Its name or id.
+          description: User name or ID.
       responses:
         "200":
           description: Default Response
@@ -406,14 +410,14 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     delete:
-      summary: Remove a user and all its keys, and leave its buckets to nobody
+      summary: Delete a user and its keys, but not its buckets
       parameters:
         - schema:
             type: string
           in: path
           name: user
           required: true
-          description: Its name or id.
+          description: User name or ID.
       responses:
         "204":
           description: Done.
@@ -425,14 +429,14 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/users/{user}/usage:
     get:
-      summary: Say what all buckets of a user hold together
+      summary: Get the total usage of a user's buckets
       parameters:
         - schema:
             type: string
           in: path
           name: user
           required: true
-          description: Its name or id.
+          description: User name or ID.
       responses:
         "200":
           description: Default Response
@@ -460,8 +464,8 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/buckets:
     get:
-      summary: List buckets, in no order that means anything
-      description: A page can be empty although there is a next one.
+      summary: List all buckets, in unspecified order
+      description: A page can be empty even if more pages follow.
       parameters:
         - schema:
             type: string
@@ -469,7 +473,7 @@ paths:
           in: query
           name: after
           required: false
-          description: What the page before said is next.
+          description: The `next` value of the previous page.
       responses:
         "200":
           description: Default Response
@@ -494,7 +498,7 @@ paths:
                           type: string
                   next:
                     type: string
-                    description: Asks for the next page, as ?after=.
+                    description: Pass as `after` to get the next page.
         default:
           description: Default Response
           content:
@@ -503,7 +507,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/buckets/{bucket}:
     get:
-      summary: Show a bucket, and what all its versions hold
+      summary: Get a bucket and its usage
       parameters:
         - schema:
             type: string
@@ -564,7 +568,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/health:
     get:
-      summary: Say what is wrong with the cluster
+      summary: Get cluster health
       responses:
         "200":
           description: Default Response
@@ -608,7 +612,7 @@ paths:
                           type: string
                         command:
                           type: string
-                          description: What helps, or shows what does.
+                          description: A command that fixes or diagnoses the problem.
                         count:
                           type: number
                         details:
@@ -625,7 +629,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/metrics:
     get:
-      summary: Show metrics of the process that answers, as Prometheus reads them
+      summary: Get the metrics of this gateway in Prometheus format
       responses:
         "200":
           description: Default Response
