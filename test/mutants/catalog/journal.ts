@@ -146,11 +146,19 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     },
   },
   {
-    name: "journal/replayed-extents-not-synced",
-    invariant: "Replay syncs extents before it marks their records as applied.",
+    name: "journal/replay-skips-extent-wait",
+    invariant: "Replay waits for extents before it marks their records as applied.",
     file: "osd/store/write-ahead-log.ts",
     find: "await blobs.write(extents)",
-    replace: "void blobs.write(extents)",
+    replace: "blobs.write(extents).catch(() => {})",
+    killedBy: { test: "test/osd/store/write-ahead-log.test.ts", title: "its extents are durable" },
+  },
+  {
+    name: "journal/extents-not-synced",
+    invariant: "Extents are synced before their journal records are marked as applied.",
+    file: "osd/blob/kv-blob-store.ts",
+    find: "batch(writes, DURABLE)",
+    replace: "batch(writes, { durable: false })",
     killedBy: {
       test: "test/osd/store/kv-object-store.crash.test.ts",
       title: "a crash leaves a prefix of each sequencer and no leaks: seeds 1 to",

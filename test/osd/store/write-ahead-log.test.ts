@@ -96,6 +96,20 @@ test("startup replays unapplied rows and extents", async () => {
   expect(allocator.nextExtent).toBe(first + 1);
 });
 
+test("replay leaves a record unapplied until its extents are durable", async () => {
+  const first = allocator.allocateExtent();
+  allocator.holdMark(first);
+  await wal.submit({
+    writes: [{ type: "put", key: utf8("a"), value: utf8("a") }],
+    extents: [{ number: first, checksum: 0n, bytes: utf8("x"), patching: undefined }],
+    allocated: { first, end: first + 1 },
+    onApplied: () => {},
+  });
+  extents.isBroken = true;
+  await expect(restart()).rejects.toMatchObject({ code: "STORE_FAILED" });
+  expect(await stored("a")).toBeUndefined();
+});
+
 test("an oversized transaction bypasses the journal without being reordered", async () => {
   const large = Buffer.alloc(file.size, "x");
   const order: string[] = [];
