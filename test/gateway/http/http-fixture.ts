@@ -46,6 +46,8 @@ export class HttpFixture extends GatewayFixture<typeof realClock> {
     const path = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;
     const options = { host, port, method, path, headers, agent: this.#agent };
     const sending = httpRequest(options);
+    // Node 24 also reports a reset during the response body here. Reading the body still fails.
+    sending.on("error", () => {});
     sending.end(body);
     const [response] = (await once(sending, "response")) as [IncomingMessage];
     const { statusCode = 0 } = response;
