@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { deriveCoordinatorIdentity } from "../../../../cluster/coordination/identity.ts";
 import { createKeyFile, readClusterKey } from "../../../../cluster/coordination/key-file.ts";
 import { temporaryDirectory } from "../../../support/temporary-directory.ts";
@@ -102,6 +102,9 @@ describe("kelp cluster info", () => {
   });
 
   test("reports a missing coordinator or cluster", async () => {
+    // Ignore a cluster that `npm start` created in the checkout.
+    vi.stubEnv("KELP_DIR", "/nowhere");
+    onTestFinished(() => void vi.unstubAllEnvs());
     const { err, exitCode } = await kelp.run("cluster", "info");
     expect(exitCode).toBe(2);
     expect(err).toMatch(/^kelp: no coordinator specified/);

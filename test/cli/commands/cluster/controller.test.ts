@@ -18,6 +18,8 @@ test.each([
   ["an invalid name", [...CLUSTER_ARGS, "--name", "A b"], /invalid controller name "A b"/],
   ["an invalid duration", [...CLUSTER_ARGS, "--session-timeout", "4"], /"4" is not a duration/],
 ])("fails with a usage error for %s", async (_, args, problem) => {
+  // Ignore a cluster that `npm start` created in the checkout.
+  vi.stubEnv("KELP_DIR", "/nowhere");
   const { err, exitCode } = await kelp(...args);
   expect(err).toMatch(problem);
   expect(exitCode).toBe(2);
