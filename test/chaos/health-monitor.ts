@@ -10,7 +10,7 @@ const STEADY_MS = SESSION_MS + 1_000;
 
 export interface HealthChange {
   readonly atMs: number;
-  /** What is unhealthy, or undefined if the cluster is healthy. */
+  /** The reason that the cluster is unhealthy, or undefined if it is healthy. */
   readonly why: string | undefined;
 }
 

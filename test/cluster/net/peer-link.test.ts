@@ -7,14 +7,14 @@ test("queued requests fail with UNREACHABLE when the dial fails", async () => {
   const fixture = new MessengerFixture();
   const a = fixture.member(A);
   a.messenger.route(B, B_ADDRESS);
-  expect(await fixture.request(a, B, "anybody?")).toBe("UNREACHABLE");
+  expect(await fixture.request(a, B, "ping")).toBe("UNREACHABLE");
 });
 
 test("redials until the peer is up", async () => {
   const fixture = new MessengerFixture();
   const [a, b] = [fixture.member(A), fixture.member(B)];
   a.messenger.route(B, B_ADDRESS);
-  expect(await fixture.request(a, B, "anybody?")).toBe("UNREACHABLE");
+  expect(await fixture.request(a, B, "ping")).toBe("UNREACHABLE");
   await fixture.advanceClock(2_000);
   await fixture.runUntilSettled(b.messenger.listen(B_ADDRESS));
   await fixture.advanceClock(5_100);
